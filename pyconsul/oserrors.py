@@ -7,7 +7,7 @@ import signal
 from contextlib import suppress
 
 LINE_MAX = 256
-"""Of the first line of a script, as in Linux."""
+"""Linux reads so many bytes of the first line of a script."""
 NOT_STARTED = 127
 """How a shell ends that cannot start a program."""
 _SIGNAL_WORDS = {signal.SIGKILL: "killed", signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}

@@ -10,10 +10,10 @@ if TYPE_CHECKING:
     from typing import BinaryIO
 
 WIDTH_MAX = 100
-"""Of the lines that people read; also of help that goes to a file."""
+"""Lines for people are at most so wide, and so is help that goes to a file."""
 WIDTH_MIN = 40
 INDENT = "    "
-"""Of commands to copy: such lines are never broken."""
+"""Commands to copy begin with this: such lines are never broken."""
 
 _SHOWN = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n"}
 

@@ -7,7 +7,7 @@ from pyconsul.records.acl import Policy
 
 MANAGEMENT_ID = "00000000-0000-0000-0000-000000000001"
 RESERVED_PREFIX = "00000000-0000-0000-0000-0000000000"
-"""Of the IDs of built-in records."""
+"""The IDs of built-in records begin with this."""
 
 _ALL = """
 acl = "{0}"

@@ -46,7 +46,7 @@ NOTHING = [
     *(Rule(kind, "", False, "deny", UNREADABLE) for kind in UNNAMED),
     *(Rule(kind, "", True, "deny", UNREADABLE) for kind in (*NAMED, "intention")),
 ]
-"""Of a policy whose text cannot be read."""
+"""The rules that stand for a policy whose text cannot be read."""
 
 _NOTHING_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in NOTHING]
 """The same as older servers keep it (``DISPENSABLE`` in fsm/since.py)."""

@@ -230,7 +230,7 @@ def _http(config: RuntimeConfig) -> dict[str, Any]:
 
 
 def _auto_config(settings: Introductions) -> dict[str, Any]:
-    """Of servers: for agents, it is not served."""
+    """Shows the settings that servers have for ``auto_config``; those for agents are not served."""
     unserved = UNSERVED["AutoConfig"]
     method = {**unserved["Authorizer"]["AuthMethod"], "Config": method_config(settings)}
     about = {"Enabled": settings.enabled, "ClaimAssertions": list(settings.claim_assertions), "AuthMethod": method}

@@ -20,7 +20,7 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 FAILED_READ_HEAD = b"X-Consul-Index: 1\r\nX-Consul-Knownleader: false\r\nX-Consul-Lastcontact: 0\r\n"
-"""Of reads other than keys that failed while they were executed."""
+"""The headers of reads other than keys that failed while they were executed."""
 
 HEAD_WITH_LEADER = (
     b"X-Consul-Index: %d\r\nX-Consul-Knownleader: true\r\nX-Consul-Lastcontact: 0\r\n"

@@ -24,7 +24,7 @@ GZIP_HEAD_BYTES = 10
 GZIP_MAGIC = b"\x1f\x8b"
 PIECE_BYTES = 1 << 18
 SMALL_BYTES_MAX = 1 << 20
-"""Of the files beside the state."""
+"""The files beside the state may be so large."""
 
 _GZIP = 16 + zlib.MAX_WBITS
 _LEVEL = 1

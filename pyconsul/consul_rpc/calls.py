@@ -14,10 +14,10 @@ import msgpack
 from pyconsul.errors import DecodeError
 
 VALUES_MAX = 200_000
-"""Of one call: as objects they take far more memory than as bytes. Consul's servers ask for all new tokens of another
-datacenter at once."""
+"""One call may have so many values: as objects they take far more memory than as bytes. Consul's servers ask for all
+new tokens of another datacenter at once."""
 SMALL_BYTES = 2048
-"""Of values that are made without a look at their size."""
+"""Values of up to so many bytes are made without counting what is in them."""
 
 
 class Call(NamedTuple):

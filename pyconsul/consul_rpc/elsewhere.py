@@ -733,4 +733,4 @@ class _Asked(Deferred):
 
 
 _MISSING = ("Query not found", "Intention not found", "Config entry not found")
-"""Of these, callers learn only the text."""
+"""Errors of which callers learn only the text."""

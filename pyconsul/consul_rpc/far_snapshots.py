@@ -20,7 +20,7 @@ from pyconsul.net.frames import TLS_PROTOCOL
 
 FIRST = b"\x05"
 TOLD_BYTES_MAX = 65_536
-"""Of what the server says before an archive."""
+"""What the server says before an archive may be so long."""
 PIECE_BYTES = 64 * 1024
 ANSWER_SECONDS = 60.0
 """For the first word: with a large state, that takes its time."""

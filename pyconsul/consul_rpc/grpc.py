@@ -27,7 +27,7 @@ STREAMS_MAX = 4096
 UNREAD_BEFORE_H2 = 65_536
 """What may come while the library for HTTP/2 is loaded."""
 PREFIX_BYTES = 5
-"""Of a message: whether it is compressed, and its length."""
+"""So many bytes before a message say whether it is compressed, and how long it is."""
 
 
 class _Stream:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.errors import CallerError
 
 FIELD = "Hops"
-"""Of arguments. Servers of Consul pass over it."""
+"""The count's name in the arguments of a call. Servers of Consul pass over it."""
 PARAMETER = "hops"
 """The same for endpoints."""
 MOST = 3

@@ -38,7 +38,7 @@ def _instances(store: Store, name: str) -> list[Health]:
 
 
 def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogRead:
-    """Of services. Proxies wait for changes, and those of checks are many."""
+    """Reads names of services. Checks do not wake it: proxies wait for changes, and those of checks are many."""
     return CatalogRead(
         call.options.mode,
         index=lambda store: max(store.catalog.services_index, store.config_entries.index),

@@ -91,7 +91,7 @@ def flag(name: str, field: str) -> Parameter:
 
 
 FILTER = text("filter", "Filter")
-"""Of every read that has one."""
+"""The filter, in every read that has one."""
 
 
 def number(name: str, field: str) -> Parameter:

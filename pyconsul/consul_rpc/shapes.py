@@ -68,7 +68,7 @@ INSTANCE = record(Checks=each(CHECK))
 """Node, service, and the checks of both."""
 TOPOLOGY = record(Upstreams=each(INSTANCE), Downstreams=each(INSTANCE))
 RESULT = record(KV=ENTRY, Check=CHECK)
-"""Of an operation in a transaction."""
+"""What one operation of a transaction gives."""
 AUTOPILOT = record(LastContactThreshold=duration, ServerStabilizationTime=duration)
 ROOT = record(NotBefore=time, NotAfter=time, RotatedOutAt=time)
 POLICY = ROLE = record(Hash=data)

@@ -28,7 +28,7 @@ REQUEST_BYTES_MAX = 65_536
 REFUSED_SECONDS_MAX = 10.0
 """For the rest of an archive that nobody wants."""
 AHEAD_BYTES = 1024 * 1024
-"""Of an archive that is read before it is needed."""
+"""So much of an archive is read before it is needed."""
 
 SAVE, RESTORE = 0, 1
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 KINDS = ("api-gateway", "proxy-defaults", "service-defaults")
-"""Of config entries that may ask for too much."""
+"""The kinds of config entries that may ask for too much."""
 
 
 def unserved(entry: Mapping[str, Any]) -> str:

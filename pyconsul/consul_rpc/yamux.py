@@ -15,10 +15,10 @@ DATA, WINDOW, PING, GO_AWAY = range(4)
 SYN, ACK, FIN, RST = 1, 2, 4, 8
 
 WINDOW_BYTES = 256 * 1024
-"""Of each stream, when it begins."""
+"""Each stream begins with a window of this size."""
 
 FRAME_BYTES = 64 * 1024
-"""Of what is sent at once, so that the streams of a connection share it."""
+"""So much is sent at once, so that the streams of a connection share it."""
 
 STREAMS_MAX = 16_384
 """A waiting read takes one."""

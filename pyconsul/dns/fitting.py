@@ -12,7 +12,7 @@ from pyconsul.dns.zone import Reply
 PLAIN_ANSWERS_MAX = 8
 UDP_BYTES_MAX = 4096
 RECORD_BYTES_MIN = 16
-"""Of an address, whose name is a pointer."""
+"""The smallest record is an address whose name is a pointer."""
 TCP_ANSWERS = 4096
 TCP_SRV_ANSWERS = 1024
 

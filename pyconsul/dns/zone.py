@@ -26,7 +26,7 @@ RAW_METADATA = "rfc1035-"
 OF_NODES = frozenset((wire.A, wire.AAAA, wire.ANY, wire.TXT))
 BOTH = frozenset((wire.A, wire.AAAA))
 TAGS = {wire.A: "lan_ipv4", wire.AAAA: "lan_ipv6"}
-"""Of the addresses by family. A host with both has only one of them as its main address."""
+"""The tagged address for each family. A host with both has only one of them as its main address."""
 
 NO_SERVICE = Service("", "", "")
 

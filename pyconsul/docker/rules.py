@@ -25,11 +25,11 @@ LASTS_S = 5.0
 """How far apart the two looks are. Making a network or starting a container takes engines about a second."""
 
 CHANGES_MAX = 64
-"""Of one transaction. What a cure has no room for is found again after it."""
+"""One transaction takes so many changes. What a cure has no room for is found again after it."""
 
 FIRST_VXLAN_ID = 256
 VXLAN_IDS_MAX = 1000
-"""Of one cure."""
+"""One cure frees up to so many VXLAN IDs."""
 
 Subject = TypeVar("Subject", str, int)
 

@@ -43,7 +43,7 @@ into other networks. The host itself must not have the address: its firewall may
 name server may want that port on all its addresses."""
 DOOR_LINK = "pyconsul-names"
 DOOR_MAC = "02:42:00:00:00:02"
-"""Of both ends: without ARP, each takes the other for itself."""
+"""Both ends of the link have this address: without ARP, each takes the other for itself."""
 
 
 class Segments:

@@ -35,7 +35,7 @@ class StateMachine:
         """How many commands of each kind were applied, for whoever measures. It may be emptied."""
         self._watches = store.watches
         self._signature = b""
-        """Of the last entry that had one, and what it says: when, and by whom."""
+        """The signature of the last entry that had one, and what it says: when, and by whom."""
         self._by = UNSIGNED
 
     @property

@@ -15,7 +15,7 @@ from pyconsul.fsm.commands import Command, Register, Txn, encode
 from pyconsul.records.txn import NodeOp, ServiceOp
 
 NODE_FIELDS, SERVICE_FIELDS = 8, 17
-"""Of the first release."""
+"""Nodes and services have so many fields in the first release."""
 
 _NODE_AT = 2
 """Where the node of a ``Register`` begins: the heads of the array and of the command are before it."""

@@ -17,7 +17,7 @@ from pyconsul.errors import DecodeError
 LIST_LENGTH_MAX = 1024
 RECORD_MAX = 16 * 1024
 _LENGTH_SIZES = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
-"""Of strings: how many bytes of length follow the type."""
+"""How many bytes of length follow each type of string."""
 
 _BAD_INPUT = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 _packer = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape", autoreset=True)

@@ -53,7 +53,7 @@ class ChunkedBody:
 
     def __init__(self) -> None:
         self._left = 0
-        """Of the chunk that has begun, with the line end behind it."""
+        """The bytes that are missing of the chunk that has begun, with the line end behind it."""
         self._trails = self.whole = self.rests = False
 
     def take(self, data: bytes, at: int) -> tuple[bytes, int]:

@@ -105,7 +105,7 @@ class Connection:
         self._size = 0
         self._chunks = False
         self._left: int | None = None
-        """Of an answer in pieces: whether they are sent as chunks, and how much is missing of an announced length."""
+        """Whether an answer in pieces is sent as chunks, and how much is missing of its announced length."""
 
     # From bytes to requests
 

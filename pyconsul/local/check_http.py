@@ -14,7 +14,7 @@ from pyconsul.pem import checking
 from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
 
 READ_BYTES_MAX = 1_048_576
-"""Of the body of an answer, whose rest is not read, and of each of its headers."""
+"""So much of an answer's body is read, and each of its headers may be so long."""
 
 USER_AGENT = "Consul Health Check"
 ACCEPT = "text/plain, text/*, */*"

@@ -18,10 +18,10 @@ UNSENT_BYTES_MAX = 32 * 1024 * 1024
 """Past this, ``send`` refuses: the peer does not keep up, and memory is bounded."""
 
 FRAMES_PER_TURN = 64
-"""Of one connection; then others, and what is due, get their turn."""
+"""One connection handles so many frames; then others, and what is due, get their turn."""
 
 WRITE_BYTES = 256 * 1024
-"""Of what is written at once: more would hold up the event loop."""
+"""So much is written at once: more would hold up the event loop."""
 
 SILENT_SECONDS_MAX = 10
 """Past this, a peer whose host confirms nothing is given up. Gossip finds ways around a broken link, so it does not

@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 C = TypeVar("C")
 
 BYTES_MAX = 128 * 1024 * 1024
-"""Of all connections together: two frames of the largest size."""
+"""All connections together may hold so much: two frames of the largest size."""
 
 SECONDS_MAX = 30.0
 """What takes longer is given up, with its connection."""

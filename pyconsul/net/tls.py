@@ -17,7 +17,7 @@ from pyconsul.net.direct import DirectWriter
 from pyconsul.turns import Turns
 
 RECORD_BYTES_MAX = 16_384
-"""Of what a record holds: one read takes it whole."""
+"""A record holds up to so much: one read takes it whole."""
 HANDSHAKE_RECORD = 0x16
 """The first byte of every client that speaks TLS."""
 

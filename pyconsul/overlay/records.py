@@ -9,7 +9,7 @@ import msgspec
 Subnet = IPv4Network | IPv6Network
 
 HOSTS_VNI = 0x6FFFFF
-"""Of the network that has only the hosts themselves in it."""
+"""The VXLAN ID of the network that has only the hosts themselves in it."""
 FIRST_VNI = 0x700000
 LAST_VNI = 0xFFFFFF
 """Far from the numbers that Docker's own overlay networks count up from (256 and 4097)."""

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pyconsul.raft.core import Raft
 
 FOUNDING_TERM = 1
-"""Of the first configuration, which is written without an election."""
+"""The term of the first configuration, which is written without an election."""
 
 
 def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:

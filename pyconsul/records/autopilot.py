@@ -12,8 +12,8 @@ DEFAULTS: dict[str, bool | int | str] = {
     "DisableUpgradeMigration": False,
     "UpgradeVersionTag": "",
 }
-"""Of the configuration: a new cluster has them where the first leader's settings say nothing else, and what a change
-leaves out goes back to them."""
+"""A new cluster has these settings where those of its first leader say nothing else, and what a change leaves out goes
+back to them."""
 
 
 class AutopilotConfig(msgspec.Struct, array_like=True, frozen=True):

@@ -27,11 +27,11 @@ from pyconsul.storage.large_files import GentleWriter, free
 from pyconsul.turns import Turns
 
 READ_BYTES = 16_384
-"""Of a packed archive: up to a thousand times as much when it is unpacked."""
+"""So much of a packed archive is read at once: up to a thousand times as much when it is unpacked."""
 STEP_BYTES = 16_384
-"""Of an unpacked state: several hundred records."""
+"""One step handles so much of an unpacked state: several hundred records."""
 ROWS_MAX = 256
-"""Of one entry in the log: it shall not keep the event loop busy for long."""
+"""One entry in the log has up to so many rows: it shall not keep the event loop busy for long."""
 ANOTHER = "another snapshot is being restored, or the leader gave this one up: try again"
 
 

@@ -31,7 +31,7 @@ SERVICE, AGENT = "service", "agent"
 """Whom certificates are for."""
 
 _PATHS = {SERVICE: "ns/default/dc/{}/svc/{}", AGENT: "agent/client/dc/{}/id/{}"}
-"""Of their SPIFFE ids, for a datacenter and a name."""
+"""The path in the SPIFFE ID of a service or an agent, for a datacenter and a name."""
 
 RENEW_AFTER = 0.9
 """The part of its lifetime after which a root is followed by another."""

@@ -71,7 +71,7 @@ class Consensus:
         self._leased_reads: _Reads | None = None
         self._confirmed_reads: _Reads | None = None
         self._signatures: dict[bytes, bytes] = {}
-        """Of those who write now."""
+        """The signatures of those who write at this moment."""
         self._default_meta = ReadMeta(known_leader=True, last_contact_ms=0, forwarded=False)
         self._forwarded_meta = ReadMeta(known_leader=True, last_contact_ms=0, forwarded=True)
 

@@ -23,9 +23,9 @@ PACE_MAX = 10
 """After so many quick changes in a row, further ones are not kept by themselves. People do not get there. Only the end
 of a key that was there before them is."""
 LOCK_PACE = 1000
-"""Of changes while a session holds the key: they are quick from the beginning."""
+"""The pace of changes while a session holds the key: they are quick from the beginning."""
 RUN_MS = 24 * 3600 * 1000
-"""Of a key that never rests, there is a value for each day."""
+"""A key that never rests keeps one value for each day."""
 OPEN_MAX = 8192
 OPEN_BYTES_MAX = 8 << 20
 CLOSED_AT_ONCE = 64

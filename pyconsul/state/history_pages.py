@@ -16,10 +16,10 @@ from pyconsul.state.sorted_map import Slice
 VALUE_MAX = 64 * 1024
 """Larger values are not kept."""
 PAGE_BYTES = 128 * 1024
-"""Of changes, before they are packed."""
+"""A page holds so many bytes of changes, before they are packed."""
 PAGE_CHANGES = 1000
 FACT_BYTES = 96
-"""Of a change without a value: the names of its key and author, and numbers."""
+"""What a change takes without a value: the names of its key and author, and numbers."""
 _PACKING_LEVEL = 1
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -24,7 +24,7 @@ KEPT_MAX = 128
 SINGLE_MAX = 1000
 """So many short times of an interval are all measured."""
 SHARED = 64
-"""Of those that follow, one in so many is measured, and stands for the others."""
+"""After those, one time in so many is measured, and stands for the others."""
 
 Labels = tuple[str, ...]
 """The values of a metric's labels, in their order."""

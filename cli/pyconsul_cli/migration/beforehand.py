@@ -14,7 +14,7 @@ from pyconsul_cli.command import CommandError
 
 ALIVE, LEFT = 1, 3
 SERVERS_MIN = 3
-"""Of the target, whose leader hands over to another one."""
+"""The target needs so many servers, because its leader hands over to another one."""
 AGENTS_SINCE = (1, 16)
 """Client agents of this version of Consul work with both sides."""
 

@@ -15,7 +15,7 @@ MARK = ".pyconsul-migration"
 """The name of the mark, behind the prefix."""
 
 STEPS_MAX = 64
-"""Of one transaction in Consul 1.10; later versions take more."""
+"""Consul 1.10 takes so many operations in one transaction; later versions take more."""
 TRANSACTION_BYTES_MAX = 512 * 1024
 """Consul refuses more."""
 BATCH_BYTES_MAX = TRANSACTION_BYTES_MAX // 2

@@ -40,7 +40,8 @@ QUIET_S = 0.3
 EARLY_S = 2.5
 """A state that takes longer to copy is copied only once."""
 PART_MAX = 0.45
-"""Of the time in which the leader refuses writes and still answers: a write on its way may demand a second copy."""
+"""A copy may take this part of the time in which the leader refuses writes and still answers: a write on its way may
+demand a second copy."""
 SPARED_S = 45.0
 """A new leader spares the nodes of agents that have yet to come for a minute, and these need some time."""
 LEAVING_S, OURS_LEAVES_S = 4.0, 1.0
@@ -81,7 +82,7 @@ class _Move:
         self._new = new
         self._cluster = cluster
         self._program = "pyconsul" if cluster.is_ours else "consul"
-        """Of the old servers."""
+        """The command that the old servers run."""
         self._left: list[str] = []
         """In the order in which they can be started again."""
 

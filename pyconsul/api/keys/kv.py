@@ -44,8 +44,8 @@ TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}kv_ma
 WHOLE_ENTRIES = 4096
 WHOLE_BYTES = 1_048_576
 WHOLE_NAME_LISTS = 16
-"""Of up to 1,024 names each. Longer lists are encoded in parts, as fast as their client reads: no more than a part is
-held for it."""
+"""An answer is made whole from up to so many lists of 1,024 names. Longer ones are encoded in parts, as fast as their
+client reads: no more than a part is held for it."""
 
 
 class KeyRead:

@@ -72,7 +72,7 @@ OPERATION = (
     _of("Service", nested(*SERVICE, *_OF_AGENT, go="api.AgentService"), _NODE),
     _of("Check", nested(*CHECK, PARTITION, go="api.HealthCheck")),
 )
-"""Of several that are given the first counts; all of them must be well-formed."""
+"""The kinds of operations. If one names several, the first counts; all of them must be well-formed."""
 
 _read_operation = Reader(OPERATION, go="api.TxnOp")
 

@@ -25,7 +25,7 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.turns import part_by_part
 
 HELD_KEYS_MAX = 100
-"""Of each session; a page shows no more."""
+"""So many keys are listed for each session; a page shows no more."""
 
 
 async def sessions(call: Call) -> Response:

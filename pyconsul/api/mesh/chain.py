@@ -22,7 +22,7 @@ ROUTER, SPLITTER, RESOLVER = "service-router", "service-splitter", "service-reso
 HASHING = ("ring_hash", "maglev")
 CONNECT_TIMEOUT_NS = 5 * SECOND
 SPLITS_MAX = 2_000
-"""Of all splitters in a chain: those behind each other multiply."""
+"""All splitters of a chain may have so many splits: those behind each other multiply."""
 
 _FLOAT = Struct("f")
 _NOT_BY_DEFAULT = ("Redirect", "LoadBalancer")

@@ -104,7 +104,7 @@ def _permissions(find: Find, service: str) -> None:
 
 
 def _listeners(exactly: bool) -> Check:
-    """Of a gateway. ``exactly``: else one for TCP may stay, though its service speaks HTTP by now."""
+    """Checks a gateway's listeners. Unless ``exactly``, one for TCP may stay though its service speaks HTTP."""
 
     def check(find: Find, gateway: str) -> None:
         for listener in (find(INGRESS, gateway) or {}).get("Listeners", ()):

@@ -17,7 +17,8 @@ from pyconsul.storage.history_files import HistoryFiles
 AT_ONCE = 16
 """Pages that are written together: the log waits meanwhile."""
 SHARE = 16
-"""Of many that wait, this part is written at once: else large changes could come faster than they leave the memory."""
+"""If many pages wait, this part of them is written at once: else large changes could come faster than they leave the
+memory."""
 
 
 class HistoryDisk:

@@ -22,7 +22,7 @@ KEYS_AT_ONCE = 4000
 ROWS_AT_ONCE = 250
 """Services with their checks, 30 µs each."""
 TOKENS_AT_ONCE = 2000
-"""Of logins, 4 µs each."""
+"""Tokens of logins that one entry may delete, 4 µs each."""
 
 
 def parts_first(command: Command[Any], store: Store) -> Iterator[Command[Any]]:

@@ -8,7 +8,7 @@ by its size, so a large state is written more rarely, and the cost of a write st
 Not fewer: an entry takes some 300 bytes of memory until then, and the log shall not add more than 30 % to a state."""
 
 LOG_BYTES = 32 << 20
-"""Of data in the log are worth a snapshot at any time, however few entries they are."""
+"""So many bytes in the log are worth a snapshot at any time, however few entries they are."""
 
 
 def is_due_by_entries(before: int, now: int, last: int, keys: int, threshold: int, rested: bool, turn: float) -> bool:
