@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from codecs import BOM_UTF8
-
 from pyconsul.codec.go_flags import BOOL, STRING, UINT, Flag
 from pyconsul_cli.command import Command, CommandError, Context, failing
-from pyconsul_cli.inputs import path_to_write, read_data
+from pyconsul_cli.inputs import path_to_write, read_data, read_text
 
 
 def run(context: Context) -> int:
@@ -51,14 +49,14 @@ def _arguments(context: Context) -> tuple[str, bytes]:
     if len(context.args) > 2:
         raise CommandError(f"Error! Too many arguments (expected 1 or 2, got {len(context.args)})")
     text = context.args[1] if len(context.args) == 2 else ""
-    data = read_data(context, text, "Error! Failed to read file")
-    if context.flags.boolean("base64"):
-        from pyconsul.codec.base64 import decode_base64
+    if not context.flags.boolean("base64"):
+        return context.args[0], read_data(context, text, "Error! Failed to read file")
+    from pyconsul.codec.base64 import decode_base64
 
-        # Consul says so, too, but writes what it could decode until there.
-        with failing("Error! Cannot base 64 decode data"):
-            data = decode_base64(b"".join(data.removeprefix(BOM_UTF8).split()).decode("latin-1"))
-    return context.args[0], data
+    encoded = read_text(context, text, "Error! Failed to read file")
+    # Consul says so, too, but writes what it could decode until there.
+    with failing("Error! Cannot base 64 decode data"):
+        return context.args[0], decode_base64("".join(encoded.split()))
 
 
 COMMANDS = {

@@ -353,7 +353,8 @@ def test_places_of_the_enterprise_version_are_passed_on_to_the_agent(run: Run, a
 
 def test_base64_of_a_value(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/kv/k", b"true")
-    for given in (b"aGVsbG8=\r\n", b"aGVs bG8=", b"\xef\xbb\xbfaGVsbG8="):
+    of_powershell = "aGVsbG8=\r\n".encode("utf-16")
+    for given in (b"aGVsbG8=\r\n", b"aGVs bG8=", b"\xef\xbb\xbfaGVsbG8=", of_powershell, b"aGVs\xc2\xa0bG8="):
         assert run("kv", "put", "-base64", "k", "-", stdin=given, environ=agent.environ)[0] == 0
         assert agent.bodies.pop() == b"hello"
     code, stdout, stderr = run("kv", "put", "-base64", "k", "!!!", environ=agent.environ)
