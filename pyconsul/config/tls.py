@@ -80,7 +80,9 @@ def check_tls(tls: TlsConfig, server: bool) -> None:
         )
     for part in (tls.internal_rpc, tls.https, tls.grpc):
         if part.cert_file or part.key_file:
-            for name in (part.cert_file, part.key_file):
+            for setting, name in (("cert_file", part.cert_file), ("key_file", part.key_file)):
+                if not name:
+                    raise ConfigError(f"Failed to load cert/key pair: {setting} is not set; set both files or none")
                 try:
                     Path(name).read_bytes()
                 except OSError as error:

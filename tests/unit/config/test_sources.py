@@ -11,6 +11,7 @@ import pytest
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.json_text import parse_json_object
 from pyconsul.config.build import validate_files
+from pyconsul.config.checks import check_setup
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.schema import decode
 from pyconsul.config.sources import Sources, files_of, from_files
@@ -173,6 +174,13 @@ def test_quotes_that_are_too_many() -> None:
         "value: 'x'\n* 'ports.http' expected type 'int', got unconvertible type 'string', value: '80'"
         "\n\twrite 80 without quotes"
     )
+
+
+@pytest.mark.parametrize(("given", "missing"), [("cert_file", "key_file"), ("key_file", "cert_file")])
+def test_the_missing_half_of_a_pair_is_named(given: str, missing: str) -> None:
+    Path("a.hcl").write_text(f'data_dir = "d"\nbind_addr = "127.0.0.1"\ntls {{ defaults {{ {given} = "a.hcl" }} }}')
+    with pytest.raises(ConfigError, match=f"{missing} is not set"):
+        check_setup(validate_files(["a.hcl"]))
 
 
 def test_0_as_the_time_to_reconnect_is_the_default_of_a_server() -> None:
