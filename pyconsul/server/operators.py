@@ -77,6 +77,9 @@ class Operators:
         async def here() -> ReplicationStatus | None:
             return self._replication()
 
+        leader_id = self._raft.core.leader_id
+        if leader_id and self._consensus.readers.format_of(leader_id) < rpc_methods.REPLICATION_STATUS.since:
+            return None  # it takes over nothing
         return await self._consensus.at_leader(rpc_methods.REPLICATION_STATUS, None, here)
 
     # For other servers

@@ -129,3 +129,16 @@ async def test_an_older_server_does_not_join_newer_data(cluster: Cluster) -> Non
     assert len(leader.raft.core.configuration.servers) == 2
     cluster.announce(2, format=str(THIRD))
     await cluster.voters(3)
+
+
+async def test_an_older_leader_is_not_asked_what_it_takes_over_from_other_datacenters(cluster: Cluster) -> None:
+    """It takes over nothing, and does not know the question."""
+    for number in range(3):
+        await cluster.start(number)
+    await cluster.voters(3)
+    leader = await cluster.leader()
+    follower = next(server for server in cluster.running if server is not leader)
+    await follower.consensus.write(KVSet(b"connected", b""))
+    cluster.announce(int(leader.config.node_name[1:]), format=str(SECOND))
+    follower.consensus.pool.client(follower.consensus.leader_address()).format = SECOND
+    assert await follower.operators.replication_status() is None
