@@ -250,6 +250,11 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool = setting("key_history.enabled", True, "Former values of keys are kept, with who changed them.")
     max_bytes: int = setting("key_history.max_size", 16777216, "Bytes that they may take on disk; the oldest go first.")
     max_age_seconds: float = setting("key_history.max_age", "720h", "How long they are kept.")
+    upgrade_delay_seconds: float = setting(
+        "key_history.upgrade_delay",
+        "24h",
+        "After an upgrade from 0.1.0, they are kept once a server has led for so long. That ends the way back.",
+    )
 
 
 class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):

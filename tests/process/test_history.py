@@ -1,4 +1,4 @@
-"""The history of keys on whole servers: after a restart, and at one that joined later, it is the same."""
+"""The history of keys on whole servers: after a restart or an upgrade, and at one that joined later, it is the same."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from released import RELEASES
 
-from pyconsul.testing.processes import AgentProcess, run_command, wait_for, whole_cluster
+from pyconsul.formats import SECOND
+from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
 
 pytestmark = pytest.mark.slow
 
@@ -47,3 +49,27 @@ def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tm
         wait_for("it came with a snapshot", lambda: "Installed remote snapshot" in third.log())
         assert "Keys brought back: 300" in run_command("kv", "undo", "-yes", "app/", address=third.address).stdout
         assert folder(first) == before
+
+
+def test_it_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
+    older = next(each for each in RELEASES if each.format == SECOND).program(tmp_path / "release")
+    with Cluster(tmp_path, 3, extra=["-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
+        for agent in cluster.agents:
+            agent.command = [*older, "agent"]
+        cluster.start()
+        first, *_, last = cluster.agents
+        first.kv_put("app/dsn", b"of the older version")
+        before = folder(first)
+        for agent in cluster.agents:
+            assert history_of(first) is None
+            agent.command = [*PYCONSUL, "agent"]
+            agent.arguments = [*agent.arguments, "-hcl", 'key_history { upgrade_delay = "0s" }']
+            agent.restart()
+            cluster.wait_until_whole()
+        wait_for("the history has begun", lambda: history_of(first) is not None)
+        assert first.request("DELETE", "/v1/kv/app/?recurse").status == 200
+        known = history_of(first)
+        assert len(known["Changes"]) == 1 and all(history_of(agent) == known for agent in cluster.agents)
+        assert last.request("PUT", "/v1/undo/app/?recurse").status == 200
+        assert folder(first) == before
+    cluster.assert_no_tracebacks()

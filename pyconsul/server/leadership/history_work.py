@@ -19,8 +19,6 @@ LOOK_SECONDS = 10.0
 """Between two looks, it may take more space than it should."""
 STEP_SECONDS = 3600
 """So much at a time grows too old."""
-WAY_BACK_SECONDS = 24 * 3600.0
-"""After an upgrade, an older version can take over again for so long: it could not read the history."""
 
 
 def _holds_nothing(store: Store) -> bool:
@@ -74,11 +72,15 @@ class HistoryWork:
         """Whether no older version can have written the data, or need it again."""
         if self._is_new or self._consensus.store.format >= THIRD:
             return True
-        now = self._clock.monotonic()
+        now, delay_s = self._clock.monotonic(), self._settings.upgrade_delay_seconds
         if self._oldest_reader() < THIRD:
             self._upgraded_at = None
             return False
         if self._upgraded_at is None:
             self._upgraded_at = now
-            self._logger.info("the history of keys begins in a day: until then, an older version can be put back")
-        return now - self._upgraded_at >= WAY_BACK_SECONDS
+            if delay_s > 0:
+                self._logger.info(
+                    "the history of keys waits for key_history.upgrade_delay: so long an older version can be put back",
+                    extra=pairs(seconds=round(delay_s)),
+                )
+        return now - self._upgraded_at >= delay_s

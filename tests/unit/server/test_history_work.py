@@ -18,7 +18,7 @@ from pyconsul.fsm.commands import AnyCommand, HistoryKeep, KVSet, Register, enco
 from pyconsul.fsm.signature import signed
 from pyconsul.records.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.history_work import WAY_BACK_SECONDS, HistoryWork
+from pyconsul.server.leadership.history_work import HistoryWork
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.history_disk import HistoryDisk
 from pyconsul.state import history_pages
@@ -91,10 +91,19 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyComma
     leader.do(command)
     leader.readers = SECOND
     duty = leader.duty()
-    for wait, readers, begins in ((2 * DAY, SECOND, False), (DAY, THIRD, False), (WAY_BACK_SECONDS, THIRD, True)):
+    for wait, readers, begins in ((2 * DAY, SECOND, False), (DAY, THIRD, False), (DAY, THIRD, True)):
         leader.now += wait
         leader.readers = readers
         await duty.look()
+        assert leader.store.history.on is begins
+
+
+async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
+    leader = Leader()
+    leader.do(OF_AN_OLDER_VERSION[0])
+    for readers, begins in ((SECOND, False), (THIRD, True)):
+        leader.readers = readers
+        await leader.duty(upgrade_delay_seconds=0.0).look()
         assert leader.store.history.on is begins
 
 

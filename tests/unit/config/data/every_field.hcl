@@ -193,6 +193,7 @@ key_history {
   enabled = false
   max_size = 1127
   max_age = "131s"
+  upgrade_delay = "1131s"
 }
 http_config {
   block_endpoints = ["every-block_endpoints-1", "every-block_endpoints-2"]
