@@ -47,6 +47,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "before": (TEXT, "Only older ones: an index, or what Next said"),
     "by": (TEXT, "source or destination"),
     "dc": (TEXT, "Datacenter; empty for the own one"),
+    "deleted": (FLAG, "With latest: only keys that are gone"),
     "destination": (TEXT, "Name of the service that is connected to"),
     "enable": (TEXT, "true or false"),
     "expanded": (FLAG, "With everything that gives the token its rights"),

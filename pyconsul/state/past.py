@@ -164,7 +164,7 @@ class Past:
         result = found[wanted - limit : wanted]
         return result, behind(result, before) if len(found) > wanted else None
 
-    def latest(self, limit: int, separator: bytes = b"") -> list[Shown]:
+    def latest(self, limit: int, separator: bytes = b"", only_deleted: bool = False) -> list[Shown]:
         """The newest change of each key, the newest first."""
         size = len(self._key)
         found: dict[bytes, Shown] = {}
@@ -172,7 +172,8 @@ class Past:
             key = change.key
             if key not in found and not (separator and separator in key[size:]):
                 found[key] = Shown(change, known(self.now(key)))
-        return sorted(found.values(), key=_order)[:limit]
+        wanted = (each for each in found.values() if each.after is None or not only_deleted)
+        return sorted(wanted, key=_order)[:limit]
 
     # What was
 

@@ -37,8 +37,8 @@ from pyconsul.work_thread import WorkThread
 T = TypeVar("T")
 
 OFF = (
-    "there is no history of keys: it is switched off (key_history.enabled), or begins when all servers are upgraded "
-    "and the way back is not needed any more"
+    "there is no history of keys: it is switched off (key_history.enabled), or begins some time after all servers "
+    "were upgraded (key_history.upgrade_delay)"
 )
 CHANGES_DEFAULT = 100
 CHANGES_MAX = 1000
@@ -52,12 +52,18 @@ reading = WorkThread("history")
 _author_of = msgspec.msgpack.Decoder(Author).decode
 
 
+async def _kept(call: Call) -> ReadMeta:
+    """Raises CallerError if there is no history."""
+    meta = await call.api.consensus.read(call.options.mode)
+    if not call.api.consensus.store.history.on:
+        raise CallerError(OFF, 404)
+    return meta
+
+
 async def _past(call: Call) -> tuple[Past, ReadMeta]:
     """The past of what the call names, as far as its token may see it. Raises CallerError if there is no history."""
-    meta = await call.api.consensus.read(call.options.mode)
+    meta = await _kept(call)
     store = call.api.consensus.store
-    if not store.history.on:
-        raise CallerError(OFF, 404)
     recurse, allows = "recurse" in call.query, call.access.allows
     if recurse:
         may_list(call)
@@ -93,7 +99,7 @@ def _changes(call: Call, past: Past) -> bytes:
     separator, with_values = query.raw("separator"), "facts" not in query
     place: Place | None = None
     if "latest" in query:
-        found = past.latest(_limit(call, CHANGES_MAX), separator)
+        found = past.latest(_limit(call, CHANGES_MAX), separator, only_deleted="deleted" in query)
     else:
         before = _place(query.get("before"))
         found, place = past.changes(_limit(call, CHANGES_DEFAULT), before, separator)
@@ -279,6 +285,7 @@ def _operation(change: Restored) -> KVOp:
 
 async def forget(call: Call) -> Response:
     """Drops all that the history has of a key, or of all that start with it."""
+    await _kept(call)  # else the command would end the way back to an older version, for nothing
     await call.api.consensus.write(HistoryForget(call.argument, "recurse" in call.query))
     return TRUE
 
@@ -290,14 +297,20 @@ ROUTES = (
             history,
             "Lists the changes of a key or a folder, or shows it as it was",
             "key:read",
-            "recurse at latest separator facts limit before raw",
+            "recurse at latest deleted separator facts limit before raw",
             {"oneOf": [ANY_OBJECT, list_of(ANY_OBJECT)]},
             guard=filtered,
             others={404: "There was no such key, or the history does not know"},
             text=True,
         ),
         DELETE=Write(
-            forget, "Drops former values of a key or a folder", "key:write", "recurse", DONE, guard=_may_write
+            forget,
+            "Drops former values of a key or a folder",
+            "key:write",
+            "recurse",
+            DONE,
+            guard=_may_write,
+            others={404: "There is no history"},
         ),
     ),
     Route(

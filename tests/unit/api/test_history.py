@@ -48,6 +48,14 @@ async def test_a_folder_shows_the_newest_change_of_each_key() -> None:
     ]
 
 
+async def test_deleted_keys_are_found_behind_newer_changes() -> None:
+    site = await edited()
+    await site.ask("DELETE", "/v1/kv/app/?recurse")
+    await site.ask("PUT", "/v1/kv/app/dsn", 1)
+    found = await site.ask("GET", "/v1/history/app/?recurse&latest&deleted&limit=1")
+    assert [each["Key"] for each in found["Changes"]] == ["app/sub/x"]
+
+
 async def test_a_list_goes_on_where_it_ended() -> None:
     site = await edited()
     whole = (await site.ask("GET", "/v1/history/?recurse"))["Changes"]
@@ -131,6 +139,16 @@ async def test_without_a_history() -> None:
     site.backend.consensus.store.history.clear()
     for target in ("/v1/history/a", "/v1/undo/a"):
         assert "key_history.enabled" in await site.ask("GET", target, status=404)
+
+
+async def test_nothing_is_written_to_forget_what_is_not_kept() -> None:
+    """An older version could not read that, and so could not be put back."""
+    site = LocalApi()
+    store = site.backend.consensus.store
+    store.history.clear()
+    before = store.applied_index
+    assert "key_history.enabled" in await site.ask("DELETE", "/v1/history/a", status=404)
+    assert store.applied_index == before
 
 
 @pytest.mark.parametrize("target", ["/v1/history/?recurse", "/v1/history/?recurse&latest", "/v1/undo/?recurse&to=0"])
