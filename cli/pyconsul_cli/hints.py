@@ -25,6 +25,8 @@ UNKNOWN_AUTHORITY = "Name the authority that signed the agent's certificate: -ca
 NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-token, CONSUL_HTTP_TOKEN)."
 LEFT_OUT = "There is more than your token may see."
 NO_SERVER = f"This agent knows no server. Let it join the cluster:\n{INDENT}pyconsul join ADDRESS"
+NO_CHANGES = b'"Changes":[]'
+"""In an empty answer about the history of keys."""
 PATIENCE_S = 3.0
 
 
@@ -40,7 +42,7 @@ def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str
     if isinstance(cause, RequestError):
         return _no_answer(client.settings, cause)
     if isinstance(cause, StatusError) and client.latest is not None:
-        return _refused(context, client, str(cause))
+        return _refused(context, client, str(cause)) or of_emptiness(context)
     return ""
 
 
@@ -111,7 +113,9 @@ def of_emptiness(context: Context) -> str:
     """When the last answer was an empty list for want of rights."""
     client = context.asked
     answer = client.latest if client is not None else None
-    if client is None or answer is None or not (answer.status == 404 or answer.body.strip() in (b"[]", b"{}", b"null")):
+    if client is None or answer is None:
+        return ""
+    if not (answer.status == 404 or answer.body.strip() in (b"[]", b"{}", b"null") or NO_CHANGES in answer.body[:200]):
         return ""
     if answer.headers.get("x-consul-results-filtered-by-acls") == "true":
         return LEFT_OUT

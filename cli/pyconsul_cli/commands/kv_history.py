@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
 CHANGES_DEFAULT = 20
 FAILED = "Error querying Consul agent"
+STILL_ON_DISK = (
+    "Nobody can ask for them any more. Whoever reads the servers' disks still finds them in the log and in snapshots, "
+    "until later writes have replaced those."
+)
 MOMENT = "an index, a duration ago (2h, 3d) or a time (2026-12-23, 2026-12-23T14:02:00Z)"
 
 
@@ -82,6 +86,7 @@ def _forget(context: Context, key: str, query: list[tuple[str, str]]) -> int:
     with failing(f"Error! Did not forget {what}"):
         context.client().delete(f"/v1/history/{key}", query)
     context.out(f"Forgotten: the former values of {what}")
+    context.hint(STILL_ON_DISK)
     return 0
 
 
@@ -157,6 +162,8 @@ def undo(context: Context) -> int:
         context.out(f"{_undone(each)}  {each['Key']}")
     for each in left:
         context.err(f"Left as it is: {each['Key']}: {each['Why']}")
+    if left and not changes:
+        raise CommandError("Error! Nothing can be brought back")
     if not changes:
         context.out(f"Nothing to undo: all is as it was at index {plan['To']}")
         return 0

@@ -6,8 +6,9 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from canned_agent import AtTerminal, Run
+from canned_agent import AtTerminal, CannedAgent, Run
 
+from pyconsul.state.history_pages import VALUE_MAX
 from pyconsul.testing.local_thread import running_local_server
 
 
@@ -52,6 +53,34 @@ def test_a_folder_deleted_by_mistake_is_back_by_one_command(
     code, shown = at_terminal("kv", "undo", "app/", typed=b"y\n", environ=environ)
     assert code == 0 and "Keys brought back: 2" in shown
     assert run("kv", "get", "-recurse", environ=environ) == before
+
+
+def test_an_undo_that_can_bring_nothing_back_fails(run: Run, environ: dict[str, str]) -> None:
+    run("kv", "put", "large", "x" * (VALUE_MAX + 1), environ=environ)
+    run("kv", "delete", "large", environ=environ)
+    assert run("kv", "undo", "-yes", "large", environ=environ) == (
+        1,
+        "",
+        "Left as it is: large: its value was too large to be kept\nError! Nothing can be brought back\n",
+    )
+
+
+@pytest.mark.parametrize(
+    ("command", "status", "body"),
+    [("history", 200, b'{"Changes":[],"Next":""}'), ("undo", 404, b"there is no change in the history")],
+)
+def test_no_past_for_want_of_a_token(
+    at_terminal: AtTerminal, agent: CannedAgent, command: str, status: int, body: bytes
+) -> None:
+    agent.says(f"GET /v1/{command}/a", body, status)
+    assert "no token" not in at_terminal("kv", command, "a", environ=agent.environ)[1]
+    agent.more_headers = {"X-Consul-Default-Acl-Policy": "deny"}
+    assert "You gave no token" in at_terminal("kv", command, "a", environ=agent.environ)[1]
+
+
+def test_who_forgets_a_secret_is_told_where_it_still_is(at_terminal: AtTerminal, environ: dict[str, str]) -> None:
+    code, shown = at_terminal("kv", "history", "-forget", "secret", typed=b"y\n", environ=environ)
+    assert code == 0 and "Forgotten" in shown and "snapshots" in shown
 
 
 def test_what_is_forgotten(run: Run, environ: dict[str, str]) -> None:
