@@ -30,7 +30,7 @@ SECTIONS: tuple[tuple[str, type[Any], str], ...] = (
     ("consul_cluster, pyconsul.testing.cluster()", TestCluster, "consul_cluster."),
     ("consul_cluster.leader, .followers, .servers", TestedServer, "server."),
 )
-RECORDS = (kv.Entry, kv.Change, kv.FormerChange, services.Instance, acl.Token, Asked)
+RECORDS = (kv.Entry, kv.Change, kv.FormerChange, kv.UndoPlan, services.Instance, acl.Token, Asked)
 OPERATIONS = (txn.put, txn.cas, txn.delete, txn.check)
 ERRORS = (
     errors.ClientError,

@@ -80,6 +80,7 @@ class Kv:
     list = Blocks(AsyncKv.list)
     keys = Blocks(AsyncKv.keys)
     history = Blocks(AsyncKv.history)
+    plan_undo = Blocks(AsyncKv.plan_undo)
     undo = Blocks(AsyncKv.undo)
     forget = Blocks(AsyncKv.forget)
     watch = Iterates(AsyncKv.watch)

@@ -52,7 +52,8 @@ class FormerChange(NamedTuple):
     or the address of the client.
 
     ``before`` and ``after`` are None when there was no key, and when the value is not kept. ``times``: so many quick
-    changes in a row.
+    changes in a row. ``size`` and ``flags``: what the key had after it. ``way``: ``kv``, ``txn``, ``session`` or
+    ``undo``.
     """
 
     key: str
@@ -62,6 +63,21 @@ class FormerChange(NamedTuple):
     before: bytes | None
     after: bytes | None
     times: int = 1
+    deleted: bool = False
+    size: int = 0
+    flags: int = 0
+    way: str = ""
+    address: str = ""
+
+
+class UndoPlan(NamedTuple):
+    """What an undo would do. ``values``: what keys become; None: it is deleted. ``left``: the keys that cannot be
+    brought back, and why. Give ``to`` and ``cas`` to ``undo`` to have just this done."""
+
+    values: dict[str, bytes | None]
+    left: dict[str, str]
+    to: int
+    cas: int
 
 
 Entries = list[Entry]
@@ -134,10 +150,17 @@ class AsyncKv:
                 break
         return found
 
-    async def undo(self, key: str, *, to: Moment | None = None, recurse: bool = False) -> Names:
+    async def plan_undo(self, key: str, *, to: Moment | None = None, recurse: bool = False) -> UndoPlan:
+        """What ``undo`` would do, and what it would leave. Nothing is changed."""
+        plan = (await self._requests.send("GET", f"/v1/undo/{key}", _undo_query(to, recurse))).json_object()
+        values = {each["Key"]: _former_value(each["After"]) for each in plan["Changes"]}
+        return UndoPlan(values, {each["Key"]: each["Why"] for each in plan["Left"]}, plan["To"], plan["Index"])
+
+    async def undo(self, key: str, *, to: Moment | None = None, recurse: bool = False, cas: int | None = None) -> Names:
         """Brings a key back to a moment, or undoes its last change; ``recurse``: all keys that begin with it. Returns
-        the keys that it changed. Raises StatusError if somebody changes one of them meanwhile."""
-        query = [("facts", ""), *([("recurse", "")] if recurse else []), *([("to", str(to))] if to is not None else [])]
+        the keys that it changed. Raises StatusError if somebody changes one of them meanwhile, or has done so since the
+        plan that ``cas`` is of."""
+        query = [("facts", ""), *_undo_query(to, recurse), *([("cas", str(cas))] if cas is not None else [])]
         answer = await self._requests.send("PUT", f"/v1/undo/{key}", query)
         return [each["Key"] for each in answer.json_object()["Changes"]]
 
@@ -200,11 +223,16 @@ def entry_of(pair: dict[str, Any]) -> Entry:
 
 
 def _former_change(change: dict[str, Any]) -> FormerChange:
-    by = change["By"]
+    by, after = change["By"], change["After"]
     return FormerChange(
         change["Key"], change["Index"], change["Time"], by["Name"] or by["AccessorID"] or by["Address"],
-        _former_value(change["Before"]), _former_value(change["After"]), change["Count"],
+        _former_value(change["Before"]), _former_value(after), change["Count"], after is None,
+        after["Size"] if after else 0, after["Flags"] if after else 0, change["Way"], by["Address"],
     )  # fmt: skip
+
+
+def _undo_query(to: Moment | None, recurse: bool) -> Query:
+    return [*([("recurse", "")] if recurse else []), *([("to", str(to))] if to is not None else [])]
 
 
 def _former_value(known: dict[str, Any] | None) -> bytes | None:

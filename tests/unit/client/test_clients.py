@@ -96,6 +96,25 @@ def test_the_past_of_keys(client: pyconsul.Client) -> None:
     assert kv.history("app/dsn") == []
 
 
+def test_an_undo_is_looked_at_first_and_overrules_nobody(client: pyconsul.Client) -> None:
+    kv = client.kv
+    kv.put("app/dsn", "old", flags=7)
+    kv["app/large"] = bytes(100_000)
+    created = kv.history("app/dsn")[0]
+    assert (created.size, created.flags, created.way, created.address) == (3, 7, "kv", "127.0.0.1")
+    kv.delete_all("app/")
+    assert [(each.deleted, each.after) for each in kv.history("app/large")] == [(True, None), (False, None)]
+    plan = kv.plan_undo("app/", recurse=True)
+    assert plan.values == {"app/dsn": b"old"} and plan.left == {"app/large": "its value was too large to be kept"}
+    assert list(kv) == []
+    kv["app/dsn"] = "somebody else's"
+    with pytest.raises(StatusError, match="changed since you looked"):
+        kv.undo("app/", recurse=True, to=plan.to, cas=plan.cas)
+    plan = kv.plan_undo("app/", recurse=True, to=plan.to)
+    assert kv.undo("app/", recurse=True, to=plan.to, cas=plan.cas) == ["app/dsn"] and kv["app/dsn"] == b"old"
+    assert kv.plan_undo("app/dsn", to=created.modify_index - 1).values == {"app/dsn": None}
+
+
 def test_a_key_that_no_path_can_name_is_not_taken_for_another(client: pyconsul.Client) -> None:
     client.kv["a/b"] = "precious"
     operations: list[Callable[[str], object]] = [
