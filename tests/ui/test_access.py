@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from accessibility import violations
-from browser_settings import DESKTOP
+from browser_settings import DESKTOP, PHONE
 from site_under_test import Site
 
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, request, wait_for
@@ -74,6 +74,16 @@ def log_in(site: Site, secret: str) -> None:
     expect(site.page.get_by_role("dialog").get_by_label("Secret ID")).to_be_focused()
     site.page.keyboard.type(secret)
     site.page.keyboard.press("Enter")
+
+
+def test_the_header_fits_a_phone(site: Site) -> None:
+    use(site, ROOT)
+    page = site.open("dc1/kv/app/")
+    for width in (320, PHONE["width"]):
+        page.set_viewport_size({"width": width, "height": 700})
+        expect(page.get_by_role("banner").get_by_role("button", name="Logged in")).to_be_visible()
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
+    assert violations(page) == []
 
 
 @pytest.mark.parametrize("secret", ["", READER, DOCKER, ROOT])

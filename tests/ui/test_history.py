@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from accessibility import violations
-from seeding import call, get, put
+from seeding import call, get, put, put_many
 from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
@@ -66,6 +66,19 @@ def test_deleted_keys_of_a_folder_come_back(site: Site, seeded: Cluster) -> None
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
     assert sorted(call(agent, "GET", "/v1/kv/lost/?keys")) == ["lost/deep/gone", "lost/gone", "lost/kept"]
     call(agent, "DELETE", "/v1/kv/lost/?recurse")
+
+
+def test_more_deleted_keys_than_are_listed_come_back(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    put_many(agent, [{"Verb": "set", "Key": f"many-lost/{number:04}", "Value": "eA=="} for number in range(1003)])
+    call(agent, "DELETE", "/v1/kv/many-lost/?recurse")
+    page = site.open("dc1/kv/many-lost/?deleted=1")
+    page.get_by_role("button", name="Restore these").click()
+    expect(page.get_by_role("heading", name="3 deleted keys")).to_be_visible()
+    page.get_by_role("button", name="Restore all").click()
+    expect(page.get_by_text("Restored 3 keys")).to_be_visible()
+    assert len(call(agent, "GET", "/v1/kv/many-lost/?keys")) == 1003
+    call(agent, "DELETE", "/v1/kv/many-lost/?recurse")
 
 
 def test_without_a_history_the_page_says_nothing_of_it(site: Site) -> None:

@@ -100,7 +100,7 @@ export async function readChange({ Key, Index }: Change): Promise<Change | undef
 
 /** What deletions below a prefix took away; less than that, if values were not kept. */
 export async function readDeleted(prefix: string, deletions: Change[]): Promise<RawEntry[]> {
-  const past = await (deletions.length === 1 ? readPast(deletions[0].Key, { limit: 1 }) : readPast(prefix, { recurse: "", latest: "" }));
+  const past = await (deletions.length === 1 ? readPast(deletions[0].Key, { limit: 1 }) : readPast(prefix, { recurse: "", latest: "", deleted: "" }));
   const wanted = new Set(deletions.map(({ Key, Index }) => `${Index} ${Key}`));
   return (past?.changes ?? []).flatMap(({ Key, Index, Before }): RawEntry[] =>
     Before && isKept(Before) && wanted.has(`${Index} ${Key}`)

@@ -184,9 +184,10 @@ interface DeletedProps {
 
 /** What was deleted in a folder and the folders in it, the newest first. */
 export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.Element | null {
-  const past = usePast(prefix, { recurse: "", latest: "", facts: "" }, version);
+  const past = usePast(prefix, { recurse: "", latest: "", deleted: "", facts: "" }, version);
   if (!past) return quiet ? null : <Loading what="deleted keys" />;
-  const deletions = past.changes.filter(({ After }) => !After);
+  const deletions = past.changes;
+  const isPart = deletions.length === CHANGES_MAX;
   if (quiet && deletions.length === 0) return null;
   const columns: Column<Change>[] = [
     {
@@ -206,9 +207,9 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
         <>
           <h2>
             {plural(deletions.length, "deleted key")}{" "}
-            {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => void bringBackAll(prefix, deletions)}>Restore all</Button>}
+            {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => void bringBackAll(prefix, deletions)}>{isPart ? "Restore these" : "Restore all"}</Button>}
           </h2>
-          {past.changes.length === CHANGES_MAX && <p class="hint">Among the {formatNumber(CHANGES_MAX)} keys that were changed last.</p>}
+          {isPart && <p class="hint">These are the last {formatNumber(CHANGES_MAX)}. Others appear when these are back; <code>pyconsul kv undo</code> brings back any number at once.</p>}
           <DataTable label={`Deleted keys of ${prefix || "the root"}`} columns={columns} rows={deletions} rowKey={({ Key }) => Key} sortParameter="deleted-sort" />
         </>
       )}

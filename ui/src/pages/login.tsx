@@ -17,7 +17,7 @@ export function logOut(): void {
 /** In the header, where there is access control. */
 export function AccountButton(): JSX.Element | null {
   if (access.value !== "on") return null;
-  return <Button icon="user" onClick={() => { loginOpen.value = true; }}>{token.value && !tokenUnknown.value ? "Logged in" : "Log in"}</Button>;
+  return <Button id="account" icon="user" onClick={() => { loginOpen.value = true; }}>{token.value && !tokenUnknown.value ? "Logged in" : "Log in"}</Button>;
 }
 
 export function LoginDialog({ onClose }: { onClose: () => void }): JSX.Element {
