@@ -11,6 +11,7 @@ import pytest
 
 BENCH = Path(__file__).with_name("bench.py")
 CHURN = Path(__file__).with_name("churn.py")
+HISTORY = Path(__file__).with_name("history_rate.py")
 
 
 @pytest.mark.slow
@@ -40,3 +41,14 @@ def test_memory_is_shown() -> None:
     title, row = ended.stdout.splitlines()
     assert title.split() == ["minute", "items", "leader", "follower", "client", "busiest"]
     assert all(10 < float(size) < 200 for size in row.split()[2:5])
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("wrk"), reason="wrk is not installed")
+def test_writes_with_and_without_the_history_are_shown() -> None:
+    command = [sys.executable, str(HISTORY), "--rounds=1", "--seconds=1", "--keys=10"]
+    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert ended.returncode == 0, ended.stderr
+    title, row = ended.stdout.splitlines()
+    assert title.split()[:3] == ["keys", "without/s", "with/s"]
+    assert all(float(rate) > 0 for rate in row.split()[1:3])
