@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
+from pyconsul.local import check_http, check_http2
+from pyconsul.pem import use_pem
 from pyconsul_cli.certificates import create_authority, create_certificate
 
 
@@ -21,3 +26,28 @@ def untrusted(tmp_path: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
     return context
+
+
+@pytest.fixture
+def home_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ssl.SSLContext]:
+    """Of a server whose authority this system knows. Its certificate has no Authority Key Identifier, which Python asks
+    for from 3.13 on."""
+    authority = create_authority(10, "consul", "", "", [])
+    made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
+    full = x509.load_pem_x509_certificate(made.certificate_pem)
+    names = full.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    times = (full.not_valid_before_utc, full.not_valid_after_utc)
+    builder = x509.CertificateBuilder(full.issuer, full.subject, full.public_key(), 1, *times, [names])
+    plain = builder.sign(serialization.load_pem_private_key(authority.key_pem, None), hashes.SHA256())
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    use_pem(context, (made.key_pem + plain.public_bytes(serialization.Encoding.PEM)).decode())
+    (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    forget_authorities()
+    yield context
+    forget_authorities()
+
+
+def forget_authorities() -> None:
+    check_http._context.cache_clear()
+    check_http2._tls_context.cache_clear()

@@ -88,6 +88,12 @@ async def test_a_given_authorization_counts_more_than_the_credentials_in_the_url
     assert asked[0].lower().count(b"authorization:") == 1 and b"Bearer x" in asked[0]
 
 
+async def test_a_certificate_of_a_private_authority(home_made: ssl.SSLContext) -> None:
+    async with serving(OK + b"Content-Length: 0\r\n\r\n", context=home_made) as (address, _):
+        status, output = await run_http(CheckDefinition(http=f"https://{address}"), LONG_S)
+        assert status == PASSING, output
+
+
 async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) -> None:
     async with serving(OK + b"Content-Length: 0\r\n\r\n", context=untrusted) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"https://{address}"), LONG_S)

@@ -108,6 +108,14 @@ async def test_who_speaks_something_else_is_critical() -> None:
         assert status == CRITICAL
 
 
+async def test_a_certificate_of_a_private_authority(home_made: ssl.SSLContext) -> None:
+    home_made.set_alpn_protocols(["h2"])
+    async with serving(context=home_made) as address:
+        for run in (run_grpc, run_h2ping):
+            status, output = await run(CheckDefinition(grpc=address, grpc_use_tls=True, h2ping=address), LONG_S)
+            assert status == PASSING, output
+
+
 async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) -> None:
     untrusted.set_alpn_protocols(["h2"])
     async with serving(context=untrusted) as address:
