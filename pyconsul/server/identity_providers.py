@@ -65,7 +65,7 @@ async def _answer(url: str, authority: str, body: object, bearer: str) -> tuple[
     headers = {"Accept": "application/json"}
     if bearer:
         headers["Authorization"] = f"Bearer {bearer}"
-    context = await asyncio.to_thread(_context, authority) if url.startswith("https:") else False
+    context = await asyncio.to_thread(_context, authority)  # plain HTTP may lead on to HTTPS
     try:
         async with (
             aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context, force_close=True)) as session,

@@ -218,9 +218,9 @@ class Provider:
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                if self.path == "/moved":
+                if self.path.startswith("/moved"):
                     self.send_response(302)
-                    self.send_header("Location", "/keys")
+                    self.send_header("Location", self.path.partition("?")[2] or "/keys")
                     self.end_headers()
                 elif self.path == "/page":
                     self.reply("Please log in")
@@ -385,13 +385,25 @@ async def test_a_silent_provider_keeps_only_its_own_people_waiting(issuer: Issue
         assert all("cannot ask http://127.0.0.1:" in refused for refused in await asyncio.gather(*waiting))
 
 
-async def test_kubernetes_over_tls_by_host_and_port(issuer: Issuer) -> None:
+def over_tls(issuer: Issuer) -> tuple[Provider, str, str]:
+    """With its host and port, and the certificate of its authority."""
     authority = create_authority(1, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 1, ["k"], ["127.0.0.1"], True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     use_pem(context, (made.key_pem + made.certificate_pem).decode())
     provider = Provider(issuer, context)
-    host, ca = provider.url.removeprefix("http://"), authority.certificate_pem.decode()
+    return provider, provider.url.removeprefix("http://"), authority.certificate_pem.decode()
+
+
+async def test_no_keys_are_taken_from_a_server_with_an_unknown_authority(issuer: Issuer, provider: Provider) -> None:
+    stranger, host, _ = over_tls(issuer)
+    for url in (f"https://{host}/keys", f"HTTPS://{host}/keys", f"{provider.url}/moved?https://{host}/keys"):
+        assert "certificate verify failed" in await login(await fetching(issuer, url), issuer.token(), 500)
+    stranger.close()
+
+
+async def test_kubernetes_over_tls_by_host_and_port(issuer: Issuer) -> None:
+    provider, host, ca = over_tls(issuer)
     site = await trusting(issuer, Type="kubernetes", Config={"Host": host, "CACert": ca, "ServiceAccountJWT": "own"})
     await rule(site, BindName="${serviceaccount.name}")
     assert (await login(site, "pod"))["ServiceIdentities"] == [{"ServiceName": "web"}]
