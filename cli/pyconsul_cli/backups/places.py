@@ -6,7 +6,9 @@ import os
 import shutil
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any, BinaryIO, Protocol, TypeVar
+from urllib.parse import urlsplit
 
 from pyconsul.oserrors import go_error
 from pyconsul.storage.large_files import GentleWriter
@@ -115,9 +117,10 @@ class Bucket:
         self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self._errors = (errors.BotoCoreError, errors.ClientError, boto3.exceptions.Boto3Error)
         try:
-            self._client: Any = boto3.client(
-                "s3", region_name=region or None, endpoint_url=endpoint or None, config=_plain(endpoint)
-            )
+            connect = partial(boto3.client, "s3", region_name=region or None, endpoint_url=endpoint or None)
+            self._client: Any = connect()
+            if not _is_amazon(self._client.meta.endpoint_url):  # variables and profiles can name a store, too
+                self._client = connect(config=_plain())
         except (errors.BotoCoreError, ValueError) as error:
             raise CommandError(f"Error in the settings for {self.name}: {error}") from error
 
@@ -145,12 +148,14 @@ class Bucket:
             raise CommandError(f"Error asking {self.name}: {error}") from error
 
 
-def _plain(endpoint: str) -> Any:
+def _is_amazon(endpoint: str) -> bool:
+    return (urlsplit(endpoint).hostname or "").endswith((".amazonaws.com", ".amazonaws.com.cn", ".api.aws"))
+
+
+def _plain() -> Any:
     """Many stores refuse the checksums behind a body that boto3 adds for Amazon's own, from 1.36 on."""
     from botocore.config import Config
 
-    if not (endpoint or os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")):
-        return None
     try:
         return Config(request_checksum_calculation="when_required", response_checksum_validation="when_required")
     except TypeError:  # an older one, which adds none

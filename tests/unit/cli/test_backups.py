@@ -201,8 +201,11 @@ class PlainStore(BaseHTTPRequestHandler):
         """Nobody reads it."""
 
 
-def test_a_store_that_wants_plain_bodies(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    pytest.importorskip("boto3")
+@pytest.mark.parametrize("by_flag", [True, False], ids=["named by the flag", "named in a profile"])
+def test_a_store_that_wants_plain_bodies(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, by_flag: bool
+) -> None:
+    boto3 = pytest.importorskip("boto3")
     authority = create_authority(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
@@ -214,9 +217,13 @@ def test_a_store_that_wants_plain_bodies(run: Run, tmp_path: Path, monkeypatch: 
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.setenv(name, "test")
     monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))
-    endpoint = f"-aws-s3-endpoint=https://127.0.0.1:{store.server_port}"
+    url = f"https://127.0.0.1:{store.server_port}"
+    (tmp_path / "config").write_text("" if by_flag else f"[default]\nendpoint_url = {url}\n")
+    monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
+    monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)  # it has read the profiles already
+    endpoint = [f"-aws-s3-endpoint={url}"] if by_flag else []
     with server() as consul:
-        take = ("snapshot", "agent", f"-http-addr={consul.url}", "-interval=0", "-aws-s3-bucket=b", endpoint)
+        take = ("snapshot", "agent", f"-http-addr={consul.url}", "-interval=0", "-aws-s3-bucket=b", *endpoint)
         code, _, err = run(*take)
         assert code == 0, err
     store.shutdown()
