@@ -11,7 +11,8 @@ RUN pip install --no-cache-dir '/source[bundle]' && python3 /source/packaging/ro
 FROM $SYSTEM
 COPY --from=build /image /
 # Somebody has to take care of processes that checks leave behind, and of signals before the agent does.
-RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
+# Checks and logins by HTTPS need the public authorities, which this system does not have by itself.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates tini && rm -rf /var/lib/apt/lists/*
 RUN useradd --no-create-home --uid 8500 pyconsul \
     && install -d -o pyconsul /data
 USER pyconsul

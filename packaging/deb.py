@@ -21,6 +21,7 @@ Architecture: {architecture}
 Maintainer: The pyconsul developers <pyconsul@localhost>
 Installed-Size: {size}
 Depends: libc6 (>= 2.17)
+Recommends: ca-certificates
 Section: net
 Priority: optional
 Description: small coordination server that speaks Consul's protocols
