@@ -122,12 +122,31 @@ def test_a_first_start_that_is_killed(host: BareHost) -> None:
     ids=["full", "no programs", "read-only"],
 )
 def test_places_that_do_not_do(host: BareHost, mounts: Mapping[str, str], reason: str) -> None:
-    there = host.run(FILE, "version", mounts=mounts)
+    there = host.run(FILE, "version", mounts={"/tmp": "exec", **mounts})
     assert there.stdout.startswith("Consul v") and not there.stderr
     nowhere = host.run(FILE, "version", mounts={**ELSEWHERE, **mounts})
     assert nowhere.returncode == 1
     assert nowhere.stderr.startswith("pyconsul finds no place where it can unpack and run its ")
     assert reason in nowhere.stderr and "Traceback" not in nowhere.stderr
+
+
+def test_a_place_that_forbids_programs_later_is_tried_only_once(host: BareHost) -> None:
+    """With Debian's shell: that of BusyBox does not see what a mount forbids."""
+    dash = shutil.which("dash")
+    if dash is None:
+        pytest.skip("missing package: dash")
+    shutil.copy(dash, host.root / "bin/dash")
+    steps = f"""
+    dash {FILE} version
+    mount -o remount,noexec /var/cache
+    dash {FILE} version
+    rm -r /{PLACE}
+    dash {FILE} version
+    ls /var/cache
+    """
+    done = host.run("sh", "-ec", steps, mounts={"/var/cache": "exec", "/tmp": "exec"})
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout == host.run(FILE, "version").stdout * 3
 
 
 def test_a_file_that_is_cut_off(host: BareHost) -> None:
