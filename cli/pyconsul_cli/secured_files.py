@@ -104,7 +104,7 @@ WorkingDirectory=/etc/pyconsul.d
 ExecStartPre=+/bin/chown -R --reference=/var/lib/pyconsul/ /etc/pyconsul.d
 ExecReload=
 ExecReload=+/bin/chown -R --reference=/var/lib/pyconsul/ /etc/pyconsul.d
-ExecReload=/bin/kill -HUP $MAINPID
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 """
 
 _SHELL = """\

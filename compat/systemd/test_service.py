@@ -133,6 +133,13 @@ def test_it_comes_back(machine: Machine, number: str) -> None:
     wait_for("it has its data", lambda: machine.run("pyconsul", "kv", "get", "a") == "1\n")
 
 
+def test_it_reads_its_configuration_again(machine: Machine) -> None:
+    """Small systems, such as this one, have no program ``kill``."""
+    (machine.root / "etc/pyconsul.d/web.hcl").write_text('service { name = "web" }')
+    machine.run("systemctl", "reload", "pyconsul")
+    wait_for("it has the service", lambda: "web" in machine.run("pyconsul", "catalog", "services").split())
+
+
 def test_its_data_may_have_a_disk_of_its_own(machine: Machine) -> None:
     machine.run("systemctl", "stop", "pyconsul")
     machine.run("mount", "-t", "tmpfs", "disk", "/var/lib/private/pyconsul")

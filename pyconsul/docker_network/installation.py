@@ -47,7 +47,7 @@ X-Servers={servers}
 [Service]
 Type=notify
 ExecStart={command}
-ExecReload=/bin/kill -HUP $MAINPID
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 # Longer than it waits for the store.
 TimeoutStartSec=150s
 Restart=always
