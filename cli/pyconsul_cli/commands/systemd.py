@@ -19,13 +19,15 @@ def run(context: Context) -> int:
     unit = Path(__file__).parents[1].joinpath("pyconsul.service").read_text(encoding="utf-8")
     program = own_program()
     private = next((path for path in (program[0], os.path.realpath(program[0])) if path.startswith(HOMES)), "")
+    is_file = len(program) == 1
     if private:
+        how = f"as {PROGRAM}" if is_file else "into /opt/pyconsul (python3 -m venv /opt/pyconsul)"
         context.err(
             f"Warning: {private} is in a home directory, which the service cannot read.\n"
-            "Install pyconsul for all users, for example into /opt/pyconsul (python3 -m venv /opt/pyconsul)."
+            f"Install pyconsul for all users, for example {how}."
         )
     unit = unit.replace(PROGRAM, " ".join(program))
-    if len(program) == 1:  # a file, which root unpacks for the service's user
+    if is_file:  # root unpacks it for the service's user
         unit = unit.replace("ExecStart=", f"ExecStartPre=+{program[0]} version\nExecStart=", 1)
     context.out(unit)
     return 0

@@ -18,6 +18,8 @@ def test_the_unit_starts_this_installation(run: Run, monkeypatch: pytest.MonkeyP
     assert "\nExecStart=/opt/pyconsul/bin/python -m pyconsul_cli agent -config-dir=/etc/pyconsul.d " in unit
     monkeypatch.setattr(sys, "executable", "/root/.local/bin/python")
     assert "is in a home directory, which the service cannot read" in run("systemd")[2]
+    monkeypatch.setitem(sys._xoptions, "pyconsul", "/root/pyconsul")  # the one file, whose host may have no Python
+    assert "for example as /usr/bin/pyconsul." in run("systemd")[2]
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
