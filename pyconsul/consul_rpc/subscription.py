@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable
 from typing import Any
 
 import msgspec
 
+from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec import protobuf
+from pyconsul.codec.json import to_text
 from pyconsul.codec.protobuf import integer, sized
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
 from pyconsul.consul_rpc.health_messages import INSTANCE
-from pyconsul.errors import DecodeError
-from pyconsul.http.response import Response
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.http.response import Deferred, Response
 from pyconsul.server.backend import ReadMode
 from pyconsul.turns import Turns
 
@@ -26,6 +29,9 @@ UNKNOWN, INVALID, UNIMPLEMENTED, ABORTED = 2, 3, 12, 10
 
 EVENT_BYTES_MAX = 4 * 1024 * 1024
 """Client agents take twice as much. What changes at once has to be one event."""
+
+RIGHTS_SECONDS = 5.0
+"""Between looks at the token of a stream that waits: its agent goes on answering with what it was told."""
 
 DEREGISTERED = 1
 
@@ -82,11 +88,15 @@ class Subscription:
         self._turns = turns
         self._known: dict[Key, int] = {}
         """What was told of each instance, as a hash."""
+        self._rights: Authorizer | None = None
+        """With which the first read was answered."""
+        self._is_outdated = False
 
     async def events(self) -> AsyncIterator[bytes]:
         if self._goes_on:
             yield integer(3, 1)  # what the client agent knows from before does not count
         response, index = await self._read(0)
+        self._rights = self._rights_now()
         async for changes in self._changes(response, index):
             yield _event(index, changes)
         yield integer(1, index) + integer(2, 1)
@@ -104,10 +114,41 @@ class Subscription:
     async def _read(self, index: int) -> tuple[Response, int]:
         """Waits for a newer state than that of ``index``. Returns its index, too."""
         asked = Asked(self._endpoint, self._name, options=ReadOptions(ReadMode.STALE, index))
-        response = await response_of(self._endpoints.ask(self._turns, asked, self._secret, self._datacenter))
+        answer = self._endpoints.ask(self._turns, asked, self._secret, self._datacenter)
+        response = await (response_of(answer) if isinstance(answer, Response) else self._while_entitled(answer))
+        if self._is_outdated:
+            raise EndedError(ABORTED, "the rights of the token have changed")
         if not has_value(response):
             raise EndedError(UNKNOWN, error_of(response))
         return response, max(1, told_by(response.head)["Index"])
+
+    async def _while_entitled(self, answer: Deferred) -> Response:
+        """Waits for it, but no longer than the token has the same rights."""
+        if self._rights is None:
+            return await response_of(answer)
+        loop = asyncio.get_running_loop()
+
+        def look() -> None:
+            nonlocal timer
+            if self._rights_now() is self._rights:
+                timer = loop.call_later(RIGHTS_SECONDS, look)
+            else:
+                self._is_outdated = True
+                answer.hurry()
+
+        timer = loop.call_later(RIGHTS_SECONDS, look)
+        try:
+            return await response_of(answer)
+        finally:
+            timer.cancel()
+
+    def _rights_now(self) -> Authorizer | None:
+        """None: there is no access control, or the token is not known here."""
+        resolver = self._endpoints.api(self._turns).resolver
+        try:
+            return None if resolver is None else resolver.resolve(to_text(self._secret)).authorizer
+        except CallerError:
+            return None
 
     async def _changes(self, response: Response, index: int) -> AsyncIterator[bytes]:
         """What is not known yet, in parts."""

@@ -8,13 +8,17 @@ from typing import Any
 
 import pytest
 from consul_client import ConsulClient
+from consul_port import served_port
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import DataReceived, StreamEnded, TrailersReceived
 
 from pyconsul.codec.protobuf import integer, read, sized, text
+from pyconsul.consul_rpc import subscription
+from pyconsul.testing.local_backend import LocalBackend, tokens_of
 
 PEERINGS = "/hashicorp.consul.internal.peering.PeeringService"
+MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 PATH = "/subscribe.StateChangeSubscription/Subscribe"
 
 
@@ -111,6 +115,34 @@ async def test_all_instances_come_first_and_then_each_change(client: ConsulClien
     assert changes(event) == [(1, "n1", "web1")]
     assert event is not None
     assert event[1] > end[1]
+
+
+@pytest.mark.parametrize("change", ["policy", "no token"])
+async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
+    change: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It answers from what it was told, however long the service stays the same."""
+    monkeypatch.setattr(subscription, "RIGHTS_SECONDS", 0.01)
+    backend = LocalBackend()
+    async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
+        client = await ConsulClient.connect("127.0.0.1", port.number)
+
+        async def manage(method: str, **argument: Any) -> Any:
+            return await client.call(method, {"Token": MANAGEMENT, **argument})
+
+        policy = await manage("ACL.PolicySet", Policy={"Name": "p", "Rules": 'service "db" { policy = "read" }'})
+        token = await manage("ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
+        reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+        events = Follower(reader, writer, asked("web") + text(3, token["SecretID"]), PATH)
+        assert await events.event()
+        if change == "policy":
+            await manage("ACL.PolicySet", Policy={"ID": policy["ID"], "Name": "p", "Rules": ""})
+        else:
+            await manage("ACL.TokenDelete", TokenID=token["AccessorID"])
+        assert await events.event() is None
+        assert events.trailers["grpc-status"] == str(subscription.ABORTED)
+        writer.close()
+        await client.close()
 
 
 async def test_who_comes_back_gets_all_again(client: ConsulClient, follow: Follow) -> None:
