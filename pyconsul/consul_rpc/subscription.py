@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -30,8 +31,8 @@ UNKNOWN, INVALID, UNIMPLEMENTED, ABORTED = 2, 3, 12, 10
 EVENT_BYTES_MAX = 4 * 1024 * 1024
 """Client agents take twice as much. What changes at once has to be one event."""
 
-RIGHTS_SECONDS = 5.0
-"""Between looks at the token of a stream that waits: its agent goes on answering with what it was told."""
+LOOK_SECONDS = 5.0
+"""Between looks for what wakes no read, other rights and a restored snapshot: agents answer from what they know."""
 
 DEREGISTERED = 1
 
@@ -88,7 +89,7 @@ class Subscription:
         self._turns = turns
         self._known: dict[Key, int] = {}
         """What was told of each instance, as a hash."""
-        self._rights: Authorizer | None = None
+        self._basis: tuple[object, Authorizer | None] | None = None
         """With which the first read was answered."""
         self._is_outdated = False
 
@@ -96,7 +97,7 @@ class Subscription:
         if self._goes_on:
             yield integer(3, 1)  # what the client agent knows from before does not count
         response, index = await self._read(0)
-        self._rights = self._rights_now()
+        self._basis = self._basis_now()
         async for changes in self._changes(response, index):
             yield _event(index, changes)
         yield integer(1, index) + integer(2, 1)
@@ -115,40 +116,40 @@ class Subscription:
         """Waits for a newer state than that of ``index``. Returns its index, too."""
         asked = Asked(self._endpoint, self._name, options=ReadOptions(ReadMode.STALE, index))
         answer = self._endpoints.ask(self._turns, asked, self._secret, self._datacenter)
-        response = await (response_of(answer) if isinstance(answer, Response) else self._while_entitled(answer))
+        response = await (response_of(answer) if isinstance(answer, Response) else self._while_valid(answer))
         if self._is_outdated:
-            raise EndedError(ABORTED, "the rights of the token have changed")
+            raise EndedError(ABORTED, "the rights of the token have changed, or the state was replaced")
         if not has_value(response):
             raise EndedError(UNKNOWN, error_of(response))
         return response, max(1, told_by(response.head)["Index"])
 
-    async def _while_entitled(self, answer: Deferred) -> Response:
-        """Waits for it, but no longer than the token has the same rights."""
-        if self._rights is None:
+    async def _while_valid(self, answer: Deferred) -> Response:
+        """Waits for it, but no longer than what was told holds."""
+        if self._basis is None:
             return await response_of(answer)
         loop = asyncio.get_running_loop()
 
         def look() -> None:
             nonlocal timer
-            if self._rights_now() is self._rights:
-                timer = loop.call_later(RIGHTS_SECONDS, look)
+            if self._basis_now() == self._basis:
+                timer = loop.call_later(LOOK_SECONDS, look)
             else:
                 self._is_outdated = True
                 answer.hurry()
 
-        timer = loop.call_later(RIGHTS_SECONDS, look)
+        timer = loop.call_later(LOOK_SECONDS, look)
         try:
             return await response_of(answer)
         finally:
             timer.cancel()
 
-    def _rights_now(self) -> Authorizer | None:
-        """None: there is no access control, or the token is not known here."""
-        resolver = self._endpoints.api(self._turns).resolver
-        try:
-            return None if resolver is None else resolver.resolve(to_text(self._secret)).authorizer
-        except CallerError:
-            return None
+    def _basis_now(self) -> tuple[object, Authorizer | None]:
+        """The epoch of the state, and the rights of the token if it needs some and is known here."""
+        api, rights = self._endpoints.api(self._turns), None
+        if api.resolver is not None:
+            with suppress(CallerError):
+                rights = api.resolver.resolve(to_text(self._secret)).authorizer
+        return api.consensus.store.epoch, rights
 
     async def _changes(self, response: Response, index: int) -> AsyncIterator[bytes]:
         """What is not known yet, in parts."""

@@ -122,7 +122,7 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
     change: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It answers from what it was told, however long the service stays the same."""
-    monkeypatch.setattr(subscription, "RIGHTS_SECONDS", 0.01)
+    monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
     backend = LocalBackend()
     async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
         client = await ConsulClient.connect("127.0.0.1", port.number)
@@ -143,6 +143,22 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
         assert events.trailers["grpc-status"] == str(subscription.ABORTED)
         writer.close()
         await client.close()
+
+
+async def test_an_agent_begins_anew_when_an_older_state_is_restored(
+    port: Any, client: ConsulClient, follow: Follow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its indexes are lower, so reads go on waiting."""
+    monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
+    machine = port.backend.consensus.machine
+    older = list(machine.snapshot())
+    await register(client, "n1")
+    events = await follow(asked("web"))
+    assert changes(await events.event()) == [(0, "n1", "web1")]
+    assert await events.event()
+    machine.restore(older)
+    assert await events.event() is None
+    assert events.trailers["grpc-status"] == str(subscription.ABORTED)
 
 
 async def test_who_comes_back_gets_all_again(client: ConsulClient, follow: Follow) -> None:
