@@ -138,21 +138,24 @@ class _Connection(Dialled):
 
 async def save(neighbours: Neighbours, datacenter: str, secret: str, stale: bool) -> Response:
     """The archive, as fast as it is read. Raises CallerError or RpcError."""
-    connection, rest = await _begin(neighbours, datacenter, {"Token": secret, "AllowStale": stale, "Op": SAVE}, None)
-    return StreamedResponse(pieces=_pieces(connection, rest), head=HEAD)
+    request = {"Token": secret, "AllowStale": stale, "Op": SAVE}
+    connection, told, rest = await _begin(neighbours, datacenter, request, None)
+    index = told.get("Index")
+    head = b"X-Consul-Index: %d\r\n" % index if isinstance(index, int) else b""
+    return StreamedResponse(pieces=_pieces(connection, rest), head=HEAD + head)
 
 
 async def restore(neighbours: Neighbours, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
     """Replaces the state there. Raises CallerError or RpcError."""
-    connection, _ = await _begin(neighbours, datacenter, {"Token": secret, "Op": RESTORE}, archive)
+    connection, _, _ = await _begin(neighbours, datacenter, {"Token": secret, "Op": RESTORE}, archive)
     connection.close()
     return Response(200)
 
 
 async def _begin(
     neighbours: Neighbours, datacenter: str, request: dict[str, Any], archive: AsyncIterator[bytes] | None
-) -> tuple[_Connection, bytes]:
-    """The connection after the server's answer, and what came behind that."""
+) -> tuple[_Connection, dict[str, Any], bytes]:
+    """The connection, the server's answer, and what came behind that."""
     server = neighbours.servers(datacenter).current
     assert server is not None
     connection = await neighbours.reach(server, _Connection)
@@ -172,7 +175,7 @@ async def _begin(
     if told.get("Error"):
         connection.close()
         raise refusal(str(told["Error"]))
-    return connection, rest
+    return connection, told, rest
 
 
 async def _told(connection: _Connection) -> tuple[dict[str, Any], bytes]:

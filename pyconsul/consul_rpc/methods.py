@@ -693,7 +693,7 @@ METHODS: dict[str, Method] = {
     "Operator.ServerHealth": read("/v1/operator/autopilot/health", "", field=None, shape=shapes.server_health),
     "Internal.KeyringOperation": Method(_keyring, "Responses", same, False),
     "Operator.AutopilotSetConfiguration": write(_set_autopilot),
-    "Operator.Usage": read("/v1/operator/usage", "", field=None),
+    "Operator.Usage": read("/v1/operator/usage", "", flag("global", "Global"), field=None),
     "Operator.RaftRemovePeerByAddress": _operator("DELETE", "raft/peer", text("address", "Address")),
     "Operator.TransferLeader": _operator("PUT", "raft/transfer-leader", text("id", "ID"), shape=same),
     "Operator.RaftRemovePeerByID": _operator("DELETE", "raft/peer", text("id", "ID")),

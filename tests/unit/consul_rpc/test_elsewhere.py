@@ -21,8 +21,10 @@ from pyconsul.api.own_requests import response_of
 from pyconsul.api.routes import ROUTES
 from pyconsul.clock import seeded_random
 from pyconsul.consul_rpc import shown
+from pyconsul.consul_rpc.argument import Argument
 from pyconsul.consul_rpc.elsewhere import WAYS, Elsewhere, Way
-from pyconsul.consul_rpc.endpoints import ENDPOINTS
+from pyconsul.consul_rpc.endpoints import ENDPOINTS, told_by
+from pyconsul.consul_rpc.methods import METHODS
 from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip_pool.server_tags import ServerInfo
@@ -139,11 +141,17 @@ async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[Server, Ser
     await near.ask("PUT", "/v1/kv/a", b"old")
     archive = await near.ask("GET", "/v1/snapshot")
     assert archive.body.startswith(b"\x1f\x8b")
+    assert told_by(archive.head)["Index"] > 0
     await near.ask("PUT", "/v1/kv/a", b"new")
     assert (await near.ask("PUT", "/v1/snapshot", archive.body)).status == 200
     assert (await near.ask("GET", "/v1/kv/a?raw")).body == b"old"
     refused = await near.ask("PUT", "/v1/snapshot", b"no archive")
     assert refused.status == 500
+
+
+def test_an_agent_of_consul_can_ask_for_the_usage_of_all_datacenters() -> None:
+    asked = [METHODS["Operator.Usage"].ask(Argument({"Global": wanted})).query for wanted in (True, False)]
+    assert asked == [(("global", "true"),), ()]
 
 
 async def test_addresses_of_nodes_are_those_of_the_wan_if_they_are_translated(servers: tuple[Server, Server]) -> None:
