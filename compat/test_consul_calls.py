@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import re
 import sys
 from pathlib import Path
+
+import pytest
 
 HERE = Path(__file__).parent
 sys.path[:0] = [str(HERE / "consul_calls"), str(HERE.parent / "tests/unit/consul_rpc")]
 
+import captured  # noqa: E402
 from consul_client import ConsulClient  # noqa: E402
 from consul_port import served_port  # noqa: E402
 from conversation import STEPS, differences, play  # noqa: E402
@@ -17,8 +22,25 @@ from pyconsul.consul_rpc.argument import Argument  # noqa: E402
 from pyconsul.consul_rpc.auto_encrypt import WITHOUT_CERTIFICATE  # noqa: E402
 from pyconsul.consul_rpc.methods import METHODS  # noqa: E402
 from pyconsul.consul_rpc.own import own_answer  # noqa: E402
+from pyconsul.testing.processes import CLOCK, POLL_EVERY_S, PYCONSUL  # noqa: E402
 
 RECORDED = [json.loads(line) for line in (HERE / "consul_calls/consul.jsonl").read_text().splitlines()]
+COPIED_S = 15.0
+"""Coordinates are stored a little later, and so is what another datacenter copies."""
+KNOWN = {
+    "Failed to parse ACL rules.*Failed to parse|expression evaluator.*expression evaluator": "other words of parsers",
+    "No such ACL role.*No such ACL policy": "of two mistakes, either is told",
+    "no longer allowed.*no longer allowed|PolicyResolve.*ACL not found.*ACL not found": "agents look for these words",
+    r"TokenRead\.SourceDatacenter|Configuration\.ResultsFiltered|^PreparedQuery\.Apply: 'ID' in Consul, here ''|"
+    r"^ConfigEntry\.List.*'jwt-provider' in Consul, here ''": "agents do not use it in these answers",
+    r"^ConnectCA\.Sign\.": "the request names another trust domain: our certificate has this cluster's",
+    r"^KVS.*/w==' in Consul": "a key that is no UTF-8 is as the agent's JSON would show it",
+    r"^Coordinate\.List": "servers have a coordinate sooner or later",
+    "grpc_tls_port": "our servers have no such port",
+    r"^FederationState\.": "Consul asks none who lacks the tag ft_fs in the WAN pool",
+    r"^Status\.RaftStats": "only servers of one cluster ask each other",
+}
+"""Differences that remain, with the reason."""
 
 
 async def test_an_agent_of_consul_reads_what_it_would_read_from_consul() -> None:
@@ -33,6 +55,29 @@ async def test_an_agent_of_consul_reads_what_it_would_read_from_consul() -> None
         for difference in differences(theirs, ours)
     ]
     assert found == [], "\n".join(found)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", captured.SETTINGS)
+async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Path) -> None:
+    found, deadline = [], 0.0
+    with captured.servers(name, tmp_path, PYCONSUL) as servers:
+        client = await ConsulClient.connect(servers[-1].address, 8300)
+        player = captured.Player(client, servers[-1].address)
+        for number, line in enumerate(captured.load(name), 1):
+            while True:
+                told = (f"{line['method']}{each}" for each in differences(line["answer"], await player.play(line)))
+                new = [each for each in told if not any(re.search(known, each) for known in KNOWN)]
+                if not new or not captured.is_read(line):
+                    break
+                deadline = deadline or CLOCK.monotonic() + COPIED_S
+                if CLOCK.monotonic() > deadline:
+                    break
+                await asyncio.sleep(POLL_EVERY_S)
+            found += [f"line {number}, {each}" for each in new]
+        await client.close()
+    assert found == [], "\n".join(found)
+    assert not any("Traceback" in server.log() for server in servers)
 
 
 def test_there_is_an_answer_to_each_method_that_an_agent_calls() -> None:

@@ -249,7 +249,7 @@ _VIRTUAL = ("consul-virtual", "AutoVirtualIPs")
 """Addresses for transparent proxies, which our servers do not assign."""
 
 
-_NO_TIME = ["AQAAAAAAAAAAAAAAAP//"]
+NO_TIME = ["AQAAAAAAAAAAAAAAAP//"]
 
 
 def differences(theirs: Any, ours: Any, place: str = "") -> Iterator[str]:
@@ -267,7 +267,7 @@ def differences(theirs: Any, ours: Any, place: str = "") -> Iterator[str]:
             yield from differences(their, our, f"{place}[{at}]")
     elif isinstance(theirs, dict) and ours is None:
         yield from differences(theirs, {}, place)
-    elif theirs == _NO_TIME and ours is None:
+    elif theirs == NO_TIME and ours is None:
         return
     elif (theirs or ours) and _comparable(theirs) != _comparable(ours):
         yield f"{place}: {theirs!r} in Consul, here {ours!r}"

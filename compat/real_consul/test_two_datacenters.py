@@ -51,6 +51,8 @@ def test_they_share_rights_entries_and_the_root(
         return start("-hcl", settings + TLS.format(folder=tmp_path / "tls", dc=dc), *more, real=real)
 
     first = server("dc1", primary_is_real)
+    early = "/v1/connect/intentions/exact?source=early&destination=db"
+    wait_for("it has an intention", lambda: first.request("PUT", early, b'{"Action": "allow"}').status == 200)
     second = server("dc2", not primary_is_real, f"-retry-join-wan={first.address}")
 
     def ask(method: str, path: str, body: Any = None, at: AgentProcess = second, token: str | None = None) -> Any:
@@ -71,7 +73,10 @@ def test_they_share_rights_entries_and_the_root(
     assert ask("PUT", "/v1/kv/job/a", 2, at=first, token=shared)
     assert first.request("PUT", "/v1/kv/job/a", b"3", token=local).status == 403
     wait_for("the entry is copied", lambda: ask("GET", "/v1/config/service-resolver/web")["ConnectTimeout"] == "7s")
-    wait_for("the intention is copied", lambda: ask("GET", "/v1/connect/intentions")[0]["SourceName"] == "api")
+    wait_for(
+        "the intentions are copied",
+        lambda: {each["SourceName"] for each in ask("GET", "/v1/connect/intentions")} == {"api", "early"},
+    )
 
     # a service of the secondary shows a certificate that the primary's root leads to
     leaf = wait_for("there is a certificate", lambda: ask("GET", "/v1/agent/connect/ca/leaf/web"))

@@ -36,6 +36,8 @@ ENDPOINTS = {
 }
 
 _meta = re.compile(rb"X-Consul-(Index|Knownleader|Lastcontact|Results-Filtered-By-Acls): (\w+)\r\n", re.IGNORECASE)
+_NOTHING_TO_DELETE = re.compile(r"Cannot find (.+) to delete")
+"""Words of agents, which they say with 404 when a server has used others."""
 _MS = 1_000_000
 _rows = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
@@ -132,7 +134,10 @@ def has_value(response: Response) -> bool:
 
 def error_of(response: Response) -> str:
     """Why there is no value. That it was a call that failed, client agents say by themselves."""
-    return to_text(response.body).removeprefix(FORWARDED_PREFIX) or f"status {response.status}"
+    text = to_text(response.body).removeprefix(FORWARDED_PREFIX)
+    if missing := _NOTHING_TO_DELETE.fullmatch(text):
+        return f"{missing[1]} does not exist: ACL not found"
+    return text or f"status {response.status}"
 
 
 def told_by(head: bytes) -> dict[str, Any]:

@@ -69,6 +69,14 @@ async def sign_intermediate(api: Api, given: Argument) -> Any:
     return await api.backend.authority.certify_signer(given.text("CSR"))
 
 
+async def former_intentions(api: Api, given: Argument) -> Any:
+    """Those that are not in config entries. A new secondary datacenter of Consul uses no intentions until its primary
+    has none of these, and until it has copied the config entries up to this index."""
+    check_enabled(api)
+    await api.consensus.read(ReadMode.DEFAULT)
+    return {**_told(api), "Index": api.consensus.store.config_entries.index, "Intentions": [], "DataOrigin": "legacy"}
+
+
 def issued(found: Certificate) -> dict[str, Any]:
     """What a certificate for whomever has."""
     return {
@@ -99,14 +107,14 @@ async def read_token(api: Api, given: Argument) -> Any:
 
 async def resolve_policies(api: Api, given: Argument) -> Any:
     """Those of the token that asks."""
-    token = await _token(api, given, given.text("Token"))
+    token = await _token(api, given, given.text("Token") or ANONYMOUS_SECRET)
     found = _wanted(api.consensus.store.acl.policies_of(token), given.texts("PolicyIDs"))
     return {**_told(api), "Policies": _POLICIES([show_policy(policy) for policy in found])}
 
 
 async def resolve_roles(api: Api, given: Argument) -> Any:
     """Those of the token that asks."""
-    token = await _token(api, given, given.text("Token"))
+    token = await _token(api, given, given.text("Token") or ANONYMOUS_SECRET)
     acl = api.consensus.store.acl
     roles = [role for role in map(acl.roles.get, token.roles) if role is not None]
     return {**_told(api), "Roles": _ROLES([show_role(acl, role) for role in _wanted(roles, given.texts("RoleIDs"))])}
@@ -150,7 +158,7 @@ async def request(api: Api, given: Argument) -> Any:
 
 async def _token(api: Api, given: Argument, secret: str) -> Token:
     await api.consensus.read(ReadMode.STALE if given.flag("AllowStale") else ReadMode.DEFAULT)
-    token = api.consensus.store.acl.tokens.get(secret or ANONYMOUS_SECRET)
+    token = api.consensus.store.acl.tokens.get(secret)
     return existing(token, int(api.clock.wall() * SECOND))
 
 
@@ -184,4 +192,6 @@ def own_answer(method: str, given: Argument) -> Answer | None:
         return keyring_of_datacenter
     if method == "ACL.TokenRead" and given.text("TokenIDType") == "secret":
         return read_token
+    if method == "Intention.List" and given.flag("Legacy"):
+        return former_intentions
     return _OWN.get(method)

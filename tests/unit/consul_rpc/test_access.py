@@ -94,6 +94,18 @@ async def test_tokens_are_cloned_and_asked_about(endpoints: Endpoints) -> None:
     assert await ask(answers, "ACL.Authorize", clone["SecretID"], Requests=[question]) == [{**question, "Allow": False}]
 
 
+async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: Endpoints) -> None:
+    """A new secondary datacenter of Consul uses no intentions as long as its primary has such."""
+    answers = Answers(endpoints)
+    await ask(
+        answers, "Intention.Apply", Op="upsert", Intention={"SourceName": "a", "DestinationName": "b", "Action": "deny"}
+    )
+    now, former = await ask(answers, "Intention.List"), await ask(answers, "Intention.List", Legacy=True)
+    assert len(now["Intentions"]) == 1
+    assert (former["Intentions"], former["DataOrigin"]) == ([], "legacy")
+    assert former["Index"] == now["Index"], "it waits until it has the config entries up to there"
+
+
 async def test_rights_are_those_of_the_endpoints(endpoints: Endpoints) -> None:
     answers = Answers(endpoints)
     assert "lacks permission 'key:write'" in await ask(answers, "KVS.Apply", "", Op="set", DirEnt={"Key": "a"})
