@@ -128,6 +128,7 @@ class Subscription:
         if self._basis is None:
             return await response_of(answer)
         loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
 
         def look() -> None:
             nonlocal timer
