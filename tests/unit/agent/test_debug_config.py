@@ -81,5 +81,5 @@ def test_what_is_no_secret_is_told() -> None:
 
 def test_collectors_find_out_whether_there_are_metrics_for_prometheus() -> None:
     for more, expiration in (((), "0s"), (("-hcl", 'telemetry { prometheus_retention_time = "10m" }'), "10m0s")):
-        telemetry = debug_config(load(["-data-dir=x", *more]), "id")["Telemetry"]
+        telemetry = debug_config(load(["-data-dir=x", "-bind=127.0.0.1", *more]), "id")["Telemetry"]
         assert (telemetry["MetricsPrefix"], telemetry["PrometheusOpts"]["Expiration"]) == ("consul", expiration)

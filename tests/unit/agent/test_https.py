@@ -311,7 +311,7 @@ async def ask_socket(path: Path) -> bytes:
 async def test_unix_sockets_belong_to_whom_they_are_given(tmp_path: Path) -> None:
     path = tmp_path / "consul.sock"
     path.write_text("left by somebody else")
-    argv = ["-data-dir=x", "-hcl", f'addresses {{ http = "unix://{path}" }}']
+    argv = ["-data-dir=x", "-bind=127.0.0.1", "-hcl", f'addresses {{ http = "unix://{path}" }}']
     server = await local_server()
     addresses = HttpAddresses(server, logging.getLogger("test"))
     await addresses.open(load([*argv, "-hcl", f'unix_sockets {{ mode = "0620" group = "{os.getgid()}" }}']))
