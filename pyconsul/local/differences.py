@@ -69,22 +69,32 @@ def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
     The node comes last. If it is refused, because another node has its name, its services and checks are written all
     the same.
     """
-    for service_id in state.removed_services:
+    if (service_id := _one_of(state.removed_services)) is not None:
         return Deregister(state.node, service_id=service_id)
-    for check_id in state.removed_checks:
+    if (check_id := _one_of(state.removed_checks)) is not None:
         return Deregister(state.node, check_id=check_id)
-    for service_id in state.dirty_services:
+    if (service_id := _one_of(state.dirty_services)) is not None:
         checks = [
             check.record
             for check in state.checks_of(service_id)
             if check.record.check_id in state.dirty_checks and not check.definition.secret
         ]  # fmt: skip
         return Register(node, state.services[service_id], checks, skip_node_update=True)
-    for check_id in state.dirty_checks:
+    if (check_id := _one_of(state.dirty_checks)) is not None:
         check = state.checks[check_id]
         service = None if check.definition.secret else state.services.get(check.record.service_id)
         return Register(node, service, [check.record], skip_node_update=True)
     return Register(node) if state.dirty_node else None
+
+
+def _one_of(marked: set[str]) -> str | None:
+    """Any of them. A set stays as large as it once was: iterating searches all of it, ``pop`` goes on where it was."""
+    if not marked:
+        marked.clear()  # which makes it small again
+        return None
+    found = marked.pop()
+    marked.add(found)
+    return found
 
 
 def given_secret(state: LocalState, command: Register) -> str:

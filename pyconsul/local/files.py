@@ -10,6 +10,7 @@ those who go back, but for what is deregistered.
 from __future__ import annotations
 
 import hashlib
+import math
 import re
 from pathlib import Path
 from typing import TypeVar
@@ -19,7 +20,7 @@ import msgspec
 from pyconsul.errors import DecodeError, StorageError
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.records.catalog import Service
-from pyconsul.storage.files import Files, Guard, read_part, replace_file
+from pyconsul.storage.files import Files, Guard, amend_file, read_part, replace_file
 
 FILE_BYTES_MAX = 1_048_576
 FORMAT = 1
@@ -55,7 +56,7 @@ class SavedCheck(msgspec.Struct):
 
 
 class SavedReport(msgspec.Struct):
-    """The last report of a TTL check. ``until``: when its TTL expires, in seconds since 1970."""
+    """The last report of a TTL check. ``until``: when its TTL expires, in whole seconds since 1970."""
 
     check_id: str
     status: str
@@ -91,7 +92,11 @@ class LocalFiles:
         return {each.check_id: each for each in self._read_all(self._reports, SavedReport)}
 
     def save_report(self, report: SavedReport) -> None:
-        self._write(self._reports, report.check_id, msgspec.json.encode(report))
+        """Most reports repeat the one before. Then only the digits of its time change, and nobody waits for a sync."""
+        data = msgspec.json.encode(msgspec.structs.replace(report, until=float(math.ceil(report.until))))
+        path = self._reports / _name(report.check_id)
+        if not amend_file(self._files, self._guard, path, data, data.rindex(b'"until":')):
+            replace_file(self._files, self._guard, path, data)
 
     def remove_report(self, check_id: str) -> None:
         self._remove(self._reports, check_id)

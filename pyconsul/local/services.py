@@ -81,15 +81,15 @@ class LocalServices:
         self.state.secrets.update(await in_order(self._files.load_secrets))
         self._reports = await in_order(self._files.load_reports)
         now = self._clock.monotonic()
-        for service in services:
+        async for service in in_steps(services):
             self.state.add_service(msgspec.structs.replace(service, node=self.state.node), (), now)
-        self._restore_checks(now)
+        await self._restore_checks(now)
         self.state.forget_changes()  # the first comparison with the catalog tells what it lacks
 
-    def _restore_checks(self, now: float) -> None:
+    async def _restore_checks(self, now: float) -> None:
         """Restores the stored checks whose service is there. The others wait."""
         stored, self._waiting = self._waiting, []
-        for saved in stored:
+        async for saved in in_steps(stored):
             definition = saved.definition
             if definition.service_id and definition.service_id not in self.state.services:
                 self._waiting.append(saved)
@@ -121,9 +121,9 @@ class LocalServices:
             service_ids = {service.id for service, _ in services}
             old = self._configured_services - service_ids
             refuse_strays(checks, (self.state.services.keys() - old) | service_ids)
-            every = [*(check for _, own in services for check in own), *checks]
-            check_ids = {check.check_id for check in every}
-            before = {check_id: check.record for check_id, check in self.state.checks.items()}
+            every = [*[check async for _, own in in_steps(services) for check in own], *checks]
+            check_ids = {check.check_id async for check in in_steps(every)}
+            before = {name: check.record async for name, check in in_steps(list(self.state.checks.items()))}
             gone_checks = self._configured_checks - check_ids
             async for service_id in in_steps(old):
                 gone_checks.update(self.state.remove_service(service_id) or ())
@@ -134,7 +134,7 @@ class LocalServices:
                 self.state.secrets[service.id] = (secrets or {}).get(service.id, "")
                 warn_of_names(service, self._logger)
                 self.state.add_service(service, (), now)
-            self._restore_checks(now)
+            await self._restore_checks(now)
             new = check_ids - self.state.checks.keys()
             async for check in in_steps(every):
                 self.state.add_check(check, now)
@@ -143,10 +143,13 @@ class LocalServices:
                 if check_id in before:  # its service has another ID now
                     self.state.restore_status(made, before[check_id].status, before[check_id].output)
                 self._restore_report(made)
+            come_or_gone = service_ids ^ self._configured_services
+            gone_checks |= check_ids - self._configured_checks  # their files, if they were registered over HTTP
             self._configured_services, self._configured_checks = service_ids, check_ids
+            await self._follow(check_ids)
             stale = {*self._reports, *(saved.definition.check_id for saved in self._waiting)} - self.state.checks.keys()
             self._reports, self._waiting = {}, []
-            await self._save((), (), sorted(service_ids | old), sorted(check_ids | gone_checks | stale))
+            await self._save((), (), list(come_or_gone), gone_checks | stale)
         if self._task is not None:
             await self.sync.write_changes()
 
@@ -164,14 +167,13 @@ class LocalServices:
         """Starts the timers and the regular comparison with the catalog."""
         self.sync.due_at = self._clock.monotonic()
         self._task = asyncio.get_running_loop().create_task(self._run())
-        self._runner.follow(self.state.checks, self.state.checks)
 
     async def stop(self) -> None:
-        await self._runner.close()
         if self._task is not None:
             self._task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await self._task
+        await self._runner.close()
 
     # Changes: each returns when the catalog has it, or when it had to be put off
 
@@ -301,7 +303,14 @@ class LocalServices:
 
     # Inside
 
+    async def _follow(self, check_ids: Iterable[str]) -> None:
+        """Once the agent runs: has these checks run as they are defined, or end if they are gone."""
+        if self._task is not None:
+            async for check_id in in_steps(check_ids):
+                self._runner.follow(self.state.checks, [check_id])
+
     async def _run(self) -> None:
+        await self._follow(list(self.state.checks))
         while True:
             self._wake.clear()
             with errors_logged(self._logger, "failed to update the services of this agent"):
@@ -343,8 +352,7 @@ class LocalServices:
         gone_checks: Iterable[str],
     ) -> None:  # fmt: skip
         checks, gone_checks = list(checks), list(gone_checks)
-        if self._task is not None:
-            self._runner.follow(self.state.checks, [*checks, *gone_checks])
+        await self._follow([*checks, *gone_checks])
         files = self._files
         if files is None:
             return

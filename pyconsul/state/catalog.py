@@ -273,7 +273,7 @@ class Catalog:
 
     def node_services_moved(self, node: str, index: int) -> None:
         """Something changed for all instances on the node: updates the index of all reads that show them."""
-        for service in self.services_of_node(node):
+        for service in {(each.service, connect_name(each)): each for each in self.services_of_node(node)}.values():
             self.service_moved(service, index)
 
     def service_lost(self, service: Service, index: int) -> None:

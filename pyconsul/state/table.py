@@ -75,8 +75,7 @@ class Table(Generic[K, V]):
 
     def range(self, low: K, high: K) -> Iterator[V]:
         """Rows with ``low`` <= key < ``high``, sorted. Do not change the table while iterating."""
-        for key in self._rows.irange(low, high, inclusive=(True, False)):
-            yield self._rows[key]
+        return map(self._rows.__getitem__, self._rows.irange(low, high, inclusive=(True, False)))
 
     def find(self, index: str, value: Hashable) -> list[V]:
         """Rows with this value in a secondary index, sorted by primary key."""

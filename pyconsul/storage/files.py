@@ -249,6 +249,27 @@ def replace_file(files: Files, guard: Guard, path: Path, data: bytes) -> None:
         files.sync_dir(path.parent)
 
 
+def amend_file(files: Files, guard: Guard, path: Path, data: bytes, same: int) -> bool:
+    """Writes ``data`` over a file that is as long and has the ``same`` first bytes, without waiting for the disk.
+
+    After a power cut, each of the other bytes may be the old one. Returns False, and writes nothing, if there is no
+    such file. Raises StorageError or DiskFullError.
+    """
+    with guard.change("write", path):
+        try:
+            handle = files.open(path)
+        except FileNotFoundError:
+            return False
+        try:
+            old = files.read(handle, len(data) + 1, 0)
+            if len(old) != len(data) or old[:same] != data[:same]:
+                return False
+            write_all(files, handle, data[same:], same)
+            return True
+        finally:
+            files.close(handle)
+
+
 def write_all(files: Files, handle: int, data: bytes, offset: int) -> None:
     """Writes everything, however many calls that takes. Raises ``OSError``."""
     done = files.write(handle, data, offset)

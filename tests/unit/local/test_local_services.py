@@ -621,24 +621,6 @@ async def test_a_check_that_a_reload_takes_away_ends() -> None:
         await here.stop()
 
 
-async def test_others_come_between_while_many_services_are_configured() -> None:
-    here, turns = local(Replicated()), 0
-
-    async def other() -> None:
-        nonlocal turns
-        while True:
-            turns += 1
-            await asyncio.sleep(0)
-
-    task = asyncio.create_task(other())
-    many = [(service(f"web{number}"), [ttl(f"c{number}", service_id=f"web{number}")]) for number in range(1000)]
-    await here.configure(many, [])
-    configured = turns
-    await here.sync.compare()
-    task.cancel()
-    assert configured >= 10 and turns - configured >= 10
-
-
 def test_a_damaged_file_is_told(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     files.save_service(service())

@@ -1,0 +1,113 @@
+"""What an agent with thousands of services does in steps, and what it leaves out."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from itertools import pairwise
+
+import pytest
+
+from pyconsul.clock import SystemClock, seeded_random
+from pyconsul.codec.duration import SECOND
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.files import LocalFiles, SavedReport
+from pyconsul.local.services import LocalServices
+from pyconsul.local.state import LocalState
+from pyconsul.records.catalog import CRITICAL, PASSING, Node, Service
+from pyconsul.storage.files import Files
+from pyconsul.testing.local_backend import LocalBackend
+
+MANY = 1000
+NODE = Node("", "here", "127.0.0.1", "dc1")
+
+
+def local(files=None):
+    backend, random = LocalBackend(), seeded_random(1)
+    logger = logging.getLogger("agent")
+    state = LocalState(NODE.node, random)
+    return LocalServices(state, lambda: backend.consensus, lambda: NODE, SystemClock(), random, logger, files, False)
+
+
+def many(count=MANY, **check):
+    names = [f"web{number}" for number in range(count)]
+    return [
+        (
+            Service(node=NODE.node, id=name, service=name),
+            [CheckDefinition(check_id=name, name=name, service_id=name, **check)],
+        )
+        for name in names
+    ]
+
+
+@asynccontextmanager
+async def turns() -> AsyncIterator[list[set[asyncio.Task]]]:
+    """The tasks that there are in each turn that others get meanwhile."""
+    seen = [asyncio.all_tasks()]
+
+    async def other():
+        while True:
+            seen.append(asyncio.all_tasks())
+            await asyncio.sleep(0)
+
+    task = asyncio.create_task(other())
+    yield seen
+    task.cancel()
+    seen.append(asyncio.all_tasks())
+
+
+async def test_others_come_between_while_many_services_are_configured_and_compared():
+    here = local()
+    async with turns() as configuring:
+        await here.configure(many(ttl_ns=10 * SECOND), [])
+    async with turns() as comparing:
+        await here.sync.compare()
+    assert len(configuring) > 10 and len(comparing) > 10
+
+
+async def test_checks_begin_to_run_some_at_a_time():
+    here, never = local(), 10**9 * SECOND
+    await here.configure(many(tcp="127.0.0.1:1", interval_ns=never), [])
+    async with turns() as seen, asyncio.timeout(60):
+        here.start()
+        while len(asyncio.all_tasks()) < MANY:
+            await asyncio.sleep(0)
+        await here.configure(many(tcp="127.0.0.1:1", interval_ns=2 * never), [])
+    await here.stop()
+    new = [len(after - before) for before, after in pairwise(seen)]
+    assert sum(new) >= 2 * MANY and max(new) < MANY / 2
+
+
+async def test_a_reload_looks_only_for_the_files_of_what_comes_or_goes(tmp_path, monkeypatch):
+    files, removed = LocalFiles(tmp_path), []
+    here = local(files)
+    await here.configure(many(3, ttl_ns=SECOND), [])
+    for kind in ("service", "check"):
+        monkeypatch.setattr(files, f"remove_{kind}", removed.append)
+    await here.configure(many(4, ttl_ns=SECOND)[1:], [])
+    assert sorted(removed) == ["web0", "web0", "web3", "web3"]
+
+
+async def test_a_change_is_not_looked_for_where_thousands_were_before():
+    here = local()
+    await here.configure(many(ttl_ns=SECOND), [])
+    assert await here.sync.compare()
+    assert {sys.getsizeof(each) for each in (here.state.dirty_services, here.state.dirty_checks)} == {
+        sys.getsizeof(set())
+    }
+
+
+@pytest.mark.parametrize(
+    ("status", "output", "waits"),
+    [(PASSING, "good", False), (PASSING, "fine", True), (CRITICAL, "good", True), (PASSING, "", True)],
+)
+def test_only_a_report_with_news_waits_for_the_disk(tmp_path, monkeypatch, status, output, waits):
+    files, synced = LocalFiles(tmp_path), []
+    files.save_report(SavedReport("c", PASSING, "good", 1_800_000_000.125))
+    monkeypatch.setattr(Files, "sync", lambda _, handle: synced.append(handle))
+    files.save_report(SavedReport("c", status, output, 1_800_000_009.5))
+    assert bool(synced) is waits
+    assert LocalFiles(tmp_path).load_reports() == {"c": SavedReport("c", status, output, 1_800_000_010.0)}
