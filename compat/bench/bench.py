@@ -51,7 +51,8 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--groups", default=",".join(GROUPS), help="of " + ", ".join(GROUPS))
     parser.add_argument("--peers", default="pyconsul,etcd")
-    parser.add_argument("--peer", action="append", default=[], metavar="NAME=PATH", help="consul or release")
+    others = "consul; release, with which the price of a change is judged; or a pyconsul by any other name"
+    parser.add_argument("--peer", action="append", default=[], metavar="NAME=PATH", help=others)
     parser.add_argument("--tiny", action="store_true")
     parser.add_argument("--out", type=Path)
     parser.add_argument("--add", type=Path, metavar="FILE", help="results.json of an earlier run, to be shown as well")

@@ -219,9 +219,12 @@ class Installed(Pyconsul):
 class Consul(Installed):
     name = "consul"
 
+    def commands(self, count: int) -> list[list[str]]:
+        return [[*command, "-hcl=disable_update_check = true"] for command in super().commands(count)]
+
 
 class Release(Installed):
-    """An earlier version of pyconsul."""
+    """Another version or build of pyconsul."""
 
     name = "release"
 
@@ -264,17 +267,12 @@ class Etcd(Peer):
 PeerMaker = Callable[[Path], Peer]
 
 
-INSTALLED: dict[str, type[Installed]] = {"consul": Consul, "release": Release}
-
-
 def peer_makers(extra: list[str]) -> dict[str, PeerMaker]:
-    """All peers of a run. ``extra``: texts such as ``consul=PATH``. Raises SystemExit for others."""
+    """All peers of a run. ``extra``: ``consul=PATH``, or a pyconsul by any other name. Raises SystemExit."""
     makers: dict[str, PeerMaker] = {"pyconsul": Pyconsul, "etcd": Etcd}
     for text in extra:
         name, _, path = text.partition("=")
-        if name not in INSTALLED or not os.access(path, os.X_OK):
-            raise SystemExit(
-                f"--peer {text}: give {' or '.join(f'{each}=PATH' for each in INSTALLED)} of an executable"
-            )
-        makers[name] = partial(INSTALLED[name], path=path)
+        if name in makers or not os.access(path, os.X_OK):
+            raise SystemExit(f"--peer {text}: give a new name and the path of a program, as in consul=/usr/bin/consul")
+        makers[name] = partial(Consul if name == "consul" else Release, path=path)
     return makers

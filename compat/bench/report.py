@@ -36,12 +36,7 @@ def verdict(row: Row, results: Results) -> str:
         return ""
     said = []
     for peer, factor in row.goals.items():
-        if peer == "fdatasync":
-            theirs = median(results, "pyconsul", "fdatasync")
-        else:
-            theirs = median(results, peer, row.name)
-            if theirs is None and peer == "consul" and row.consul is not None:
-                theirs = row.consul / _SCALE.get(row.unit, 1.0)
+        theirs = median(results, "pyconsul", peer) if peer == "fdatasync" else median(results, peer, row.name)
         if not theirs:
             continue
         ratio = theirs / ours if row.less_is_better else ours / theirs
@@ -59,16 +54,12 @@ def verdict(row: Row, results: Results) -> str:
 
 def table(results: Results) -> str:
     """Markdown."""
-    peers = [peer for peer in ("pyconsul", "release", "etcd", "consul") if peer in results]
-    lines = [
-        "| work | " + " | ".join(peers) + " | Consul (noted) | reached |",
-        "| --- |" + " --- |" * (len(peers) + 2),
-    ]
+    peers = list(results)
+    lines = ["| work | " + " | ".join(peers) + " | reached |", "| --- |" + " --- |" * (len(peers) + 1)]
     for row in ROWS:
         cells = [shown(row, median(results, peer, row.name)) for peer in peers]
-        noted = "–" if row.consul is None else shown(row, row.consul / _SCALE.get(row.unit, 1.0))
         if any(cell != "–" for cell in cells):
-            lines.append(f"| {row.title} | {' | '.join(cells)} | {noted} | {verdict(row, results)} |")
+            lines.append(f"| {row.title} | {' | '.join(cells)} | {verdict(row, results)} |")
     return "\n".join(lines)
 
 
@@ -97,7 +88,7 @@ def chart(results: Results) -> str:
     rows = [row for row in ROWS if row.unit == "/s" and median(results, "pyconsul", row.name)]
     colours = {"pyconsul": "#1a7f37", "etcd": "#0969da", "consul": "#bf3989"}
     measured = [median(results, peer, row.name) or 0 for row in rows for peer in colours]
-    most = max([*measured, *(row.consul or 0 for row in rows)], default=1)
+    most = max(measured, default=1)
     height = 30 + 58 * len(rows)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 {height}" font-family="sans-serif" font-size="12">',
@@ -111,8 +102,6 @@ def chart(results: Results) -> str:
         parts.append(f'<text x="310" y="{y + 26}" text-anchor="end">{row.title}</text>')
         for name, colour in colours.items():
             value = median(results, name, row.name)
-            if value is None and name == "consul":
-                value = row.consul
             if value:
                 width = 480 * value / most
                 parts.append(f'<rect x="320" y="{y}" width="{width:.1f}" height="14" fill="{colour}"/>')

@@ -16,6 +16,8 @@ from services import few_nodes, many_nodes
 Values = dict[str, float]
 """Measured values by row name."""
 
+MANY_KEYS_START_SECONDS_MAX = 180.0
+
 
 class Settings:
     """Sizes of a run; ``tiny`` only shows that everything still works."""
@@ -144,13 +146,20 @@ def growth(peer: Peer, settings: Settings) -> Values:
         time.sleep(1.0 if settings.many_keys < 1000 else 10.0)
         memory = server.rss_bytes()
         server.forget_peak()
-        after = load.put_rate(peer, server, settings.connections, settings.growth_seconds).per_second
+        after = load.put_rate(peer, server, settings.connections, settings.growth_seconds)
         peak = server.rss_bytes(peak=True)
         read_after = load.get_rate(peer, server, "many/0000100", peer.modes["default"], 64, settings.seconds).per_second
+        server.kill()
+        begin = time.monotonic()
+        server.start()
+        peer.wait_for_write(server, MANY_KEYS_START_SECONDS_MAX)
+        start = time.monotonic() - begin
     return {
         "memory many": memory,
         "memory peak": peak / memory,
-        "growth PUT": after / before,
+        "growth PUT": after.per_second / before,
+        "growth PUT p99": after.p99,
+        "growth start": start,
         "growth GET": read_after / read_before,
     }
 
@@ -171,24 +180,14 @@ GROUPS: dict[str, Callable[[Peer, Settings], Values]] = {
 class Row:
     """A line of the table.
 
-    ``consul``: what Consul reached earlier on a machine of this kind (None: not measured). ``goal``: against which
-    peer, and by which factor ours must be better. ``unit``: per second, µs, ms, s, MB, or a quotient: x (more is
-    better) or ratio (less is better).
+    ``unit``: per second, µs, ms, s, MB, or a quotient: x (more is better) or ratio (less is better). ``goals``: against
+    which peer, and by which factor ours must be better.
     """
 
-    def __init__(
-        self,
-        name: str,
-        title: str,
-        unit: str,
-        consul: float | None,
-        goals: dict[str, float],
-        limit: float | None = None,
-    ) -> None:
+    def __init__(self, name: str, title: str, unit: str, goals: dict[str, float], limit: float | None = None) -> None:
         self.name = name
         self.title = title
         self.unit = unit
-        self.consul = consul
         self.goals = goals
         self.limit = limit
 
@@ -198,69 +197,71 @@ class Row:
 
 
 ROWS = (
-    Row("each GET", "GET, 20,000 keys in turn, 64 connections", "/s", None, {"release": 1.0, "consul": 3.0}),
-    Row("each GET cost", "… processor time of the server for each", "µs", None, {"release": 1.0}),
-    Row("each GET consistent", "GET ?consistent", "/s", None, {"release": 1.0}),
-    Row("each GET consistent cost", "… processor time", "µs", None, {"release": 1.0}),
-    Row("each txn", "transaction of 8 writes", "/s", None, {"release": 1.0, "consul": 2.0}),
-    Row("each txn cost", "… processor time", "µs", None, {"release": 1.0}),
-    Row("each renewal", "renewal of a session", "/s", None, {"release": 1.0, "consul": 1.5}),
-    Row("each renewal cost", "… processor time", "µs", None, {"release": 1.0}),
-    Row("each PUT", "PUT", "/s", None, {"release": 1.0}),
-    Row("each PUT cost", "… processor time", "µs", None, {"release": 1.0}),
-    Row("wake few", "one write wakes 150 blocking reads, last answer", "ms", None, {"release": 1.0, "consul": 2.0}),
-    Row("1 GET", "one server, GET, 64 connections", "/s", 34000, {"consul": 2.5, "etcd": 3.0}),
-    Row("1 GET p99", "… its p99", "ms", 29, {"consul": 4.0}),
-    Row("1 PUT", "one server, PUT, 64 connections", "/s", 10500, {"consul": 3.0, "etcd": 1.5}),
-    Row("1 PUT p99", "… its p99", "ms", None, {}),
-    Row("1 PUT 1 conn", "one server, PUT, one connection", "/s", 1600, {}),
-    Row("1 PUT 1 conn p50", "… its p50", "ms", 0.57, {"fdatasync": 0.5}),
-    Row("access GET", "one server with access control, GET with a token", "/s", None, {}),
-    Row("access GET ratio", "… ÷ without access control", "x", None, {}, 0.9),
-    Row("access PUT", "one server with access control, PUT with a token", "/s", None, {}),
-    Row("access PUT ratio", "… ÷ without access control", "x", None, {}, 0.9),
-    Row("https GET", "one server, HTTPS, GET, 64 connections", "/s", 19300, {"consul": 2.0}),
-    Row("https PUT", "one server, HTTPS, PUT, 64 connections", "/s", 7900, {"consul": 2.0}),
-    Row("https new", "… new connections, each for one GET", "/s", None, {"consul": 1.0}),
-    Row("3 PUT leader", "three servers, PUT at the leader", "/s", 2850, {"consul": 3.0, "etcd": 1.2}),
-    Row("3 PUT leader p99", "… its p99 (of Consul: its p50)", "ms", 19, {"consul": 4.0}),
-    Row("3 PUT follower", "three servers, PUT at a follower", "/s", 3000, {"consul": 3.0, "etcd": 1.2}),
-    Row("3 PUT follower p99", "… its p99", "ms", None, {}),
-    Row("3 GET default leader", "three servers, GET at the leader", "/s", 20600, {"consul": 2.0}),
-    Row("3 GET default leader p99", "… its p99", "ms", None, {}),
-    Row("3 GET default follower", "three servers, GET at a follower", "/s", 13300, {"consul": 2.0}),
-    Row("3 GET default follower p99", "… its p99", "ms", None, {}),
-    Row("3 GET default ratio", "… ÷ at the leader", "x", 0.65, {}, 0.8),
-    Row("3 GET consistent leader", "three servers, GET ?consistent at the leader", "/s", 15300, {"consul": 2.0}),
-    Row("3 GET consistent leader p99", "… its p99", "ms", None, {}),
-    Row("3 GET consistent follower", "three servers, GET ?consistent at a follower", "/s", 8700, {"consul": 2.0}),
-    Row("3 GET consistent follower p99", "… its p99", "ms", None, {}),
-    Row("3 GET consistent ratio", "… ÷ at the leader", "x", 0.57, {}, 0.8),
-    Row("1 list", "list of 1,000 keys", "/s", None, {"consul": 2.0}),
-    Row("wake", "one write wakes 1,000 blocking reads, last answer", "ms", None, {}, 30),
-    Row("catalog healthy", "health/service, 100 instances", "/s", 1546, {"consul": 3.0}),
-    Row("catalog services", "catalog/services, 5 services on 100 nodes", "/s", 10642, {"consul": 2.0}),
-    Row("catalog nodes", "catalog/nodes, 100 nodes", "/s", 10165, {"consul": 2.0}),
-    Row("dns A", "DNS, A of a service with 100 instances", "/s", 2041, {"consul": 5.0}),
-    Row("dns SRV", "DNS, SRV of a service with 100 instances", "/s", 1325, {"consul": 5.0}),
-    Row("dns node", "DNS, A of a node", "/s", 24190, {"consul": 2.0}),
-    Row("many healthy", "5,000 nodes, 20,000 instances, 50 changes/s: health/service of each", "/s", None, {}, 3710),
-    Row("many dns A", "… DNS, A of each service", "/s", None, {}, 8164),
-    Row("many dns SRV", "… DNS, SRV of each service", "/s", None, {}, 5300),
-    Row("many dns node", "… DNS, A of each node", "/s", None, {}, 38704),
-    Row("many block", "… longest block of the event loop", "ms", None, {}, 50),
-    Row("many memory", "… memory", "MB", None, {"consul": 1.0}),
-    Row("many snapshot", "… a snapshot", "s", None, {}, 5.0),
-    Row("many start", "… start after kill -9 to the next write", "s", None, {}, 5.0),
-    Row("start 1", "start of one server to its first write", "s", 5.6, {}, 0.7),
-    Row("start 3", "start of three servers to the first write through each", "s", None, {}, 2.5),
-    Row("failover median", "kill -9 of the leader to the next write, median", "s", 16.8, {}, 2.0),
-    Row("failover worst", "… worst", "s", None, {}),
-    Row("memory empty", "memory, empty server", "MB", 80, {}, 60),
-    Row("memory many", "memory, 1,000,000 keys of 100 bytes", "MB", None, {}, 700),
-    Row("memory peak", "… its peak under 20 s of writes ÷ that", "ratio", None, {}, 1.3),
-    Row("growth PUT", "PUT at 1,000,000 keys ÷ at 1,000", "x", None, {}, 0.8),
-    Row("growth GET", "GET at 1,000,000 keys ÷ at 1,000", "x", None, {}, 0.8),
+    Row("each GET", "GET, 20,000 keys in turn, 64 connections", "/s", {"release": 1.0, "consul": 3.0}),
+    Row("each GET cost", "… processor time of the server for each", "µs", {"release": 1.0}),
+    Row("each GET consistent", "GET ?consistent", "/s", {"release": 1.0}),
+    Row("each GET consistent cost", "… processor time", "µs", {"release": 1.0}),
+    Row("each txn", "transaction of 8 writes", "/s", {"release": 1.0, "consul": 2.0}),
+    Row("each txn cost", "… processor time", "µs", {"release": 1.0}),
+    Row("each renewal", "renewal of a session", "/s", {"release": 1.0, "consul": 1.5}),
+    Row("each renewal cost", "… processor time", "µs", {"release": 1.0}),
+    Row("each PUT", "PUT", "/s", {"release": 1.0}),
+    Row("each PUT cost", "… processor time", "µs", {"release": 1.0}),
+    Row("wake few", "one write wakes 150 blocking reads, last answer", "ms", {"release": 1.0, "consul": 2.0}),
+    Row("1 GET", "one server, GET, 64 connections", "/s", {"consul": 3.0, "etcd": 3.0}),
+    Row("1 GET p99", "… its p99", "ms", {"consul": 4.0}),
+    Row("1 PUT", "one server, PUT, 64 connections", "/s", {"consul": 3.0, "etcd": 1.5}),
+    Row("1 PUT p99", "… its p99", "ms", {}),
+    Row("1 PUT 1 conn", "one server, PUT, one connection", "/s", {}),
+    Row("1 PUT 1 conn p50", "… its p50", "ms", {"fdatasync": 0.5}),
+    Row("access GET", "one server with access control, GET with a token", "/s", {}),
+    Row("access GET ratio", "… ÷ without access control", "x", {}, 0.9),
+    Row("access PUT", "one server with access control, PUT with a token", "/s", {}),
+    Row("access PUT ratio", "… ÷ without access control", "x", {}, 0.9),
+    Row("https GET", "one server, HTTPS, GET, 64 connections", "/s", {"consul": 2.2}),
+    Row("https PUT", "one server, HTTPS, PUT, 64 connections", "/s", {"consul": 2.0}),
+    Row("https new", "… new connections, each for one GET", "/s", {"consul": 1.0}),
+    Row("3 PUT leader", "three servers, PUT at the leader", "/s", {"consul": 3.0, "etcd": 1.2}),
+    Row("3 PUT leader p99", "… its p99", "ms", {"consul": 4.0}),
+    Row("3 PUT follower", "three servers, PUT at a follower", "/s", {"consul": 3.0, "etcd": 1.2}),
+    Row("3 PUT follower p99", "… its p99", "ms", {}),
+    Row("3 GET default leader", "three servers, GET at the leader", "/s", {"consul": 3.0}),
+    Row("3 GET default leader p99", "… its p99", "ms", {}),
+    Row("3 GET default follower", "three servers, GET at a follower", "/s", {"consul": 2.0}),
+    Row("3 GET default follower p99", "… its p99", "ms", {}),
+    Row("3 GET default ratio", "… ÷ at the leader", "x", {}, 0.8),
+    Row("3 GET consistent leader", "three servers, GET ?consistent at the leader", "/s", {"consul": 2.0}),
+    Row("3 GET consistent leader p99", "… its p99", "ms", {}),
+    Row("3 GET consistent follower", "three servers, GET ?consistent at a follower", "/s", {"consul": 2.0}),
+    Row("3 GET consistent follower p99", "… its p99", "ms", {}),
+    Row("3 GET consistent ratio", "… ÷ at the leader", "x", {}, 0.8),
+    Row("1 list", "list of 1,000 keys", "/s", {"consul": 2.0}),
+    Row("wake", "one write wakes 1,000 blocking reads, last answer", "ms", {}, 30),
+    Row("catalog healthy", "health/service, 100 instances", "/s", {"consul": 3.0}),
+    Row("catalog services", "catalog/services, 5 services on 100 nodes", "/s", {"consul": 2.0}),
+    Row("catalog nodes", "catalog/nodes, 100 nodes", "/s", {"consul": 2.0}),
+    Row("dns A", "DNS, A of a service with 100 instances", "/s", {"consul": 5.0}),
+    Row("dns SRV", "DNS, SRV of a service with 100 instances", "/s", {"consul": 5.0}),
+    Row("dns node", "DNS, A of a node", "/s", {"consul": 2.0}),
+    Row("many healthy", "5,000 nodes, 20,000 instances, 50 changes/s: health/service of each", "/s", {}, 3710),
+    Row("many dns A", "… DNS, A of each service", "/s", {}, 8164),
+    Row("many dns SRV", "… DNS, SRV of each service", "/s", {}, 5300),
+    Row("many dns node", "… DNS, A of each node", "/s", {}, 38704),
+    Row("many block", "… longest block of the event loop", "ms", {}, 50),
+    Row("many memory", "… memory", "MB", {"consul": 1.0}),
+    Row("many snapshot", "… a snapshot", "s", {}, 5.0),
+    Row("many start", "… start after kill -9 to the next write", "s", {}, 5.0),
+    Row("start 1", "start of one server to its first write", "s", {}, 0.7),
+    Row("start 3", "start of three servers to the first write through each", "s", {}, 2.5),
+    Row("failover median", "kill -9 of the leader to the next write, median", "s", {}, 2.0),
+    Row("failover worst", "… worst", "s", {}),
+    Row("memory empty", "memory, empty server", "MB", {}, 60),
+    Row("memory many", "memory, 1,000,000 keys of 100 bytes", "MB", {}, 700),
+    Row("memory peak", "… its peak under 20 s of writes ÷ that", "ratio", {}, 1.3),
+    Row("growth PUT", "PUT at 1,000,000 keys ÷ at 1,000", "x", {}, 0.8),
+    Row("growth PUT p99", "… its p99, while snapshots are taken", "ms", {}),
+    Row("growth GET", "GET at 1,000,000 keys ÷ at 1,000", "x", {}, 0.8),
+    Row("growth start", "start with 1,000,000 keys after kill -9 to the next write", "s", {}),
 )
 
 

@@ -17,7 +17,7 @@ HISTORY = Path(__file__).with_name("history_rate.py")
 @pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
 def test_tiny(tmp_path: Path) -> None:
-    groups = "frequent,one,access,https,three,services,many-services"
+    groups = "frequent,one,access,https,three,services,many-services,growth"
     command = [sys.executable, str(BENCH), "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}"]
     ended = subprocess.run([*command, f"--out={tmp_path}"], capture_output=True, text=True, check=False, timeout=280)
     assert ended.returncode == 0, ended.stderr
@@ -28,6 +28,7 @@ def test_tiny(tmp_path: Path) -> None:
         "three servers, PUT at a follower",
         "wakes 1,000 blocking reads",
         "A of a node",
+        "start with 1,000,000 keys",
     ):
         assert title in table
     assert (tmp_path / "chart.svg").read_text().startswith("<svg")
