@@ -174,27 +174,27 @@ class _Restore:
         self._consensus = consensus
         self._id = random_uuid()
         self._pieces = 0
-        self._kind = 0
-        self._rows: list[Any] = []
+        self._rows: dict[int, list[Any]] = {}
+        """By kind. They come mixed, each node with its services and checks, and each piece waits for a majority."""
 
     async def add(self, row: Row) -> None:
         kind, value = row
-        if kind != self._kind or len(self._rows) == ROWS_MAX:
-            await self._send()
-            self._kind = kind
-        self._rows.append(value)
+        rows = self._rows.setdefault(kind, [])
+        rows.append(value)
+        if len(rows) == ROWS_MAX:
+            await self._send(kind)
 
-    async def _send(self) -> None:
-        rows, self._rows = self._rows, []
-        for payload in encode_rows(rows):
-            decode_rows(payload, self._consensus.store.parts[self._kind])  # the log keeps it for good
-            piece = RestorePiece(self._id, self._pieces, self._kind, payload)
+    async def _send(self, kind: int) -> None:
+        for payload in encode_rows(self._rows.pop(kind)):
+            decode_rows(payload, self._consensus.store.parts[kind])  # the log keeps it for good
+            piece = RestorePiece(self._id, self._pieces, kind, payload)
             self._pieces += 1
             if not await self._consensus.write(piece):
                 raise CallerError(ANOTHER, 500)
 
     async def finish(self, found: _Found) -> None:
-        await self._send()
+        for kind in list(self._rows):
+            await self._send(kind)
         if not self._pieces:
             raise DecodeError("the snapshot holds nothing, not even its own server")
         if not await self._consensus.write(RestoreEnd(self._id, self._pieces, found.index, found.key_index)):

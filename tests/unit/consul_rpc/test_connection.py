@@ -152,6 +152,19 @@ async def test_a_snapshot_is_taken_and_restored(port: Any, client: ConsulClient)
     assert (await client.call("KVS.Get", {"Key": "a"}))["Entries"][0]["Value"] == "1"
 
 
+async def test_the_nodes_of_a_snapshot_are_restored_by_a_few_writes(port: Any, client: ConsulClient) -> None:
+    """An archive has each node with its services and checks. While a cluster moves, nobody can write meanwhile."""
+    for number in range(30):
+        node = {"Node": f"n{number}", "Address": "10.0.0.1"}
+        await client.call("Catalog.Register", {**node, "Service": {"Service": "web"}, "Check": {"Name": "up"}})
+    found = (await client.call("Health.ServiceNodes", {"ServiceName": "web"}))["Nodes"]
+    _, archive = await snapshot(port, 0)
+    before = port.backend.consensus.store.applied_index
+    await snapshot(port, 1, archive)
+    assert port.backend.consensus.store.applied_index - before < 20
+    assert (await client.call("Health.ServiceNodes", {"ServiceName": "web"}))["Nodes"] == found
+
+
 async def test_what_is_no_snapshot_is_refused(port: Any) -> None:
     told, _ = await snapshot(port, 1, b"no archive")
     assert told["Error"]
