@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
-sys.path.extend(str(Path(__file__).parents[up] / name) for up, name in ((0, ""), (1, ""), (2, "tests/process")))
+sys.path.extend(
+    str(Path(__file__).parents[up] / name) for up, name in ((0, ""), (1, ""), (2, "tests/process"), (2, "tests/check"))
+)
 from fetching import cache_folder, fetch, go
 
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for

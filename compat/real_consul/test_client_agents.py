@@ -198,7 +198,7 @@ def test_one_that_shows_a_token_needs_no_other_configuration(
     trusted = {"internal_rpc": {"ca_file": str(tmp_path / "ca_file"), "verify_outgoing": True}}
     arguments = [
         "-node=host1", f"-data-dir={tmp_path / 'host1'}", f"-bind={address}", f"-client={address}",
-        f"-hcl={json.dumps({'auto_config': introduced, 'tls': trusted})}",
+        f"-hcl={json.dumps({'auto_config': introduced, 'tls': trusted})}", "-hcl=disable_update_check = true",
     ]  # fmt: skip
     agent = AgentProcess("host1", address, tmp_path, arguments, program=(consul,))
     try:

@@ -4,23 +4,30 @@ from __future__ import annotations
 
 import itertools
 import json
+import random
 import re
 import subprocess
 import threading
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
+import history
 import pytest
+from load import last_reads, under_load
+from netns import in_namespace, reason_against
+from sites import Site
 
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
+from pyconsul.testing.processes import CLOCK, PYCONSUL, AddressBlock, AgentProcess, wait_for
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
 
-HOSTS = 3
+HOSTS, MANY_HOSTS = 3, 20
+WRITES_EVERY_S = 0.1
+REASON = reason_against()
 ALIVE = 1
 KEY = 'encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="'
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
@@ -41,9 +48,10 @@ tls {{
 
 
 class Hosts:
-    """Starts agents, each on an address of its own."""
+    """Starts agents, each on an address of its own; with a ``site``, on a host of its own."""
 
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, site: Site | None) -> None:
+        self._site = site
         self._stack = stack
         self._folder = folder
         self._block = AddressBlock()
@@ -55,12 +63,11 @@ class Hosts:
 
     def start(self, name: str, program: Sequence[str], join: str, *more: str) -> AgentProcess:
         self._count += 1
-        address = self._block.address(self._count)
+        host, address = self._site.new_host() if self._site else ("", self._block.address(self._count))
         arguments = [f"-node={name}", f"-data-dir={self._folder / name}", f"-bind={address}", f"-client={address}"]
         arguments.append(f"-hcl={KEY} {TLS.format(self._folder, 'server' if '-server' in more else 'client')}")
-        agent = AgentProcess(
-            name, address, self._folder, [*arguments, f"-retry-join={join or address}", *more], (), program
-        )
+        arguments += ["-hcl=disable_update_check = true", f"-retry-join={join or address}", *more]
+        agent = AgentProcess(name, address, self._folder, arguments, in_namespace(host) if host else (), program)
         agent.token = MANAGEMENT
         self._stack.callback(agent.close)
         agent.start()
@@ -91,21 +98,23 @@ def put(agent: AgentProcess, path: str, body: Any = None) -> Any:
 class Fleet:
     """Three servers, and hosts with agents of Consul that hold a lock each."""
 
-    def __init__(self, stack: ExitStack, folder: Path, consul: str) -> None:
+    def __init__(
+        self, stack: ExitStack, folder: Path, consul: str, size: int = HOSTS, site: Site | None = None
+    ) -> None:
         self.consul = (consul,)
-        self.start = Hosts(stack, folder)
+        self.start = Hosts(stack, folder, site)
         self.servers = self.start.servers("old", self.consul)
         join, more = self.servers[0].address, f"-hcl={AGENT_ACL}"
-        self.hosts = [self.start.start(f"host{number}", self.consul, join, more) for number in range(HOSTS)]
+        self.hosts = [self.start.start(f"host{number}", self.consul, join, more) for number in range(size)]
         self.sessions = {host.name: self._prepare(host) for host in self.hosts}
-        wait_for("all are found", lambda: self.passing() == HOSTS)
+        wait_for("all are found", lambda: self.passing() == size)
 
     def _prepare(self, host: AgentProcess) -> str:
         """Returns its session."""
         wait_for("the agent has a server", lambda: host.request("GET", "/v1/status/leader").status == 200)
         wait_for("it is in the catalog", lambda: host.name in host.catalog())
         put(host, "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}})
-        session: str = put(host, "/v1/session/create", {"TTL": "60s"})["ID"]
+        session: str = put(host, "/v1/session/create", {"TTL": "600s"})["ID"]
         assert put(host, f"/v1/kv/lock/{host.name}?acquire={session}", "mine")
         return session
 
@@ -152,7 +161,8 @@ class Fleet:
         assert code == 0
         writer.join(60)
         assert confirmed and int(servers[0].kv_get("last") or 0) == confirmed[-1]
-        assert f"Moved {HOSTS} client agents and {HOSTS} sessions" in output
+        moved = re.search(r"Moved (\d+) client agents and (\d+) sessions", output)
+        assert moved and int(moved[2]) >= int(moved[1]) == len(self.hosts)
         self.servers = servers
         assert self.locks() == before
         thief = put(self.hosts[0], "/v1/session/create")["ID"]
@@ -161,7 +171,7 @@ class Fleet:
             assert put(host, f"/v1/session/renew/{session}")[0]["ID"] == session
             assert put(self.hosts[0], f"/v1/kv/lock/{host.name}?acquire={thief}", "stolen") is False
         put(self.hosts[0], f"/v1/session/destroy/{thief}")
-        assert self.passing() == HOSTS
+        assert self.passing() == len(self.hosts)
         assert self._root() == roots
 
     def _root(self) -> Any:
@@ -238,3 +248,52 @@ def test_a_move_that_fails_is_undone_by_starting_the_old_servers(consul: str, tm
         put(again[0], f"/v1/agent/join/{agent}")
         wait_for("writes work", lambda: fleet.hosts[0].request("PUT", "/v1/kv/after", b"1").body == b"true")
         assert fleet.locks() == before
+
+
+@contextmanager
+def writing(hosts: Sequence[AgentProcess]) -> Iterator[dict[str, float]]:
+    """A program on each host writes all the time. Gives for each the longest time in which no write was confirmed."""
+    stop = threading.Event()
+    longest = dict.fromkeys((host.name for host in hosts), 0.0)
+
+    def write(host: AgentProcess) -> None:
+        last = CLOCK.monotonic()
+        while not stop.wait(WRITES_EVERY_S):
+            confirmed = False
+            with suppress(OSError, HTTPException):
+                confirmed = host.request("PUT", f"/v1/kv/beat/{host.name}", str(last).encode(), 2.0).status == 200
+            longest[host.name] = max(longest[host.name], CLOCK.monotonic() - last)
+            if confirmed:
+                last = CLOCK.monotonic()
+
+    writers = [threading.Thread(target=write, args=(host,)) for host in hosts]
+    for writer in writers:
+        writer.start()
+    try:
+        yield longest
+    finally:
+        stop.set()
+        for writer in writers:
+            writer.join()
+
+
+@pytest.mark.skipif(REASON is not None, reason=str(REASON))
+def test_twenty_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
+    """With ``-s``, it prints how long their programs could not write."""
+    chance, book = random.Random(1), history.Book()
+    with ExitStack() as stack:
+        fleet = Fleet(stack, tmp_path, consul, MANY_HOSTS, Site(stack))
+        for name, program in (("pyconsul", PYCONSUL), ("consul", fleet.consul)):
+            servers = fleet.start.servers(name, program)
+            with under_load(fleet.hosts, book, chance, 3), writing(fleet.hosts) as longest:
+                fleet.move(servers)
+            pauses = sorted(longest.values())
+            print(
+                f"To {name}: programs could not write for {pauses[0]:.1f} s at least, "
+                f"{pauses[MANY_HOSTS // 2]:.1f} s in the middle, {pauses[-1]:.1f} s at most."
+            )
+        last_reads([fleet.hosts[0], fleet.servers[0]], book)
+        book.save(tmp_path / "history.jsonl")
+        counts = history.judge(history.load(tmp_path / "history.jsonl"))
+        print(counts)
+        assert counts["answered"] and counts["locks held"]

@@ -44,6 +44,7 @@ def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: 
 
     def agent(program: tuple[str, ...], address: str, *more: str) -> AgentProcess:
         arguments = [f"-bind={address}", f"-client={address}", f"-retry-join={server}", *more]
+        arguments += ["-hcl=disable_update_check = true"]
         return AgentProcess(f"{Path(program[0]).name}-{address}", address, tmp_path, arguments, program=program)
 
     def found(process: AgentProcess) -> list[Any]:
