@@ -5,7 +5,10 @@ The start, a reload, ``pyconsul.Server`` and the command ``validate`` all ask he
 
 from __future__ import annotations
 
+from itertools import chain
 from pathlib import Path
+
+import msgspec
 
 from pyconsul.agent.configured import configured_checks, configured_services
 from pyconsul.agent.definition_rules import refuse_wrong_definitions
@@ -18,9 +21,15 @@ from pyconsul.agent.watch_plans import plans_of
 from pyconsul.config.checks import check_protection, check_setup, check_start
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, StorageError
+from pyconsul.local.check_runner import PROBES
 from pyconsul.local.files import LocalFiles
 from pyconsul.local.services import refuse_strays
 from pyconsul.logs.agent_log import facility_of
+
+NEEDS_FLAG = (
+    "These files have script checks and do not allow them: the agent starts only with -enable-local-script-checks or "
+    "-enable-script-checks"
+)
 
 
 def check_before_banner(config: RuntimeConfig) -> None:
@@ -41,14 +50,15 @@ def check_after_banner(config: RuntimeConfig) -> None:
         socket_owner(config.unix_sockets)
 
 
-def check_all(config: RuntimeConfig) -> None:
-    """For who starts no agent: also what a start finds on its way. Raises ConfigError."""
+def check_all(config: RuntimeConfig) -> list[str]:
+    """For who starts no agent: also what a start finds on its way. Returns warnings. Raises ConfigError."""
     check_setup(config)
     check_before_banner(config)
     check_node_id(config.node_id)
     facility_of(config.log)
     check_after_banner(config)
-    services, checks = configured_services(config, {}), configured_checks(config)
+    with_flag = msgspec.structs.replace(config, enable_local_script_checks=True)
+    services, checks = configured_services(with_flag, {}), configured_checks(with_flag)
     known = {service.id for service, _ in services}
     try:
         if any(check.service_id not in ("", *known) for check in checks):
@@ -56,3 +66,6 @@ def check_all(config: RuntimeConfig) -> None:
         refuse_strays(checks, known)
     except (CallerError, StorageError) as error:
         raise ConfigError(str(error)) from error
+    kinds = {check.kind for check in chain(checks, *(own for _, own in services))}
+    has_scripts = any(PROBES[kind].is_script for kind in kinds & PROBES.keys())
+    return [*config.warnings, *([NEEDS_FLAG] if has_scripts and not config.enable_local_script_checks else [])]

@@ -20,12 +20,11 @@ def run(context: Context) -> int:
     from pyconsul.config.build import validate_files
 
     try:
-        config = validate_files(context.args, config_format)
-        check_all(config)
+        warnings = check_all(validate_files(context.args, config_format))
     except ConfigError as error:
         raise CommandError(f"Config validation failed: {error}") from error
     if not quiet:
-        for warning in config.warnings:
+        for warning in warnings:
             context.err(warning)
         context.out("Configuration is valid!")
     return 0

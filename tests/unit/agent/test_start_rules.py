@@ -33,7 +33,6 @@ REFUSED = {
     'check { id = "x" ttl = "10s" service_id = "no" }': (
         "Failed to register check '': ServiceID \"no\" does not exist"
     ),
-    'check { name = "x" args = ["true"] interval = "10s" }': SCRIPTS_ARE_OFF,
     "ports { server = -1 }": "server-port must be greater than zero",
     "ports { serf_lan = 0 }": "serf-lan-port must be greater than zero",
     'config_entries { bootstrap { kind = "nope" name = "x" } }': f"{ENTRY}invalid config entry kind: nope",
@@ -129,6 +128,18 @@ async def test_what_is_valid_starts(folder: Path, address: str, text: str) -> No
     file = write(folder, address, text)
     assert validate(file) == ""
     assert await start(file) == ""
+
+
+async def test_script_checks_may_be_allowed_by_a_flag(folder: Path, address: str) -> None:
+    """Units of such agents run ``validate`` before each start."""
+    check = 'check { name = "x" args = ["true"] interval = "10s" }'
+    file, output = write(folder, address, check), io.BytesIO()
+    assert main(["validate", file], Io(io.BytesIO(), output, output)) == 0
+    assert b"starts only with -enable-local-script-checks" in output.getvalue()
+    assert await start(file) == SCRIPTS_ARE_OFF
+    file, output = write(folder, address, f"{check} enable_local_script_checks = true"), io.BytesIO()
+    assert main(["validate", file], Io(io.BytesIO(), output, output)) == 0
+    assert b"script" not in output.getvalue()
 
 
 def test_a_check_may_belong_to_a_service_that_was_registered(folder: Path, address: str) -> None:
