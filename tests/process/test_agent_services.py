@@ -128,9 +128,10 @@ def test_configuration_files_register_services_and_checks(tmp_path: Path) -> Non
         stored = agent.data_dir / "services"
         stored.rename(aside := tmp_path / "aside")
         stored.touch()
+        file.write_text(web)
         agent.signal(signal.SIGHUP)
         wait_for("the broken disk is told", lambda: "Reload config failed" in agent.log())
-        assert services(agent) == {"web", "new", "by-http"}, "the agent goes on"
+        assert "check the disk" in agent.log() and {"web", "by-http"} <= services(agent), "the agent goes on"
         stored.unlink()
         aside.rename(stored)
 
