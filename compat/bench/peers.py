@@ -218,9 +218,10 @@ class Installed(Pyconsul):
 
 class Consul(Installed):
     name = "consul"
+    QUIET = "-hcl=disable_update_check = true"
 
     def commands(self, count: int) -> list[list[str]]:
-        return [[*command, "-hcl=disable_update_check = true"] for command in super().commands(count)]
+        return [[*command, self.QUIET] for command in super().commands(count)]
 
 
 class Release(Installed):

@@ -24,12 +24,6 @@ from rows import Values
 SERVERS = 3
 SECONDS = 3
 CONNECTIONS = (64, 1)
-QUIET = "-hcl=disable_update_check = true"
-
-
-class QuietConsul(Consul):
-    def commands(self, count: int) -> list[list[str]]:
-        return [[*command, QUIET] for command in super().commands(count)]
 
 
 def measure(peer: Peer, consul: str) -> Values:
@@ -39,7 +33,7 @@ def measure(peer: Peer, consul: str) -> Values:
         address = peer.address(SERVERS)
         command = [
             consul, "agent", "-node=host", f"-data-dir={peer.folder / 'host'}", f"-bind={address}",
-            f"-client={address}", f"-retry-join={peer.address(0)}", "-log-level=warn", QUIET,
+            f"-client={address}", f"-retry-join={peer.address(0)}", "-log-level=warn", Consul.QUIET,
         ]  # fmt: skip
         agent = Server(address, peer.http_port, command, peer.folder / "host.log")
         agent.start()
@@ -68,7 +62,7 @@ def main() -> None:
     for _ in range(arguments.rounds):
         with tempfile.TemporaryDirectory() as root:
             ours.append(measure(Pyconsul(Path(root, "pyconsul")), arguments.consul))
-            theirs.append(measure(QuietConsul(Path(root, "consul"), arguments.consul), arguments.consul))
+            theirs.append(measure(Consul(Path(root, "consul"), arguments.consul), arguments.consul))
     print(f"{report.machine()}; medians of {arguments.rounds} rounds, load from the same machine\n")
     print("| work | pyconsul | consul | ratio |\n| --- | --- | --- | --- |")
     for row in ours[0]:
