@@ -21,8 +21,8 @@ from fetching import FETCH_S, go
 
 MODULE = Path(__file__).parent
 CLIENT = "github.com/hashicorp/consul/api"
-AT_ONCE = 6
-"""Tests; most of their time they wait for an agent."""
+AT_ONCE = 3
+"""So many tests run together. With more, agents on two slow cores miss the two seconds that they have to start."""
 TEST_S = 120.0
 PYCONSUL = Path(sys.executable).with_name("pyconsul")
 CERTIFICATES = {
