@@ -49,6 +49,7 @@ def measure(
 def main(argv: list[str]) -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=int, default=4, help="of each load")
     parser.add_argument("--groups", default=",".join(GROUPS), help="of " + ", ".join(GROUPS))
     parser.add_argument("--peers", default="pyconsul,etcd")
     others = "consul; release, with which the price of a change is judged; or a pyconsul by any other name"
@@ -67,7 +68,7 @@ def main(argv: list[str]) -> int:
             print(f"{program} is not installed (Debian: wrk, dnsperf, etcd-server)", file=sys.stderr)
             return 1
     with tempfile.TemporaryDirectory(dir=arguments.folder) as root:
-        settings = Settings(arguments.tiny)
+        settings = Settings(arguments.tiny, arguments.seconds)
         results = measure(arguments.groups.split(","), makers, arguments.rounds, settings, Path(root))
     if arguments.add:
         for name, rows in json.loads(arguments.add.read_text(encoding="utf-8")).items():

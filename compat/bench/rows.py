@@ -22,9 +22,9 @@ MANY_KEYS_START_SECONDS_MAX = 180.0
 class Settings:
     """Sizes of a run; ``tiny`` only shows that everything still works."""
 
-    def __init__(self, tiny: bool) -> None:
+    def __init__(self, tiny: bool, seconds: int) -> None:
         self.tiny = tiny
-        self.seconds: float = 1 if tiny else 4
+        self.seconds: float = 1 if tiny else seconds
         # A snapshot of a million keys is taken every eight or nine seconds under load: less would see one or none.
         self.growth_seconds: float = 1 if tiny else 20
         self.connections = 8 if tiny else 64
