@@ -17,7 +17,7 @@ SEED = 10
 SECONDS = 3.5
 VICTIM = "s1"
 FAST_EVERY = 151
-SLOW_EVERY = int(os.environ.get("CRASH_EVERY", "4"))  # the slow test takes every third of these
+SLOW_EVERY = int(os.environ.get("CRASH_EVERY", "4"))  # each test takes a share of these
 
 
 def run(at: int, after: bool, power: bool, gossip: str = HEARSAY) -> tuple[Cluster, int]:
@@ -68,9 +68,16 @@ def test_some_operations_are_the_last() -> None:
     check(list(range(1, count - 10, FAST_EVERY)))
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize(("gossip", "share"), [(HEARSAY, 3), (MEMBERS, 4)])
+@pytest.mark.parametrize(
+    ("gossip", "share"),
+    [
+        pytest.param(HEARSAY, 12, marks=pytest.mark.slow),
+        pytest.param(MEMBERS, 12, marks=pytest.mark.slow),
+        pytest.param(HEARSAY, 3, marks=pytest.mark.soak),
+        pytest.param(MEMBERS, 4, marks=pytest.mark.soak),
+    ],
+)
 def test_many_operations_are_the_last(gossip: str, share: int) -> None:
     _, count = run(0, False, False, gossip)
     check(list(range(2, count - 10, share * SLOW_EVERY)), gossip)
