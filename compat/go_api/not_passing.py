@@ -9,8 +9,7 @@ REASONS: dict[str, str] = {
     "an execution trace is of a Go program": """
         TestAPI_DebugTrace
     """,
-    "proxies are not configured: no discovery chains, no virtual addresses": """
-        TestAPI_DiscoveryChain_Get
+    "services get no virtual addresses": """
         TestAPI_Internal_AssignServiceVirtualIP
     """,
     "clusters are not connected to each other (peering)": """
