@@ -2,6 +2,7 @@
 
 ``checks/state/`` has the last reports of TTL checks, including those from configuration files. File names are hashes of
 the IDs, which may contain any characters. A file is replaced as a whole, so a crash leaves the old or the new one.
+Only the time of a report without news is written in place.
 
 Where an agent of Consul was before, its files count until there are ours for the same IDs. They stay as they are, for
 those who go back, but for what is deregistered.
