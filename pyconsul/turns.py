@@ -59,6 +59,10 @@ class Turns:
         self._begin()
         return False
 
+    def is_first(self) -> bool:
+        """As ``not is_over()``, but only for the first work of an iteration."""
+        return not (self._began or self.is_over())
+
     def later(self, work: Work) -> None:
         """Queues ``work`` for a later iteration. It must not raise."""
         self._waiting.append(work)

@@ -39,7 +39,7 @@ class HttpProtocol(asyncio.Protocol):
 
     __slots__ = (
         "_answer", "_app", "_began_s", "_came_s", "_drained", "_ended", "_eof", "_from", "_full", "_holds", "_http",
-        "_is_plain", "_loop", "_must_wait", "_now", "_out", "_outbox", "_reads", "_send", "_server", "_serving",
+        "_is_plain", "_loop", "_must_wait", "_out", "_outbox", "_reads", "_send", "_server", "_serving",
         "_stream", "_task", "_transport", "_turns", "_upload", "_waits_since_s", "counted", "stuck_bytes",
         "stuck_since_s",
     )  # fmt: skip
@@ -50,7 +50,6 @@ class HttpProtocol(asyncio.Protocol):
         self._app = server.app
         self._loop = server.loop
         self._turns = server.app.turns
-        self._now = server.app.clock.monotonic
         self._http = Connection(server.app)
         self._transport: asyncio.Transport | None = None
         self._send: Callable[[bytes], None]
@@ -100,19 +99,28 @@ class HttpProtocol(asyncio.Protocol):
             self._task.cancel()
 
     def data_received(self, data: bytes) -> None:
+        """A single request is handled at once. Several are handled in a row when all sockets have been read: code runs
+        much slower just after a system call.
+        """
         if self._ended:
             return
         self._http.receive(data)
         if self._upload is not None:
             self._stop_waiting()  # until the handler wants more
             self._upload.received()
-        self._serve()
+        if self._must_wait or not self._turns.is_first():
+            self._wait_for_turn()
+        else:
+            self._serve_now()
 
     def eof_received(self) -> bool:
         """The client closed its sending side. Its requests are still answered, except for blocking reads."""
         self._eof = True
-        self._serve()
-        stays = self._is_plain and not self._ended  # with TLS there is no half of a connection
+        if self._is_plain:
+            self._serve()
+        else:
+            self._serve_now()  # with TLS there is no half of a connection: a later turn would find it closed
+        stays = self._is_plain and not self._ended
         if stays:
             self._server.half_closed.add(self)
         return stays
@@ -165,10 +173,10 @@ class HttpProtocol(asyncio.Protocol):
     def _wait_for_turn(self) -> None:
         if not self._must_wait:
             self._must_wait = True
-            if not self._began_s:
-                self._began_s = self._now()
             self._turns.later(self._serve_now)
-        if self._reads and self._http.unread_bytes > READ_AHEAD_BYTES:
+            if not self._began_s:
+                self._began_s = self._turns.began_s
+        if self._http.unread_bytes > READ_AHEAD_BYTES and self._reads:
             self._read(False)
 
     def _serve_now(self) -> None:

@@ -117,6 +117,27 @@ def site(files: Files) -> Start:
     return start
 
 
+async def test_writes_are_carried_out_for_clients_that_leave_at_once(site: Start, files: Files) -> None:
+    """Requests wait for their turn, but a connection with TLS ends with its client's last word."""
+    async with site(files.part("server")) as here:
+        clients = [await here.connect() for _ in range(4)]
+        for reader, writer in clients:
+            writer.write(GET)
+            await reader.readuntil(b"value")
+        for _ in range(50):
+            here.tls.turns.later(here.tls.turns.end)  # work of others, which takes a turn each
+        for number, (_, writer) in enumerate(clients):
+            writer.write(b"PUT /v1/kv/left/%d HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" % number)
+            writer.close()
+        for _, writer in clients:
+            with contextlib.suppress(OSError):
+                await writer.wait_closed()
+        reader, writer = await here.connect()
+        writer.write(b"GET /v1/kv/left/?keys HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        assert (await reader.read()).endswith(b'["left/0","left/1","left/2","left/3"]')
+        writer.close()
+
+
 @pytest.mark.parametrize(
     ("verifies", "client", "serves"),
     [
