@@ -10,6 +10,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
+import msgspec
+
 from pyconsul.clock import Clock, Random
 from pyconsul.errors import (
     NoLeaderError,
@@ -23,6 +25,7 @@ from pyconsul.fsm.commands import Command, R
 from pyconsul.fsm.signature import signature, signed_at, signed_like
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
+from pyconsul.raft.role import LEADER
 from pyconsul.records.session import Session
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
@@ -241,7 +244,7 @@ class Consensus:
         succeed gets its result without being replicated.
         """
         is_plain = type(command) in self.readers.plain
-        if is_plain and not command.refusable and self.raft.is_leader:
+        if is_plain and not command.refusable and self.raft.core.role is LEADER:
             self.raft.propose(command, data, done)
             return
         # What earlier leaders committed has to be applied before this one knows lock-delays and the log's format.
@@ -345,25 +348,21 @@ class _HeldRead:
         self._done(NoLeaderError())
 
 
-class _Write(Generic[R]):
-    """A write until it is answered. Called with the result of each attempt."""
+class _Write(msgspec.Struct, Generic[R], eq=False):
+    """A write until it is answered."""
 
-    __slots__ = ("_command", "_consensus", "_data", "_deadline", "_done")
-
-    def __init__(
-        self, consensus: Consensus, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]
-    ) -> None:
-        self._consensus = consensus
-        self._command = command
-        self._data = data
-        self._done = done
-        self._deadline = 0.0  # set when it first has to wait
+    _consensus: Consensus
+    _command: Command[R]
+    _data: bytes
+    _done: Callable[[R | PyconsulError], None]
+    _deadline: float = 0.0
+    """Set when it first has to wait."""
 
     def route(self) -> None:
         consensus = self._consensus
         raft = consensus.raft
-        if raft.is_leader:
-            consensus.propose(self._command, self._data, self)
+        if raft.core.role is LEADER:
+            consensus.propose(self._command, self._data, self._proposed)
             return
         address = consensus.leader_address()
         if not address:
@@ -378,7 +377,7 @@ class _Write(Generic[R]):
                 return
         consensus.pool.client(address).call(rpc_methods.APPLY, data, self._answered)
 
-    def __call__(self, result: R | PyconsulError) -> None:
+    def _proposed(self, result: R | PyconsulError) -> None:
         """Called with the result if this server is the leader."""
         if isinstance(result, NotLeaderError):
             self._hold()

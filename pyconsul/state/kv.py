@@ -98,7 +98,7 @@ class KVTable:
 
     def set(self, index: int, key: bytes, value: bytes, flags: int) -> KVEntry:
         """Writes a key. It keeps its session; its LockIndex becomes 0. Returns the new entry."""
-        old = self.get(key)
+        old = self._rows.get(key)
         if old is None:
             return self._insert(KVEntry(key, value, flags, index, index))
         if old.value == value and old.flags == flags and old.lock_index == 0:
@@ -223,10 +223,11 @@ class KVTable:
 
     def _replace(self, old: KVEntry, new: KVEntry) -> KVEntry:
         key = new.key
-        self._touch(new.modify_index)
         if self._journal.record:
+            self._touch(new.modify_index)
             self._journal.add(self._undo, key, old)
-        self._rows.put(key, new)
+        self._index = new.modify_index
+        self._rows.replace(key, new)
         history = self._history
         if history.on and (old.value != new.value or old.flags != new.flags):
             history.notes.append((old, new))

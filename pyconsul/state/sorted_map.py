@@ -190,6 +190,15 @@ class SortedMap(Generic[V]):
         """Adds or replaces a value. No other value may have a larger index."""
         self._set(name, value).newest = self._index_of(value)
 
+    def replace(self, name: bytes, value: V) -> None:
+        """Like ``put``, for a name that exists."""
+        number = bisect_right(self._bounds, name) - 1
+        block = self._blocks[number]
+        if block.shared:
+            block = self._own(number)
+        block.rows[name] = value
+        block.newest = self._index_of(value)
+
     def put_back(self, name: bytes, value: V) -> None:
         """Like ``put``, for an old value."""
         block = self._set(name, value)

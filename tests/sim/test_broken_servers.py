@@ -28,7 +28,7 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_calls import ConsensusCalls
 from pyconsul.server.leadership import expiry, lock_delays, session_timers
-from pyconsul.server.replication import disk_writer, raft_loop, ticks
+from pyconsul.server.replication import disk_writer, ticks
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tokens import TokenResolver
@@ -272,10 +272,14 @@ def waiting_writes_survive_leadership(patch: Patch) -> None:
 
         __hash__ = int.__hash__
 
-    def same(self: Any, name: str, value: Any) -> None:
-        object.__setattr__(self, name, Agreeable(value) if name == "term" else value)
+    propose_all = RaftLoop._propose_all
 
-    patch.setattr(raft_loop._Proposal, "__setattr__", same, raising=False)
+    def in_any_term(self: RaftLoop) -> None:
+        propose_all(self)
+        for proposal in self._pending.values():
+            proposal.term = Agreeable(proposal.term)
+
+    patch.setattr(RaftLoop, "_propose_all", in_any_term)
     patch.setattr(RaftLoop, "_fail_pending", lambda self, error: None)
 
 

@@ -76,17 +76,14 @@ def _nobody_waits(result: object) -> None:
 _decode = msgspec.msgpack.Decoder(AnyMessage).decode
 
 
-class _Proposal(Generic[R]):
+class _Proposal(msgspec.Struct, Generic[R], eq=False):
     """A command in the log. ``outcome`` is set when its entry, or another one at its index, is applied."""
 
-    __slots__ = ("command", "data", "done", "outcome", "term")
-
-    def __init__(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
-        self.command = command
-        self.data = data
-        self.done = done
-        self.term = 0
-        self.outcome: R | PyconsulError
+    command: Command[R]
+    data: bytes
+    done: Callable[[R | PyconsulError], None]
+    term: int = 0
+    outcome: Any = None
 
 
 class RaftLoop:

@@ -54,7 +54,7 @@ def test_it_is_a_sorted_dict(commands: list[tuple[str, bytes]]) -> None:
     views = []
     for index, (what, name) in enumerate(commands, 1):
         if what == "put":
-            rows.put(name, index)
+            (rows.replace if name in model and index % 2 else rows.put)(name, index)
             model[name] = index
         elif what == "remove":
             if name in model:
