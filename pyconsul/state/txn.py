@@ -46,19 +46,25 @@ _NODE_ID = re.compile(r"[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]
 
 def is_read(ops: Sequence[TxnOp]) -> bool:
     """Whether a transaction consists of reads only, so that it need not be replicated."""
-    return all(op.verb not in KV_WRITES if isinstance(op, KVOp) else op.verb == "get" for op in ops)
+    for op in ops:  # noqa: SIM110 - a third of the time of all()
+        if op.verb in KV_WRITES if type(op) is KVOp else op.verb != "get":
+            return False
+    return True
+
+
+def is_plain(ops: Sequence[TxnOp]) -> bool:
+    """Whether all operations name a key and lock none, as in nearly every transaction: nothing is to be checked."""
+    for op in ops:  # noqa: SIM110 - as above
+        if type(op) is not KVOp or not op.key or op.verb == "lock":
+            return False
+    return True
 
 
 def precheck(ops: Sequence[TxnOp], lock_delayed: Callable[[bytes], bool] = lambda key: False) -> list[OpError]:
     """Errors that can be found before running any operation. ``lock_delayed``: which keys have a lock-delay now."""
-    errors = []
-    for at, op in enumerate(ops):
-        if isinstance(op, KVOp) and op.key and op.verb != "lock":
-            continue  # as nearly all
-        what = _precheck(op, lock_delayed)
-        if what:
-            errors.append(OpError(at, what))
-    return errors
+    if is_plain(ops):
+        return []
+    return [OpError(at, what) for at, op in enumerate(ops) if (what := _precheck(op, lock_delayed))]
 
 
 def _precheck(op: TxnOp, lock_delayed: Callable[[bytes], bool]) -> str:

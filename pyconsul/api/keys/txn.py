@@ -32,11 +32,11 @@ from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.codec.record_fields import CHECK, NAMESPACE, NODE, PARTITION, SERVICE
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
-from pyconsul.http.large_answers import in_parts
+from pyconsul.http.large_answers import PART_BYTES, PART_ROWS, in_parts
 from pyconsul.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.records.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
 from pyconsul.server.backend import ReadMeta
-from pyconsul.state.txn import is_read, precheck
+from pyconsul.state.txn import is_plain, is_read, precheck
 from pyconsul.telemetry.names import TXN_READ
 
 TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}txn_max_req_len."
@@ -94,7 +94,7 @@ class Operations(Body):
         if len(ops) > TXN_OPERATIONS_MAX:
             raise CallerError(f"Transaction contains too many operations ({len(ops)} > {TXN_OPERATIONS_MAX})", 413)
         given = [op for op in ops if op is not None]
-        _check_sizes(call.api, given)
+        _check_sizes(call, given)
         if is_read(given):
             call.options = read_options(call)
         return {"operations": given}
@@ -115,7 +115,9 @@ def transaction(call: Call) -> Answer:
 
         return in_task(later())
     store = call.api.consensus.store
-    refused = refusals(access, store.catalog, given) or _wrong_services(given) or excess(store, given)
+    refused = refusals(access, store.catalog, given)
+    if not (refused or is_plain(given)):
+        refused = _wrong_services(given) or excess(store, given)
     if refused:
         return _answer(TxnResult([], refused), b"", b"")
     answer = TxnWrite(access)
@@ -167,12 +169,14 @@ def _answer(result: TxnResult, more: bytes, head: bytes) -> Response:
     if result.errors:
         errors = json.encode([{"OpIndex": error.op_index, "What": error.what} for error in result.errors])
         return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD + head, True)
-    parts = in_parts(result.results, _size)
-    first = _encoded(next(parts, []))
-    second = next(parts, None)
-    if second is not None:
-        return StreamedResponse(pieces=_in_parts(first, chain([second], parts), more), head=JSON_HEAD + head)
-    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (first, more), JSON_HEAD + head, True)
+    results = result.results
+    if len(results) > PART_ROWS or sum(map(_size, results)) > PART_BYTES:
+        parts = in_parts(results, _size)
+        results, second = next(parts), next(parts, None)
+        if second is not None:
+            pieces = _in_parts(_encoded(results), chain([second], parts), more)
+            return StreamedResponse(pieces=pieces, head=JSON_HEAD + head)
+    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (_encoded(results), more), JSON_HEAD + head, True)
 
 
 def _size(result: OpResult) -> int:
@@ -251,9 +255,9 @@ def key_operations(body: bytes) -> list[KVOp] | None:
         for each in _read_key_operations(body):
             given = each.KV
             flags, index = given.Flags, given.Index
-            if not (isinstance(flags, int) and isinstance(index, int)):  # 1.0 is no whole number for Consul
+            if type(flags) is not int or type(index) is not int:  # 1.0 is no whole number for Consul
                 return None
-            if not (0 <= flags <= UINT64_MAX and 0 <= index <= UINT64_MAX):
+            if not 0 <= flags | index <= UINT64_MAX:
                 return None
             found.append(KVOp(given.Verb, given.Key.encode(), given.Value or b"", flags, index, given.Session))
     except (msgspec.MsgspecError, UnicodeError):
@@ -294,8 +298,10 @@ _MAKE: dict[str, Callable[[dict[str, Any], str], TxnOp]] = {
 }
 
 
-def _check_sizes(api: Api, ops: list[TxnOp]) -> None:
-    limit = api.config.limits.kv_max_value_size
+def _check_sizes(call: Call, ops: list[TxnOp]) -> None:
+    limit = call.api.config.limits.kv_max_value_size
+    if len(call.body or b"") <= limit:  # no value is longer than its JSON
+        return
     for op in ops:
         if isinstance(op, KVOp) and len(op.value) > limit:
             name = json.to_text(op.key)
