@@ -115,19 +115,19 @@ class PlainRead(Deferred):
 class ListRead:
     """A read of all entries under a prefix, as far as the request's token may see them.
 
-    Answers are kept for whoever asks the same. All that they depend on, such as a parameter, is in ``question``.
+    Answers are kept for whoever asks with the same parameters.
     """
 
-    __slots__ = ("_call", "_kept", "prefix")
-    separator: bytes | None = None
+    __slots__ = ("_asked", "_call", "_kept", "prefix")
 
     def __init__(self, call: Call) -> None:
         self._kept = call.api.kept
         self._call = call
+        self._asked = call.question
         self.prefix = call.argument
 
     def index(self, store: Store) -> int:
-        found = self._kept.find((self.prefix, self.separator, None), _version(store))
+        found = self._kept.find((self._asked, None), _version(store))
         return found.index if found is not None else store.kv.index_of_prefix(self.prefix)
 
     def watch(self, store: Store, wake: Wake) -> Watched:
@@ -136,7 +136,7 @@ class ListRead:
     def answer(self, store: Store, meta: ReadMeta) -> Response:
         access = self._call.access
         sees_all = access.allows("key_prefix:read", self.prefix)
-        question = (self.prefix, self.separator, None if sees_all else access.authorizer)
+        question = (self._asked, None if sees_all else access.authorizer)
         found = self._kept.find(question, _version(store))
         if found is None:
             sight = Sight(access)
@@ -144,7 +144,7 @@ class ListRead:
             if not isinstance(body, bytes):
                 return StreamedResponse(pieces=body, head=JSON_HEAD + read_head(index, meta) + sight.head, is_json=True)
             found = KeptBody(index, body, sight.left_out)
-            self._kept.keep(question, _version(store), found, len(body) + len(self.prefix))
+            self._kept.keep(question, _version(store), found, len(body) + len(repr(self._asked)))
         head = read_head(found.index, meta) + filtered_head(access, found.left_out)
         if not found.body:
             return Response(404, b"", head)
@@ -180,17 +180,13 @@ async def _in_parts(entries: Iterable[KVEntry]) -> AsyncGenerator[bytes, None]:
 class KeysRead(ListRead):
     """A read of the key names under a prefix, each cut after the separator."""
 
-    __slots__ = ("separator",)
-
-    def __init__(self, call: Call, separator: bytes) -> None:
-        super().__init__(call)
-        self.separator = separator
+    __slots__ = ()
 
     def encoded(self, store: Store, sight: Sight | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
         if sight is not None:
             found = sight.keys(self.prefix, found)
-        cut = cut_names(found.lists(), self.prefix, self.separator or b"")
+        cut = cut_names(found.lists(), self.prefix, _separator(self._call.query))
         names = list(chain.from_iterable(islice(cut, WHOLE_NAME_LISTS)))
         if len(found.blocks) > WHOLE_NAME_LISTS:
             return index, _names_in_parts(names, cut)
@@ -247,7 +243,7 @@ def get(call: Call) -> Answer:
         return PlainRead(call)
     question: KeyRead | ListRead
     if "keys" in query:
-        question = KeysRead(call, _separator(query))
+        question = KeysRead(call)
     elif "recurse" in query:
         question = ListRead(call)
     else:
@@ -336,6 +332,7 @@ def _separator(query: Query) -> bytes:
 
 
 def _number(text: str) -> int:
+    """The number in ``flags`` or ``cas``. A wrong one is answered with 500, as by Consul."""
     try:
         return parse_uint(text)
     except DecodeError as error:

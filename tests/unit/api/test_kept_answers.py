@@ -21,6 +21,7 @@ from pyconsul.api.app import App
 from pyconsul.api.call import Call, Terms
 from pyconsul.api.context import Api, KeptBody
 from pyconsul.api.keys.kv import KeysRead, ListRead
+from pyconsul.api.query import Query
 from pyconsul.clock import SystemClock
 from pyconsul.codec import json as wire
 from pyconsul.errors import ApplyError
@@ -57,8 +58,12 @@ STEPS = st.lists(
 )
 
 
-def asked(kept: Kept[KeptBody], prefix: bytes) -> Call:
-    return Call(cast(Api, SimpleNamespace(kept=kept)), Terms(), prefix)
+TERMS = Terms()
+
+
+def asked(kept: Kept[KeptBody], prefix: bytes, **parameters: bytes) -> Call:
+    query = Query([(name.encode(), value) for name, value in parameters.items()])
+    return Call(cast(Api, SimpleNamespace(kept=kept)), TERMS, prefix, query)
 
 
 def memory(bytes_max: int = 1_000_000) -> Kept[KeptBody]:
@@ -81,9 +86,10 @@ def test_a_kept_list_is_the_list(steps: list[tuple[str, bytes, bytes]]) -> None:
             store.kv.tombstones.reap(index - 3)
         elif what == "restore":
             store = Store()
+        names = {"keys": b"", "separator": value}
         for read, fresh in (
             (ListRead(asked(kept, name)), ListRead(asked(memory(), name))),
-            (KeysRead(asked(kept, name), value), KeysRead(asked(memory(), name), value)),
+            (KeysRead(asked(kept, name, **names)), KeysRead(asked(memory(), name, **names))),
         ):
             for _ in range(2):
                 answer, expected = read.answer(store, META), fresh.answer(store, META)
@@ -96,6 +102,8 @@ def test_a_list_is_encoded_once_until_a_key_changes() -> None:
     store.kv.set(5, b"a", b"1", 0)
     first = ListRead(asked(kept, b"a")).answer(store, META)
     assert ListRead(asked(kept, b"a")).answer(store, META).body is first.body
+    assert ListRead(asked(kept, b"a", index=b"3")).answer(store, META).body is first.body
+    assert ListRead(asked(kept, b"a", any_other=b"3")).answer(store, META).body is not first.body
     store.kv.set(6, b"elsewhere", b"1", 0)
     again = ListRead(asked(kept, b"a")).answer(store, META)
     assert again.body == first.body
@@ -282,11 +290,11 @@ async def test_a_long_list_is_made_step_by_step(
         kv.set(number + 2, b"k/%04d" % (number * 7 % 2000), b"", 0)
     store = Store()
     store.kv = kv
-    call = asked(memory(), b"k/")
+    call = asked(memory(), b"k/", separator=separator or b"")
     if rules:
         call.access = Resolved("a", Authorizer(parse_rules(rules), default=False))
     monkeypatch.setattr(Block, "names", property(counted))
-    read = ListRead(call) if separator is None else KeysRead(call, separator)
+    read = ListRead(call) if separator is None else KeysRead(call)
     answer = read.answer(store, META)
     assert isinstance(answer, StreamedResponse)
     found: list[Any] = []
