@@ -23,6 +23,9 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.http.response import Response
 
 BETWEEN_SAMPLES_SECONDS = 0.01
+SWITCH_SECONDS, USUAL_SWITCH_SECONDS = 0.00001, sys.getswitchinterval()
+"""After so long, a thread that waits for Python's global lock gets it. With the usual 5 ms, a busy loop gives it away
+in system calls only: samples would show nothing else, and come seconds apart."""
 SECONDS = 30
 SECONDS_MAX = 600
 HEAD = b"Content-Type: application/octet-stream\r\nX-Content-Type-Options: nosniff\r\n"
@@ -86,8 +89,12 @@ async def _in_thread(make: Callable[[], bytes]) -> Response:
         if not loop.is_closed():
             loop.call_soon_threadsafe(finish, result)
 
-    threading.Thread(target=run, name="profile", daemon=True).start()
-    return Response(200, await done, HEAD)
+    sys.setswitchinterval(SWITCH_SECONDS)
+    try:
+        threading.Thread(target=run, name="profile", daemon=True).start()
+        return Response(200, await done, HEAD)
+    finally:
+        sys.setswitchinterval(USUAL_SWITCH_SECONDS)
 
 
 def _processor_time(thread: int, clock: int, stop: threading.Event, seconds: float) -> bytes:
