@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
 
 from pyconsul.clock import Random
@@ -18,7 +18,7 @@ from pyconsul.local.check_http import run_http
 from pyconsul.local.check_http2 import run_grpc, run_h2ping
 from pyconsul.local.check_script import run_script
 from pyconsul.local.check_sockets import run_tcp, run_udp
-from pyconsul.local.definitions import CheckDefinition, LocalCheck, Result
+from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.records.catalog import CRITICAL, WARNING
 from pyconsul.tasks import errors_logged
 
@@ -104,23 +104,17 @@ class CheckRunner:
         self._probes = probes
         self._running: dict[str, tuple[CheckDefinition, asyncio.Task[None]]] = {}
 
-    def follow(self, checks: Mapping[str, LocalCheck], changed: Iterable[str]) -> None:
-        """Starts new checks, stops removed ones, and restarts those whose definition changed.
-
-        ``checks``: all of the agent. ``changed``: the IDs of those that may be other ones than before.
-        """
-        for check_id in changed:
-            check = checks.get(check_id)
-            definition = None if check is None else check.definition
-            runs, task = self._running.get(check_id, (None, None))
-            if runs == definition:
-                continue
-            if task is not None:
-                task.cancel()
-                del self._running[check_id]
-            if definition is not None and definition.kind in self._probes and not definition.aliases_here:
-                task = asyncio.get_running_loop().create_task(self._run(check_id, definition))
-                self._running[check_id] = (definition, task)
+    def follow(self, check_id: str, definition: CheckDefinition | None) -> None:
+        """Starts a new check, restarts one whose definition has changed, or stops one that is gone (None)."""
+        runs, task = self._running.get(check_id, (None, None))
+        if runs == definition:
+            return
+        if task is not None:
+            task.cancel()
+            del self._running[check_id]
+        if definition is not None and definition.kind in self._probes and not definition.aliases_here:
+            task = asyncio.get_running_loop().create_task(self._run(check_id, definition))
+            self._running[check_id] = (definition, task)
 
     async def close(self) -> None:
         """Stops all checks."""

@@ -307,7 +307,8 @@ class LocalServices:
         """Once the agent runs: has these checks run as they are defined, or end if they are gone."""
         if self._task is not None:
             async for check_id in in_steps(check_ids):
-                self._runner.follow(self.state.checks, [check_id])
+                check = self.state.checks.get(check_id)
+                self._runner.follow(check_id, None if check is None else check.definition)
 
     async def _run(self) -> None:
         await self._follow(list(self.state.checks))

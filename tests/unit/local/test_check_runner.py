@@ -12,8 +12,8 @@ import pytest
 from pyconsul.clock import seeded_random
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_runner import CheckRunner, Probe, Threshold
-from pyconsul.local.definitions import CheckDefinition, LocalCheck
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Check
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
 
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -159,9 +159,7 @@ async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pyt
         raise ValueError("what is this?")
 
     runner = CheckRunner(report, Soon(), logging.getLogger("agent"), {"tcp": Probe(broken)})  # type: ignore[arg-type]
-    runner.follow(
-        {"t": LocalCheck(Check("n", "t", "t"), CheckDefinition(check_id="t", tcp="a:1", interval_ns=1))}, ["t"]
-    )
+    runner.follow("t", CheckDefinition(check_id="t", tcp="a:1", interval_ns=1))
     for _ in range(2):
         assert await asyncio.wait_for(results.get(), 20) == ("t", CRITICAL, "cannot run this check: what is this?")
     await runner.close()
@@ -177,14 +175,15 @@ async def test_checks_are_followed() -> None:
     runner = CheckRunner(report, Soon(), logging.getLogger("agent"))  # type: ignore[arg-type]
     async with listening(nothing) as port:
         definition = CheckDefinition(check_id="t", tcp=f"127.0.0.1:{port}", interval_ns=3600 * SECOND)
-        checks = {"t": LocalCheck(Check("n", "t", "t"), definition), "ttl": LocalCheck(Check("n", "x", "x"), TTL)}
-        runner.follow(checks, checks)
+        runner.follow("t", definition)
+        runner.follow("ttl", TTL)
         assert (await asyncio.wait_for(results.get(), 20))[:2] == ("t", PASSING)
-        runner.follow(checks, checks)
+        runner.follow("t", definition)
         other = CheckDefinition(check_id="t", tcp="127.0.0.1:1", interval_ns=3600 * SECOND)
-        runner.follow({"t": LocalCheck(Check("n", "t", "t"), other)}, ["t"])
+        runner.follow("t", other)
         assert (await asyncio.wait_for(results.get(), 20))[:2] == ("t", CRITICAL)
-        runner.follow({}, ["t", "ttl"])
+        runner.follow("t", None)
+        runner.follow("ttl", None)
         assert results.empty()
     await runner.close()
 

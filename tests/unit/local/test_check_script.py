@@ -17,9 +17,9 @@ from pyconsul.clock import seeded_random
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_runner import CheckRunner
 from pyconsul.local.check_script import run_program
-from pyconsul.local.definitions import CheckDefinition, LocalCheck
+from pyconsul.local.definitions import CheckDefinition
 from pyconsul.oserrors import ending
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Check
+from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
 
 LONG_S = 60.0
 
@@ -154,7 +154,7 @@ async def test_the_runner_runs_it_at_its_interval() -> None:
 
     definition = CheckDefinition(check_id="s", script_args=["/bin/sh", "-c", "echo warm; exit 1"], interval_ns=SECOND)
     runner = CheckRunner(report, seeded_random(1), logging.getLogger("agent"))
-    runner.follow({"s": LocalCheck(Check("here", "s", "s", CRITICAL), definition)}, ["s"])
+    runner.follow("s", definition)
     try:
         assert await asyncio.wait_for(results.get(), LONG_S) == ("s", WARNING, "warm\n")
     finally:
