@@ -18,6 +18,7 @@ from pyconsul.local.state import LocalState
 from pyconsul.log import pairs
 from pyconsul.records.catalog import Node
 from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.tasks import in_steps
 
 SECONDS = 60.0
 NODES = 128
@@ -79,7 +80,7 @@ class CatalogSync:
     async def write_changes(self) -> bool:
         """Writes all pending changes to the catalog. Returns False if some failed and must be repeated."""
         self._wake.set()  # deadlines may have changed
-        self._state.follow_aliases(self._clock.monotonic())
+        await self._follow_aliases()
         async with self._syncing:
             consensus = self._consensus()
             for _ in range(STEPS_MAX):
@@ -114,12 +115,16 @@ class CatalogSync:
             self._logger.error("failed to sync remote state", extra=pairs(error=error))
             return False
         async with self._syncing:
-            self._state.follow_aliases(self._clock.monotonic())
+            await self._follow_aliases()
             await mark_differences(self._state, self._node(), self._consensus().store.catalog)
         whole = await self.write_changes()
         if whole and not self._node_logged:
             self._log_node()
         return whole
+
+    async def _follow_aliases(self) -> None:
+        async for _ in in_steps(self._state.follow_aliases(self._clock.monotonic())):
+            pass
 
     def _log_node(self) -> None:
         """Logs once that the catalog has this node. The leader registers it as soon as gossip knows it."""

@@ -7,7 +7,7 @@ catalog has them. Unlike in the catalog, IDs and names are case-sensitive.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -15,6 +15,7 @@ from pyconsul.clock import Random
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.errors import CallerError
 from pyconsul.local.alarms import Alarms
+from pyconsul.local.aliases import Aliases
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.definitions import (
     DEREGISTER_AFTER_MIN_NS,
@@ -46,8 +47,7 @@ class LocalState:
         self.checks: dict[str, LocalCheck] = {}
         """To be changed by ``add_check`` and ``remove_check`` only."""
         self._by_service: defaultdict[str, dict[str, LocalCheck]] = defaultdict(dict)
-        self._aliases: dict[str, LocalCheck] = {}
-        """Alias checks of services here."""
+        self._aliases = Aliases()
         self._alarms = Alarms()
         self.secrets: dict[str, str] = {}
         """Secrets of the tokens that registered services, by service ID: the catalog takes these services for them."""
@@ -74,6 +74,7 @@ class LocalState:
         self.services[service.id] = service
         self.removed_services.discard(service.id)
         if old != service:
+            self._aliases.changed(service.id)
             self.dirty_services.add(service.id)
             for check in self.checks_of(service.id):
                 record = check.record
@@ -100,6 +101,7 @@ class LocalState:
         gone = [check.record.check_id for check in self.checks_of(service_id)]
         for check_id in gone:
             self.remove_check(check_id)
+        self._aliases.changed(service_id)
         self.secrets.pop(service_id, None)
         self.dirty_services.discard(service_id)
         self.removed_services.add(service_id)
@@ -157,14 +159,15 @@ class LocalState:
             self._forget(old)
         self.checks[check_id] = self._by_service[record.service_id][check_id] = check
         if definition.aliases_here:
-            self._aliases[check_id] = check
+            self._aliases.add(check_id, definition.alias_service)
         else:
-            self._aliases.pop(check_id, None)
+            self._aliases.remove(check_id)
         self.removed_checks.discard(check_id)
         if definition.ttl_ns:
             check.deadline = now + definition.ttl_ns / SECOND
             self._alarms.set(check_id, check.deadline)
         if old is None or old.record != record:
+            self._aliases.changed(record.service_id)
             self.dirty_checks.add(check_id)
         return check
 
@@ -175,7 +178,8 @@ class LocalState:
         del self._by_service[service_id][check_id]
         if not self._by_service[service_id]:
             del self._by_service[service_id]
-        self._aliases.pop(check_id, None)
+        self._aliases.remove(check_id)
+        self._aliases.changed(service_id)
 
     def remove_check(self, check_id: str) -> bool:
         check = self.checks.get(check_id)
@@ -213,6 +217,8 @@ class LocalState:
         if (old.status, old.output) == (status, output):
             return
         check.record = msgspec.structs.replace(old, status=status, output=output)
+        if (old.status, status) != (PASSING, PASSING):  # aliases show the output of failing checks only
+            self._aliases.changed(old.service_id)
         first_reason = status != PASSING and not old.output and check.output_due is None
         if old.status != status or first_reason or not self._check_update_interval_s:
             self.dirty_checks.add(old.check_id)
@@ -225,19 +231,27 @@ class LocalState:
         """What was known before a restart or a reload is no result: no service is overdue because of it."""
         check.record = msgspec.structs.replace(check.record, status=status, output=output)
         self.dirty_checks.add(check.record.check_id)
+        self._aliases.changed(check.record.service_id)
+        if check.definition.aliases_here:
+            self._aliases.add(check.record.check_id, check.definition.alias_service)
 
-    def follow_aliases(self, now: float) -> None:
-        """Brings alias checks of services here in line with these services; one may be an alias of another."""
-        aliases = self._aliases.values()
-        for _ in range(len(aliases)):
-            before = [check.record for check in aliases]
-            for check in aliases:
-                alias = check.definition
-                records = [each.record for name in {"", alias.alias_service} for each in self.checks_of(name)]
-                status, output = alias_result(alias, alias.alias_service in self.services, records)
-                self.set_status(check, status, cut_output(output, alias.output_limit), now)
-            if before == [check.record for check in aliases]:
+    def follow_aliases(self, now: float) -> Iterator[None]:
+        """Brings alias checks of services here in line with these services, one in each step.
+
+        One may be an alias of another, also in a circle: no chain is longer than there are aliases.
+        """
+        for _ in range(len(self._aliases)):
+            outdated = self._aliases.outdated()
+            if not outdated:
                 return
+            for check_id in outdated:
+                if self._aliases.take(check_id):
+                    check = self.checks[check_id]
+                    alias = check.definition
+                    records = [each.record for name in ("", alias.alias_service) for each in self.checks_of(name)]
+                    status, output = alias_result(alias, alias.alias_service in self.services, records)
+                    self.set_status(check, status, cut_output(output, alias.output_limit), now)
+                    yield
 
     # Maintenance
 

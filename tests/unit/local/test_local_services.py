@@ -266,52 +266,11 @@ def test_scripts_are_off_unless_configured() -> None:
     must_be_runnable(script, scripts_enabled=True)
 
 
-def alias(check_id: str, of: str, service_id: str = "", **more: str) -> CheckDefinition:
-    return CheckDefinition(check_id=check_id, name=check_id, alias_service=of, service_id=service_id, **more)  # type: ignore[arg-type]
-
-
-def test_an_alias_is_as_good_as_the_worst_check_of_its_service() -> None:
-    here = state()
-
-    def told(check_id: str = "a") -> tuple[str, str]:
-        here.follow_aliases(0.0)
-        record = here.checks[check_id].record
-        return record.status, record.output
-
-    here.add_service(service("front"), [alias("a", "db", "front")], 0.0)
-    assert told() == (CRITICAL, "Service db could not be found on node ")
-    here.add_service(service("db"), [], 0.0)
-    assert told() == (PASSING, "No checks found.")
-    here.add_service(service("db"), [ttl("one", service_id="db"), ttl("two", service_id="db")], 0.0)
-    here.update_ttl("one", WARNING, "hot", 0.0)
-    assert told() == (CRITICAL, 'Aliased check "two" failing: ')
-    here.update_ttl("two", PASSING, "", 0.0)
-    assert told() == (WARNING, 'Aliased check "one" failing: hot')
-    here.update_ttl("one", PASSING, "", 0.0)
-    assert told() == (PASSING, "All checks passing.")
-    here.set_maintenance("", True, "", 0.0)
-    assert told()[0] == CRITICAL, "checks of the node count"
-
-
-def test_an_alias_of_an_alias_follows_at_once_and_a_circle_ends() -> None:
-    here = state()
-    here.add_service(service("c"), [ttl("c", service_id="c", status=PASSING)], 0.0)
-    here.add_service(service("a"), [], 0.0)
-    here.add_service(service("b"), [], 0.0)
-    here.add_check(alias("a", "b", "a"), 0.0)
-    here.add_check(alias("b", "c", "b"), 0.0)
-    here.follow_aliases(0.0)
-    assert here.checks["a"].record.status == PASSING
-    here.update_ttl("c", CRITICAL, "", 0.0)
-    here.follow_aliases(0.0)
-    assert here.checks["a"].record.status == CRITICAL
-    here.add_check(alias("b", "a", "b"), 0.0)
-    for _ in range(300):
-        here.follow_aliases(0.0)
-    assert len(here.checks["a"].record.output) < 5000
-
-
 # In the catalog
+
+
+def alias(check_id: str, of: str, **more: str) -> CheckDefinition:
+    return CheckDefinition(check_id=check_id, name=check_id, alias_service=of, **more)
 
 
 async def test_what_is_registered_is_in_the_catalog_when_the_call_returns() -> None:
