@@ -14,13 +14,18 @@ import json
 import shutil
 import sys
 import tempfile
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, closing
+from itertools import zip_longest
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 import report
 from peers import Peer, PeerMaker, peer_makers
-from rows import GROUPS, Settings, folder_of
+from rows import GROUPS, Settings, Values, folder_of
+
+SERVERS_MAX = 3
 
 
 def measure(
@@ -30,20 +35,33 @@ def measure(
     results: report.Results = {}
     for group in groups:
         for round_ in range(rounds):
-            for name, make in makers.items():
-                print(f"{group}: round {round_ + 1} of {rounds}, {name}", file=sys.stderr, flush=True)
-                folder = folder_of(root, group, name, round_)
-                try:
-                    values = GROUPS[group](make(folder), settings)
-                except RuntimeError as error:
-                    if name == "pyconsul":
-                        raise
-                    print(f"{group}, {name}: {error}", file=sys.stderr, flush=True)  # e.g. older than what is measured
-                    continue
+            print(f"{group}: round {round_ + 1} of {rounds}", file=sys.stderr, flush=True)
+            peers = {name: make(folder_of(root, group, name, round_)) for name, make in makers.items()}
+            for name, values in _in_turn(group, peers, settings):
                 for row, value in values.items():
                     results.setdefault(name, {}).setdefault(row, []).append(value)
-                shutil.rmtree(folder, ignore_errors=True)
     return results
+
+
+def _in_turn(group: str, peers: dict[str, Peer], settings: Settings) -> Iterator[tuple[str, Values]]:
+    """What each peer measures in each of its turns. Most groups have one; else the peers run side by side."""
+
+    def turns(name: str, peer: Peer) -> Generator[Values, None, None]:
+        try:
+            found = GROUPS[group](peer, settings)
+            yield from [found] if isinstance(found, dict) else found
+        except RuntimeError as error:
+            if name == "pyconsul":
+                raise
+            print(f"{group}, {name}: {error}", file=sys.stderr, flush=True)  # e.g. older than what is measured
+        shutil.rmtree(peer.folder, ignore_errors=True)
+
+    for place, peer in enumerate(peers.values()):
+        peer.skip_addresses(place * SERVERS_MAX)
+    with ExitStack() as ends:
+        all_turns = [ends.enter_context(closing(turns(name, peer))) for name, peer in peers.items()]
+        for found in zip_longest(*all_turns):
+            yield from ((name, values) for name, values in zip(peers, found, strict=True) if values)
 
 
 def main(argv: list[str]) -> int:
@@ -73,7 +91,7 @@ def main(argv: list[str]) -> int:
     if arguments.add:
         for name, rows in json.loads(arguments.add.read_text(encoding="utf-8")).items():
             results[name] = rows | results.get(name, {})
-    how = f"medians of {report.rounds(results)} rounds, load from the same machine"
+    how = f"medians of {report.rounds(results)} measurements, load from the same machine"
     text = f"{report.machine()}; {how}\n\n{report.table(results)}"
     print(text)
     if arguments.out:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 import load
@@ -45,33 +45,36 @@ end
 """
 
 
-def frequent(peer: Peer, settings: Settings) -> Values:
+def frequent(peer: Peer, settings: Settings) -> Iterator[Values]:
+    """In turns of one second: over longer times, the speed of a machine changes more than versions differ."""
     if peer.name == "etcd":
-        return {}
-    values: Values = {}
+        return
     with peer.running(1) as (server,):
         asyncio.run(load.fill(peer, server, "each/", settings.each_keys, b"v" * 100))
         ids = ",".join(f'"{_session(server)}"' for _ in range(SESSIONS))
 
+        yield {}  # the others start
+
         def ask(path: str, script: str | None = None) -> load.Rate:
-            return load.http_rate(server, path, settings.connections, settings.seconds, script)
+            return load.http_rate(server, path, settings.connections, 1, script)
 
         requests: dict[str, Callable[[], load.Rate]] = {
             "GET": lambda: ask("/", EACH_KEY.replace("KEYS", str(settings.each_keys))),
             "GET consistent": lambda: ask("/v1/kv/each/0000001?consistent"),
             "txn": lambda: ask("/", EIGHT_WRITES),
             "renewal": lambda: ask("/", RENEWAL.replace("SESSIONS", ids)),
-            "PUT": lambda: load.put_rate(peer, server, settings.connections, settings.seconds),
+            "PUT": lambda: load.put_rate(peer, server, settings.connections, 1),
         }
         for name, measure in requests.items():
-            before = server.processor_seconds()
-            rate = measure()
-            if rate.errors or not rate.requests:
-                raise RuntimeError(f"{name}: {rate.errors} of {rate.requests} requests failed; log: {server.log}")
-            values[f"each {name}"] = rate.per_second
-            values[f"each {name} cost"] = (server.processor_seconds() - before) / rate.requests
-        values["wake few"] = asyncio.run(load.wake_seconds(peer, server, settings.few_watchers, times=15))
-    return values
+            for _ in range(int(settings.seconds)):
+                before = server.processor_seconds()
+                rate = measure()
+                if rate.errors or not rate.requests:
+                    raise RuntimeError(f"{name}: {rate.errors} of {rate.requests} requests failed; log: {server.log}")
+                cost = (server.processor_seconds() - before) / rate.requests
+                yield {f"each {name}": rate.per_second, f"each {name} cost": cost}
+        for _ in range(int(settings.seconds)):
+            yield {"wake few": asyncio.run(load.wake_seconds(peer, server, settings.few_watchers, times=3))}
 
 
 def _session(server: Server) -> str:

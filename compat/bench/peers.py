@@ -93,6 +93,10 @@ class Peer:
     def address(self, number: int) -> str:
         return str(self._first + number)
 
+    def skip_addresses(self, count: int) -> None:
+        """Leaves so many to other peers that run at the same time."""
+        self._first += count
+
     def commands(self, count: int) -> list[list[str]]:
         raise NotImplementedError
 

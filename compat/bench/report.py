@@ -10,7 +10,7 @@ from pathlib import Path
 from rows import ROWS, Row
 
 Results = dict[str, dict[str, list[float]]]
-"""peer → row → one value a round."""
+"""peer → row → one value a turn."""
 
 _SCALE = {"µs": 1e6, "ms": 1e3, "MB": 1e-6}
 

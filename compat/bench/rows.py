@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import load
@@ -164,7 +164,7 @@ def growth(peer: Peer, settings: Settings) -> Values:
     }
 
 
-GROUPS: dict[str, Callable[[Peer, Settings], Values]] = {
+GROUPS: dict[str, Callable[[Peer, Settings], Values | Iterator[Values]]] = {
     "frequent": frequent,
     "one": one_server,
     "three": three_servers,
