@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
 from deliberate import cases, find
+from server_cluster import run_seed
 from sim_setting import MEMBERS
 
 from pyconsul.agent.server_agent import Agent
@@ -99,12 +101,18 @@ def an_agent_joins_nobody(patch: Patch) -> None:
     patch.setattr(GossipPool, "join", alone)
 
 
-# These need more than a few seeds.
-SLOW = {"failed_members_are_not_tried_again", "older_claims_win", "what_is_said_of_us_is_not_refuted"}
+SHOWN_BY = {
+    "a_failure_is_told_twice": 1,
+    "accusers_raise_the_incarnation": 1,
+    "failed_members_are_not_tried_again": 49,
+    "older_claims_win": 1,
+    "that_we_leave_is_not_contradicted": 5,
+    "what_is_said_of_us_is_not_refuted": 2,
+}
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("name", cases(BUGS, SLOW))
-def test_a_deliberate_bug_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
+def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     BUGS[name](monkeypatch)
-    find(SEEDS_MAX, MEMBERS)
+    find(partial(run_seed, gossip=MEMBERS), seed, SEEDS_MAX)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import raft_cluster
-from world import Violation
+from deliberate import cases, find
 
 from pyconsul.raft import on_append, on_read, on_vote
 from pyconsul.raft.core import Raft, Role
@@ -335,21 +335,26 @@ def _handlers() -> dict[type, Any]:
 SEEDS_MAX = 300
 
 
-# These need more than a few seeds.
-SLOW = {"logs_are_compared_by_length_alone", "candidates_ask_before_their_own_vote_is_stored"}
+SHOWN_BY = {
+    "a_follower_commits_beyond_what_was_compared": 11,
+    "a_read_does_not_wait_for_the_first_commit": 8,
+    "a_read_is_not_confirmed": 8,
+    "a_server_without_its_disk_stands_for_election": 25,
+    "a_server_without_its_disk_votes_for_anybody": 32,
+    "a_shorter_log_gets_votes": 1,
+    "candidates_ask_before_their_own_vote_is_stored": 35,
+    "conflicting_entries_are_kept": 1,
+    "logs_are_compared_by_length_alone": 117,
+    "older_terms_are_committed_by_counting": 2,
+    "the_entry_before_is_not_compared": 10,
+    "the_lease_begins_with_the_answer": 81,
+    "the_lease_forgets_a_standstill": 2,
+    "the_lease_never_ends": 2,
+}
 
 
-def cases() -> list[Any]:
-    return [pytest.param(name, marks=[pytest.mark.slow] if name in SLOW else []) for name in BUGS]
-
-
-@pytest.mark.parametrize("name", cases())
-def test_a_deliberate_bug_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.timeout(0)
+@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
+def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     BUGS[name](monkeypatch)
-    for seed in range(SEEDS_MAX):
-        try:
-            raft_cluster.run_seed(seed)
-        except Violation as found:
-            print(f"found with seed {seed}: {found}")
-            return
-    pytest.fail(f"not found in {SEEDS_MAX} seeds")
+    find(raft_cluster.run_seed, seed, SEEDS_MAX)

@@ -7,11 +7,13 @@ got wrong here once.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 import sim_surroundings
 from deliberate import cases, find
+from server_cluster import run_seed
 from sim_setting import HEARSAY
 from world import SimFiles
 
@@ -379,24 +381,30 @@ def a_lost_log_is_not_noticed(patch: Patch) -> None:
     patch.setattr(Progress, "parted", trusting)
 
 
-# These need more than a few seeds.
-SLOW = {
-    "a_damaged_snapshot_ends_its_receiver",
-    "a_leader_answers_for_its_followers_without_a_lease",
-    "a_refused_snapshot_is_sent_again_and_again",
-    "late_ticks_are_counted_once",
-    "merged_batches_keep_the_oldest_hard_state",
-    "merged_batches_lose_all_but_the_last_entries",
-    "refused_writes_are_kept_for_later",
-    "renewals_are_promised_too_easily",
-    "sessions_are_renewed_by_the_lease_alone",
-    "the_lease_is_not_checked_after_a_pause",
-    "waiting_writes_survive_leadership",
+SHOWN_BY = {
+    "a_damaged_snapshot_ends_its_receiver": 8,
+    "a_failed_sync_is_ignored": 6,
+    "a_follower_answers_before_it_has_applied": 2,
+    "a_leader_answers_for_its_followers_without_a_lease": 13,
+    "a_refused_snapshot_is_sent_again_and_again": 8,
+    "a_write_is_sent_again_when_its_answer_is_lost": 2,
+    "default_reads_do_not_wait_for_what_is_committed": 2,
+    "default_reads_need_no_lease": 2,
+    "late_ticks_are_counted_once": 32,
+    "merged_batches_keep_the_oldest_hard_state": 5,
+    "refused_writes_are_kept_for_later": 5,
+    "renewals_are_promised_too_easily": 5,
+    "revoked_tokens_are_remembered": 2,
+    "sessions_are_renewed_by_the_lease_alone": 25,
+    "term_and_vote_wait_for_the_next_entries": 5,
+    "the_lease_is_not_checked_after_a_pause": 32,
+    "tokens_are_judged_by_an_old_state": 12,
+    "waiting_writes_survive_leadership": 13,
 }
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("name", cases(BUGS, SLOW))
-def test_a_deliberate_bug_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
+def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     BUGS[name](monkeypatch)
-    find(SEEDS_MAX, HEARSAY)
+    find(partial(run_seed, gossip=HEARSAY), seed, SEEDS_MAX)
