@@ -19,7 +19,6 @@ from pyconsul.api.errors import INTERNAL
 from pyconsul.testing.processes import Cluster
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.timeout(900),
     pytest.mark.skipif(importlib.util.find_spec("schemathesis") is None, reason="schemathesis is not installed"),
 ]
@@ -49,7 +48,11 @@ def before_call(context, case, kwargs):
 """
 
 
-def test_no_answer_but_those_described(shared_server: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "examples", [pytest.param(5, marks=pytest.mark.slow), pytest.param(30, marks=pytest.mark.soak)]
+)
+def test_no_answer_but_those_described(examples: int, shared_server: Cluster, tmp_path: Path) -> None:
+    """``examples``: random ones for each endpoint, besides those at the bounds of its description."""
     server = shared_server.agents[0]
     (tmp_path / "hooks.py").write_text(HOOKS)
     description = tmp_path / "openapi.json"
@@ -58,7 +61,8 @@ def test_no_answer_but_those_described(shared_server: Cluster, tmp_path: Path) -
     command = [
         str(Path(sys.executable).with_name("schemathesis")), "run", str(description), "--url", server.http_url,
         "--checks", "errors_have_texts,status_code_conformance,content_type_conformance,response_schema_conformance",
-        "--phases", "examples,coverage,fuzzing", "--max-examples", "30", "--seed", "1", "--request-timeout", "20",
+        "--phases", "examples,coverage,fuzzing", "--max-examples", str(examples), "--seed", "1",
+        "--request-timeout", "20",
         "--continue-on-failure", "--warnings", "off", "--suppress-health-check", "all",
         "--exclude-path-regex", "^/debug/pprof/",  # profiles take as long as they are asked to
         "--workers", "2", "--no-color", *left_out,

@@ -127,7 +127,7 @@ def test_crashes_and_events_keep_to_the_formulas(size: int, loss: float) -> None
     keeps_to_formulas(run, size, loss)
 
 
-@pytest.mark.parametrize("size", [3, 30, pytest.param(300, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("size", [3, 30, pytest.param(300, marks=pytest.mark.soak)])
 def test_at_20_percent_loss_nobody_that_lives_is_dead_for_longer_than_a_refutation_takes(size: int) -> None:
     keeps_to_formulas(measure(size, 0.2, seed=1, watched=60.0 if size < 100 else 30.0), size, 0.2)
 

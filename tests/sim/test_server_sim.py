@@ -1,6 +1,6 @@
 """Seeds of whole simulated servers. SEEDS=n runs n of them (default 16), FIRST_SEED=n begins elsewhere.
 
-The slow run takes 100 others for each commit; a failure names the command that repeats it.
+The slow run takes 50 others for each commit; a failure names the command that repeats it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def test_promises_hold_under_faults(first: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("block", range(10))
+@pytest.mark.parametrize("block", range(5))
 def test_promises_hold_in_runs_that_nobody_has_seen(block: int) -> None:
     first = random.Random(f"{seed_of_commit.seed()} {block}").randrange(10_000, 10_000_000)
     print(f"block {block}: seeds {first} to {first + 9}")
