@@ -46,7 +46,7 @@ _NODE_ID = re.compile(r"[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]
 
 def is_read(ops: Sequence[TxnOp]) -> bool:
     """Whether a transaction consists of reads only, so that it need not be replicated."""
-    for op in ops:  # noqa: SIM110 - a third of the time of all()
+    for op in ops:  # noqa: SIM110 - all() with a generator is slower
         if op.verb in KV_WRITES if type(op) is KVOp else op.verb != "get":
             return False
     return True
