@@ -32,7 +32,7 @@ from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.codec.record_fields import CHECK, NAMESPACE, NODE, PARTITION, SERVICE
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
-from pyconsul.http.large_answers import PART_BYTES, PART_ROWS, in_parts
+from pyconsul.http.large_answers import in_parts
 from pyconsul.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.records.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
 from pyconsul.server.backend import ReadMeta
@@ -169,14 +169,12 @@ def _answer(result: TxnResult, more: bytes, head: bytes) -> Response:
     if result.errors:
         errors = json.encode([{"OpIndex": error.op_index, "What": error.what} for error in result.errors])
         return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD + head, True)
-    results = result.results
-    if len(results) > PART_ROWS or sum(map(_size, results)) > PART_BYTES:
-        parts = in_parts(results, _size)
-        results, second = next(parts), next(parts, None)
-        if second is not None:
-            pieces = _in_parts(_encoded(results), chain([second], parts), more)
-            return StreamedResponse(pieces=pieces, head=JSON_HEAD + head)
-    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (_encoded(results), more), JSON_HEAD + head, True)
+    parts = in_parts(result.results, _size)
+    first = _encoded(next(parts, []))
+    second = next(parts, None)
+    if second is not None:
+        return StreamedResponse(pieces=_in_parts(first, chain([second], parts), more), head=JSON_HEAD + head)
+    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (first, more), JSON_HEAD + head, True)
 
 
 def _size(result: OpResult) -> int:
