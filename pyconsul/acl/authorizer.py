@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.merging import merged
 from pyconsul.acl.rules import UNNAMED
-from pyconsul.codec.json import to_text
+from pyconsul.codec.utf8 import to_text
 from pyconsul.records.acl import Rule
 
 _DENY, _READ, _LIST, _WRITE = range(4)

@@ -6,7 +6,7 @@ import logging
 import os
 
 from pyconsul.agent.watch_plans import Hook, Script
-from pyconsul.codec import json
+from pyconsul.codec.utf8 import to_text
 from pyconsul.libraries import load
 from pyconsul.local.check_http import reason, verifying
 from pyconsul.local.check_script import Output
@@ -53,7 +53,7 @@ async def _send(hook: Hook, news: bytes, index: int, logger: logging.Logger) -> 
             aiohttp.ClientSession(timeout=timeout) as session,
             session.request(hook.method, hook.url, data=news, headers=headers, ssl=context, proxy=proxy) as answer,
         ):
-            text = json.to_text(await answer.content.read(OUTPUT_BYTES_MAX))
+            text = to_text(await answer.content.read(OUTPUT_BYTES_MAX))
     except (aiohttp.ClientError, OSError, ValueError) as error:
         why = "context deadline exceeded" if isinstance(error, TimeoutError) else reason(error)
         logger.error("Failed to invoke http watch handler", extra=pairs(watch=hook.url, error=why))

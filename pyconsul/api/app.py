@@ -20,8 +20,8 @@ from pyconsul.api.request_times import RequestTimes
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
 from pyconsul.api.waiting import after
-from pyconsul.codec import json
 from pyconsul.codec.percent import PERCENT, unescape
+from pyconsul.codec.utf8 import to_text
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.http.encoder import AnswerEncoder
@@ -173,7 +173,7 @@ class App:
         if not path.startswith(b"/"):
             path = _path_of_absolute(path)
         path = unescape(path)
-        if not self.api.config.disable_http_unprintable_char_filter and not json.to_text(path).isprintable():
+        if not self.api.config.disable_http_unprintable_char_filter and not to_text(path).isprintable():
             return Response(400)
         if self._is_ui(path):  # before // is made one slash: keys may hold it, and the page's paths hold keys
             return self._elsewhere(request, path)

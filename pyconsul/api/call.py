@@ -17,7 +17,7 @@ from pyconsul.api.choosing import Choice
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
-from pyconsul.codec import json
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.http.response import Response
 
@@ -94,7 +94,7 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def argument_text(self) -> str:
-        return json.to_text(self.argument)
+        return to_text(self.argument)
 
     @property
     def datacenter(self) -> str:
@@ -127,7 +127,7 @@ class Call(msgspec.Struct, eq=False):
     def header(self, name: bytes) -> str:
         """The value of a header (name in lower case); empty if it is missing."""
         value = self.headers.get(name)
-        return json.to_text(value) if value is not None else ""
+        return to_text(value) if value is not None else ""
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """The body as a stream, for endpoints that declare one."""
@@ -166,6 +166,6 @@ def token_of(query: Query, headers: Mapping[bytes, bytes]) -> str:
             return token
     value = headers.get(b"x-consul-token")
     if value:
-        return json.to_text(value)
-    scheme, _, credentials = json.to_text(headers.get(b"authorization", b"")).partition(" ")
+        return to_text(value)
+    scheme, _, credentials = to_text(headers.get(b"authorization", b"")).partition(" ")
     return credentials.strip() if scheme.lower() == "bearer" else ""

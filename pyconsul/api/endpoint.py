@@ -21,9 +21,9 @@ from pyconsul.api.params import read_options, refuse_tenants
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.reading import FAILED_READ_HEAD, Question, answer_read
 from pyconsul.api.waiting import after, in_task
-from pyconsul.codec import json
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.http.request import Request
 from pyconsul.http.response import Answer, Response, text_response
@@ -369,4 +369,4 @@ class Route:
         allow = b"Allow: %b\r\n" % self.allow
         if method == b"OPTIONS":
             return Response(200, b"", allow)
-        return text_response(405, f"method {json.to_text(method)} not allowed", allow)
+        return text_response(405, f"method {to_text(method)} not allowed", allow)

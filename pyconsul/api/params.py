@@ -11,9 +11,10 @@ from collections.abc import Hashable
 
 from pyconsul.api.call import Call
 from pyconsul.api.query import DEFAULT_OPTIONS, Query, ReadOptions
-from pyconsul.codec import json, numbers
+from pyconsul.codec import numbers
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.quote import quote
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.server.backend import ReadMode
 
@@ -41,7 +42,7 @@ def read_options(call: Call) -> ReadOptions:
             return DEFAULT_OPTIONS
     mode = consistency(call)
     if cache_control is not None:
-        age_allowed(json.to_text(cache_control))
+        age_allowed(to_text(cache_control))
     index, wait_ns = blocking_options(query)
     options = ReadOptions(mode, index, wait_ns)
     if cache_control is None and "cached" not in query:

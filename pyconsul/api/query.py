@@ -11,8 +11,8 @@ from urllib.parse import quote_plus
 
 import msgspec
 
-from pyconsul.codec import json
 from pyconsul.codec.percent import unescape
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.server.backend import ReadMode
 
@@ -48,7 +48,7 @@ class Query:
         """The parameters that say what to answer: where they are the same, the same is asked."""
         self._first: dict[str, bytes] = {}
         for name, value in pairs:
-            self._first.setdefault(json.to_text(name), value)
+            self._first.setdefault(to_text(name), value)
         self.datacenter = self.get("datacenter") or self.get("dc")
         """"" is the own one."""
         self.pretty = "pretty" in self._first
@@ -84,12 +84,12 @@ class Query:
     def get(self, name: str) -> str:
         """The value as text; empty if the parameter is missing."""
         value = self._first.get(name)
-        return json.to_text(value) if value else ""
+        return to_text(value) if value else ""
 
     def all(self, name: str) -> list[str]:
         """All values of a repeated parameter."""
         wanted = name.encode()
-        return [json.to_text(value) for key, value in self.pairs if key == wanted]
+        return [to_text(value) for key, value in self.pairs if key == wanted]
 
     def encoded(self) -> str:
         """The query as a string again: sorted by name, form-encoded."""

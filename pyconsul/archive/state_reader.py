@@ -15,7 +15,7 @@ from pyconsul.archive import kinds
 from pyconsul.archive.authority_records import authority_from
 from pyconsul.archive.config_entry_records import config_entry_from
 from pyconsul.codec.duration import format_duration
-from pyconsul.codec.json import to_text
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError, PyconsulError
 from pyconsul.records.autopilot import DEFAULTS, AutopilotConfig
 from pyconsul.records.catalog import Node, Service

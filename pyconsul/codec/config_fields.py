@@ -11,13 +11,13 @@ from collections.abc import Callable
 from math import isfinite
 from typing import Any
 
-from pyconsul.codec import json
 from pyconsul.codec.duration import format_duration, parse_duration
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.go_numbers import WHOLE_MAX, parse_bool, parse_int_literal
 from pyconsul.codec.hcl_values import opened
 from pyconsul.codec.quote import quote, visible
 from pyconsul.codec.times import format_time, pack_time, parse_time, unpack_time
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 
 _KINDS = {
@@ -344,7 +344,7 @@ def _named(given: Any, where: str) -> list[tuple[str, Any]]:
 def _plain(value: Any) -> Any:
     """The value as JSON has it."""
     if isinstance(value, bytes):
-        return json.to_text(value)
+        return to_text(value)
     if isinstance(value, list):
         return [_plain(item) for item in value]
     if isinstance(value, dict):

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple, Union
 
-from pyconsul.codec import json
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError, OverBudgetError
 
 EXPRESSION_MAX = 16_384
@@ -205,7 +205,7 @@ class _Parser:
         inner = self._text[begin + 1 : end]
         if quotes == '"' and "\\" in inner:
             try:
-                inner = json.to_text(_escape.sub(_unescaped, inner.encode("utf-8", "surrogateescape")))
+                inner = to_text(_escape.sub(_unescaped, inner.encode("utf-8", "surrogateescape")))
             except ValueError:
                 raise self.error("invalid syntax", "string") from None
         self.at = end + 1

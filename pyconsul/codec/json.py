@@ -16,6 +16,7 @@ import msgspec
 
 from pyconsul.codec import go_json
 from pyconsul.codec.go_numbers import UINT64_MAX
+from pyconsul.codec.utf8 import to_text, valid_text
 from pyconsul.errors import DecodeError
 from pyconsul.records.kv import KVEntry
 
@@ -49,21 +50,6 @@ def encode(value: object) -> bytes:
 def pretty(data: bytes) -> bytes:
     """The indented form of compact JSON."""
     return msgspec.json.format(data, indent=4) + b"\n"
-
-
-_BAD_BYTES = [chr(0xDC00 + byte) for byte in range(0x80, 0x100)]
-"""What ``surrogateescape`` makes of bytes that are not UTF-8."""
-
-
-def to_text(data: bytes) -> str:
-    """UTF-8 to text; each byte that does not fit becomes one U+FFFD, as in Go."""
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        text = data.decode("utf-8", "surrogateescape")
-    for letter in _BAD_BYTES:  # each pass is fast, whatever the text; a callback for each bad byte is not
-        text = text.replace(letter, "\ufffd")
-    return text
 
 
 class ShownEntry(msgspec.Struct, gc=False, omit_defaults=False):
@@ -135,7 +121,6 @@ _decoder = _json.JSONDecoder(
     object_pairs_hook=_last_counts, parse_constant=_no_constant, parse_float=_finite, parse_int=_whole
 )
 _not_space = re.compile(r"[^ \t\n\r]").search
-_surrogates = re.compile("[\ud800-\udfff]+")
 
 
 def decode(data: bytes) -> Any:
@@ -178,13 +163,9 @@ def _count_values(text: str) -> int:
     return text.count(",") + text.count("[") + text.count("{")
 
 
-def _replace_all(run: re.Match[str]) -> str:
-    return "\ufffd" * len(run[0])
-
-
 def _without_surrogates(value: Any) -> Any:
     if isinstance(value, str):
-        return _surrogates.sub(_replace_all, value)
+        return valid_text(value)
     if isinstance(value, list):
         return [_without_surrogates(item) for item in value]
     if isinstance(value, dict):

@@ -15,8 +15,9 @@ from pyconsul.archive.catalog_records import check_from, node_from, service_from
 from pyconsul.archive.config_entry_records import config_entry_from
 from pyconsul.archive.state_reader import Fields
 from pyconsul.codec.duration import format_duration
-from pyconsul.codec.json import encode, shown_kv, to_text
+from pyconsul.codec.json import encode, shown_kv
 from pyconsul.codec.times import format_time, unpack_time
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.consul_rpc.calls import as_bytes, unpack_all
 from pyconsul.records.catalog import Check, Health, Instance, Node, Service
 from pyconsul.records.kv import KVEntry
@@ -29,7 +30,7 @@ Form = Callable[[Any], Any]
 def readable(value: Any) -> Any:
     """The value with texts that JSON can have, and with maps in which what is missing is empty."""
     if isinstance(value, str):
-        return value if value.isascii() else to_text(as_bytes(value))
+        return valid_text(value)
     if isinstance(value, dict):
         return Fields((readable(name), readable(item)) for name, item in value.items())
     return [readable(item) for item in value] if isinstance(value, list) else value

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.codec import json
+from pyconsul.codec.utf8 import to_text
 from pyconsul.records.kv import KVEntry
 
 
@@ -41,8 +41,8 @@ class Damage(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def deletion(entry: KVEntry) -> Change:
-    return Change(json.to_text(entry.key), entry.flags, entry.modify_index, entry.value, None)
+    return Change(to_text(entry.key), entry.flags, entry.modify_index, entry.value, None)
 
 
 def new_value(entry: KVEntry, value: bytes) -> Change:
-    return Change(json.to_text(entry.key), entry.flags, entry.modify_index, entry.value, value)
+    return Change(to_text(entry.key), entry.flags, entry.modify_index, entry.value, value)

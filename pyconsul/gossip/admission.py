@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.fields import shown
 from pyconsul.gossip.member import FAILED, LEFT, NAME_MAX, NONE, Member, Node
 from pyconsul.gossip.messages import STATE_DEAD, STATE_LEFT, NodeState
 from pyconsul.gossip.serf_messages import META_MAX, decode_tags
@@ -22,7 +22,7 @@ def member_of(node: Node | NodeState, status: int) -> Member:
 
 
 def reason_to_refuse_name(name: str) -> str | None:
-    if shown(name) != name or not 0 < len(name) <= NAME_MAX:
+    if valid_text(name) != name or not 0 < len(name) <= NAME_MAX:
         return f"the name is empty, not UTF-8 or longer than {NAME_MAX} characters"
     return None
 

@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import DecodeError, OverBudgetError
 from pyconsul.gossip.dialect import Cursor, pack, unpack_map, unpack_prefix
 from pyconsul.gossip.fields import (
@@ -26,7 +27,6 @@ from pyconsul.gossip.fields import (
     Mapped,
     load_map,
     load_text,
-    shown,
 )
 
 LEAVE, JOIN, PUSH_PULL, USER_EVENT, QUERY = range(5)
@@ -350,7 +350,7 @@ def decode_tags(meta: bytes) -> dict[str, str]:
     if not meta or meta[0] != TAG_MAGIC:
         return {"role": meta.decode("utf-8", "replace")}
     tags: dict[str, str] = TEXT_MAP.load(unpack_map(meta[1:]))
-    return {shown(key): shown(value) for key, value in tags.items()}
+    return {valid_text(key): valid_text(value) for key, value in tags.items()}
 
 
 AnySerfMessage = (

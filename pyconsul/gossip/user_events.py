@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import CallerError
 from pyconsul.gossip.context import Context, GossipEvent
-from pyconsul.gossip.fields import shown
 from pyconsul.gossip.known_members import Recorder
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.serf_messages import EVENTS_PER_TIME_MAX, EventSlot, UserEvent
@@ -72,7 +72,7 @@ class EventBuffer:
             self._minimum = max(self._minimum, oldest.ltime + 1)
         if self._recorder is not None:
             self._recorder.event(ltime)
-        self._context.emit(GossipEvent("user", name=shown(name), payload=payload, ltime=ltime))
+        self._context.emit(GossipEvent("user", name=valid_text(name), payload=payload, ltime=ltime))
         return True
 
     def _forget(self, slot: EventSlot | None) -> None:

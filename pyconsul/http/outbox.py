@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from pyconsul.codec.duration import format_seconds
-from pyconsul.codec.json import to_text
+from pyconsul.codec.utf8 import to_text
 from pyconsul.http.request import Request, without_token
 
 GATHERED_MAX = 64

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from pyconsul.codec import json
+from pyconsul.codec.utf8 import to_text
 from pyconsul.http.style import PLAIN, Style
 
 READ_METHODS = (b"GET", b"HEAD", b"OPTIONS")
@@ -43,4 +43,4 @@ class Request(msgspec.Struct, eq=False):
 
 def without_token(target: bytes) -> str:
     """The target as it may appear in logs: without a token, which is a secret."""
-    return json.to_text(_token.sub(rb"\1<hidden>", target))
+    return to_text(_token.sub(rb"\1<hidden>", target))

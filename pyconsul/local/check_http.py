@@ -8,6 +8,7 @@ import ssl
 from contextlib import suppress
 from functools import cache
 
+from pyconsul.codec.utf8 import to_text
 from pyconsul.libraries import load
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.pem import checking
@@ -56,7 +57,7 @@ async def run_http(definition: CheckDefinition, timeout_s: float) -> Result:
         return CRITICAL, f'{method.capitalize()} "{url}": context deadline exceeded'
     except (aiohttp.ClientError, OSError, ValueError) as error:
         return CRITICAL, f'{method.capitalize()} "{url}": {reason(error)}'
-    shown = body[-definition.output_limit :].decode("utf-8", "replace")
+    shown = to_text(body[-definition.output_limit :])
     output = f"HTTP {method} {url}: {answer.status} {answer.reason} Output: {shown}"
     if 200 <= answer.status < 300:
         return PASSING, output

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from pyconsul.clock import Random
 from pyconsul.codec.duration import SECOND
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import CallerError
 from pyconsul.local import check_docker, check_os_service
 from pyconsul.local.check_http import run_http
@@ -141,6 +142,7 @@ class CheckRunner:
         """Runs a check once. Where that is impossible, the check is critical: it must not keep an old status."""
         probe = self._probes[definition.kind]
         try:
-            return await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_s)
+            status, output = await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_s)
         except Exception as error:
-            return CRITICAL, f"cannot run this check: {error or type(error).__name__}"
+            status, output = CRITICAL, f"cannot run this check: {error or type(error).__name__}"
+        return status, valid_text(output)  # it may quote whatever the other side sent

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Sequence
 
 from pyconsul.codec.duration import format_seconds
+from pyconsul.codec.utf8 import to_text
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.processes import StartError, running
 from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
@@ -64,7 +65,7 @@ class Output(asyncio.Protocol):
         self.ended.set()
 
     def text(self) -> str:
-        text = self._kept.decode("utf-8", "replace")
+        text = to_text(self._kept)
         if self._count <= self._bytes_max:
             return text
         return f"Captured {len(self._kept)} of {self._count} bytes\n...\n{text}"

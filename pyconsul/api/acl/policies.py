@@ -28,10 +28,10 @@ from pyconsul.api.endpoint import Route, needs
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.api.warning_head import warning_head
 from pyconsul.clock import random_uuid
-from pyconsul.codec import json
 from pyconsul.codec.acl_fields import POLICY
 from pyconsul.codec.percent import unescape
 from pyconsul.codec.quote import quote
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError
 from pyconsul.http.response import Response, json_response
 from pyconsul.records.acl import Policy, Rule
@@ -61,7 +61,7 @@ def read(call: Call) -> RecordRead:
 
 
 def read_named(call: Call) -> RecordRead:
-    name = json.to_text(unescape(call.argument)).lower()  # Go's client escapes it twice
+    name = to_text(unescape(call.argument)).lower()  # Go's client escapes it twice
     return RecordRead(POLICIES, lambda acl: _shown(next(iter(acl.policies.find("name", name)), None)))
 
 

@@ -32,6 +32,7 @@ from pyconsul.codec.filters import Filters
 from pyconsul.codec.go_numbers import parse_bool, parse_int
 from pyconsul.codec.query_fields import PREPARED_QUERY
 from pyconsul.codec.record_fields import HEALTH
+from pyconsul.codec.utf8 import to_text
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.fsm.commands import PreparedQueryDelete, PreparedQuerySet
@@ -367,7 +368,7 @@ class QueryRoute(Route):
         if method == b"OPTIONS":
             return json_response({}, head=b"Allow: %b\r\n" % self.allow)
         allow = b"Allow: %b\r\n" % self.allow.removeprefix(b"OPTIONS,")
-        return text_response(405, f"method {json.to_text(method)} not allowed", allow)
+        return text_response(405, f"method {to_text(method)} not allowed", allow)
 
 
 FIELDS = Reader(PREPARED_QUERY, go="PreparedQuery")

@@ -24,6 +24,7 @@ from pyconsul.codec.json import encode_entries
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import format_time
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.fsm.commands import HistoryForget, KVOp, Txn
 from pyconsul.http.large_answers import in_parts
@@ -148,7 +149,7 @@ def _show_change(shown: Shown, with_values: bool) -> dict[str, Any]:
     change = shown.change
     by = _author_of(change.by) if change.by else Author()
     return {
-        "Key": json.to_text(change.key),
+        "Key": to_text(change.key),
         "Index": change.index,
         "Time": _time(change.at),
         "By": {"AccessorID": by.accessor, "Name": by.name, "Address": by.address},
@@ -213,13 +214,13 @@ def _show_undo(undo: Undo, index: int, with_values: bool) -> bytes:
         before = None if now is None else Known(now.value, len(now.value), now.flags, 0, 0)
         return json.encode(
             {
-                "Key": json.to_text(change.key),
+                "Key": to_text(change.key),
                 "Before": _show_known(before, with_values),
                 "After": _show_known(change.then, with_values),
             }
         )
 
-    left = [{"Key": json.to_text(key), "Why": why} for key, why in undo.left]
+    left = [{"Key": to_text(key), "Why": why} for key, why in undo.left]
     changes = b",".join(map(show, undo.changes))
     return b'{"To":%d,"Index":%d,"Changes":[%b],"Left":%b}' % (undo.to, index, changes, json.encode(left))
 

@@ -30,6 +30,7 @@ from pyconsul.codec.fields import BYTES, UNSIGNED, Field, Kind, Reader, a_list, 
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.codec.record_fields import CHECK, NAMESPACE, NODE, PARTITION, SERVICE
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
 from pyconsul.http.large_answers import in_parts
@@ -302,7 +303,7 @@ def _check_sizes(call: Call, ops: list[TxnOp]) -> None:
         return
     for op in ops:
         if isinstance(op, KVOp) and len(op.value) > limit:
-            name = json.to_text(op.key)
+            name = to_text(op.key)
             raise CallerError(f'Value for key "{name}" is too large ({len(op.value)} > {limit} bytes)', 413)
 
 

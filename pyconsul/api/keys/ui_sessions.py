@@ -17,8 +17,8 @@ from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.api.sight import Sight
 from pyconsul.api.steps import answer_in_steps, shown
-from pyconsul.codec import json
 from pyconsul.codec.fields import as_dict
+from pyconsul.codec.utf8 import to_text
 from pyconsul.http.response import Response
 from pyconsul.records.session import Session
 from pyconsul.server.backend import ReadMode
@@ -40,7 +40,7 @@ async def sessions(call: Call) -> Response:
     def show(session: Session) -> dict[str, Any]:
         fields = as_dict(show_session(session))
         held = sight.only(store.sessions.keys_of(session.id, HELD_KEYS_MAX), "key:read", bytes)
-        fields["HeldKeys"] = [json.to_text(key) for key in held]
+        fields["HeldKeys"] = [to_text(key) for key in held]
         left_s = times.get(session.id)
         fields["ExpiresInMs"] = None if left_s is None else int(left_s * 1000)
         return fields

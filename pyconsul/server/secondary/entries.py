@@ -11,7 +11,7 @@ import msgpack
 
 from pyconsul.archive.config_entry_records import config_entry_from
 from pyconsul.codec.config_fields import KINDS
-from pyconsul.codec.json import to_text
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
 from pyconsul.log import pairs

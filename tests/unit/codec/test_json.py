@@ -14,6 +14,7 @@ from pyconsul.codec import json
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.numbers import parse_bool, parse_uint
 from pyconsul.codec.user_event import UserEvent, decode_user_event, encode_user_event
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.records.kv import KVEntry
 
@@ -34,7 +35,7 @@ def test_entries_are_json_without_markup(key: bytes, value: bytes, flags: int, s
     assert fields.pop("Session", "") == session
     assert fields == {
         "LockIndex": 3,
-        "Key": json.to_text(key),
+        "Key": to_text(key),
         "Flags": flags,
         "Value": b64encode(value).decode() if value else None,
         "CreateIndex": 1,
@@ -43,7 +44,7 @@ def test_entries_are_json_without_markup(key: bytes, value: bytes, flags: int, s
 
 
 def test_every_wrong_byte_is_one_replacement() -> None:
-    assert json.to_text(b"a\xff\xfe\xe2\x82b") == "a\ufffd\ufffd\ufffd\ufffdb"
+    assert to_text(b"a\xff\xfe\xe2\x82b") == "a\ufffd\ufffd\ufffd\ufffdb"
 
 
 @pytest.mark.parametrize(

@@ -69,6 +69,15 @@ async def test_http_statuses(runner: CheckRunner, head: bytes, status: str) -> N
         assert await runner.once(CheckDefinition(http=url)) == (status, f"HTTP GET {url}: {head.decode()} Output: ")
 
 
+@pytest.mark.parametrize(
+    "head", [b"503 Hors service, r\xe9essayez", b"302 Found\r\nLocation: ftp://r\xe9seau/", b"500 \xed\xa0\x80"]
+)
+async def test_bytes_that_are_no_utf_8_are_replaced_in_the_output(runner: CheckRunner, head: bytes) -> None:
+    async with listening(answering(head)) as port:
+        status, output = await runner.once(CheckDefinition(http=f"http://127.0.0.1:{port}/"))
+    assert status == CRITICAL and "\ufffd" in output.encode().decode()
+
+
 async def test_an_http_check_follows_redirects_unless_it_is_told_not_to(runner: CheckRunner) -> None:
     async with listening(answering(b"200 OK")) as there:
         found = f"302 Found\r\nLocation: http://127.0.0.1:{there}/".encode()
