@@ -103,9 +103,7 @@ def _access(config: RuntimeConfig) -> dict[str, Any]:
         "ACLInitialManagementToken": HIDDEN,
         "ACLResolverSettings": {
             **_same(config, "Datacenter NodeName"),
-            **_same(acl, "DefaultPolicy DownPolicy TokenTTL", "ACL"),
-            "ACLPolicyTTL": "30s",
-            "ACLRoleTTL": "0s",
+            **_same(acl, "DefaultPolicy DownPolicy PolicyTTL RoleTTL TokenTTL", "ACL"),
             "ACLsEnabled": acl.enabled,
             "EnterpriseMeta": {},
         },

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 import ssl
 
+from msgspec.structs import replace
+
 from pyconsul.clock import Clock
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import accepting, dialling
@@ -55,14 +57,14 @@ def secure_port(listener: Listener, config: RuntimeConfig, clock: Clock, own_roo
     if not (part.cert_file and part.key_file):
         listener.tls = None
     else:
-        context = accepting(part)
+        context, anonymous = accepting(part), accepting(replace(part, verify_incoming=False))
         if part.verify_incoming and config.certifies_agents:
             context.verify_mode = ssl.CERT_OPTIONAL  # who has none may only ask for one: the listener sees to it
         if listener.tls is None:
             listener.tls = TlsServer(
                 context, Turns(clock), listener.refusals, listener.handshake_seconds, for_agents=True
             )
-        listener.tls.context = context
+        listener.tls.context, listener.anonymous_tls = context, anonymous
         listener.agents_roots = frozenset()
         if part.verify_incoming and config.certifies_agents and own_roots:
             let_agents_in(listener, context, own_roots)

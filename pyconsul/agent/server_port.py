@@ -11,6 +11,7 @@ from pyconsul.config.tls_context import authorities
 from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
 from pyconsul.consul_rpc.elsewhere import Elsewhere
 from pyconsul.consul_rpc.endpoints import Endpoints
+from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.consul_rpc.port import protocols
 from pyconsul.dns.directory import Directory
@@ -61,7 +62,8 @@ class ServerPort:
         FirstClients(rpc, http, clients)
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
         endpoints = Endpoints(self.http, config.datacenter, neighbours)
-        listener.protocols.update(protocols(endpoints, clock, self.auto_encrypt))
+        large = LargeReplies(lambda: listener.unread.bytes)
+        listener.protocols.update(protocols(endpoints, clock, self.auto_encrypt, large))
 
     def secure(self, config: RuntimeConfig) -> None:
         """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError, with nothing changed."""

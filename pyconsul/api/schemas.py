@@ -66,6 +66,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "logjson": (FLAG, "One JSON object for each line"),
     "loglevel": (TEXT, "trace, debug, info, warn or error"),
     "max_stale": (TEXT, "A duration; implies stale"),
+    "peer": (TEXT, "Instances of this cluster peer: there are none"),
     "merge-central-config": (FLAG, "Proxies and gateways with what config entries say of them"),
     "name": (TEXT, "Only events of this name"),
     "near": (TEXT, "Sorted by distance from this node; _agent is the asked agent's"),

@@ -97,5 +97,6 @@ def root_from(record: Map, private_key: str, signer: str) -> Root:
 
 def _key_id(config: dict[str, Any], is_primary: bool) -> str:
     """By this Consul finds the key that belongs to a configuration; else it makes another."""
-    values = (config.get(name) or _ID_DEFAULTS.get(name, "") for name in _ID_FIELDS)
+    given = (config.get(name) or _ID_DEFAULTS.get(name, "") for name in _ID_FIELDS)
+    values = (int(value) if isinstance(value, float) else value for value in given)
     return hashlib.sha256(",".join([*map(str, values), str(is_primary).lower()]).encode()).digest().hex(":")

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 
-from pyconsul.codec.duration import HOUR, SECOND, format_duration, parse_duration
+from pyconsul.codec.duration import SECOND, format_seconds, parse_duration
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.records.authority import PROVIDER
 
@@ -19,6 +20,7 @@ NAMES = (
 _BY_SPELLING = {name.lower(): name for name in NAMES}
 EC_BITS = (224, 256, 384, 521)
 RSA_BITS_MIN = 2048
+LEAF_SECONDS_MIN, LEAF_SECONDS_MAX = 3600, 365 * 24 * 3600
 
 
 class AuthoritySettings(msgspec.Struct, frozen=True):
@@ -47,48 +49,65 @@ def shown(config: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in {**DEFAULTS, **config}.items() if name != "ClusterID"}
 
 
-def read_settings(provider: str, config: Mapping[str, Any]) -> AuthoritySettings:
-    """``config`` with normal names. Raises CallerError (500) with what is wrong."""
+def read_settings(config: Mapping[str, Any]) -> AuthoritySettings:
+    """Takes values in all types that Consul takes. Raises CallerError (500) for others.
+
+    Limits are not checked: what is stored has to work, whichever version of Consul or pyconsul accepted it.
+    """
+    config = {**DEFAULTS, **{name: value for name, value in normal_names(config).items() if value is not None}}
+    leaf, intermediate, root = (_duration(config, name) / SECOND for name in DEFAULTS)
+    kind = str(config.get("PrivateKeyType") or "ec")
+    bits = _number(config.get("PrivateKeyBits") or 0, "PrivateKeyBits must be a number")
+    private_key, root_cert = str(config.get("PrivateKey") or ""), str(config.get("RootCert") or "")
+    return AuthoritySettings(
+        leaf, intermediate, root, private_key, root_cert, kind, bits or (RSA_BITS_MIN if kind == "rsa" else 256)
+    )
+
+
+def check_config(provider: str, config: Mapping[str, Any]) -> None:
+    """For a new configuration. Raises CallerError (500) with what is wrong."""
     if provider != PROVIDER:
         raise CallerError(f'unknown CA provider "{provider}": only the built-in "{PROVIDER}" is there', 500)
-    config = {**DEFAULTS, **config}
-    leaf, intermediate, root = (_duration(config, name) for name in DEFAULTS)
-    if leaf < HOUR:
-        raise CallerError(f"leaf cert TTL must be greater or equal than {format_duration(HOUR)}", 500)
-    if leaf > 365 * 24 * HOUR:
-        raise CallerError(f"leaf cert TTL must be less than {format_duration(365 * 24 * HOUR)}", 500)
-    if intermediate < 3 * leaf:
-        wanted = format_duration(3 * leaf)
-        raise CallerError(f"Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>={wanted}).", 500)
-    if root <= intermediate:
-        raise CallerError(
-            "Root Cert TTL is set and is not greater than intermediate cert ttl. "
-            f"root cert ttl: {format_duration(root)}, intermediate cert ttl: {format_duration(intermediate)}",
-            500,
-        )
-    kind, bits = str(config.get("PrivateKeyType") or "ec"), config.get("PrivateKeyBits") or 0
-    if not isinstance(bits, int):
-        raise CallerError("PrivateKeyBits must be a number", 500)
-    if kind == "ec" and (bits := bits or 256) not in EC_BITS:
-        raise CallerError(f"EC key length must be one of {EC_BITS} bits", 500)
-    if kind == "rsa" and (bits := bits or RSA_BITS_MIN) < RSA_BITS_MIN:
-        raise CallerError(f"RSA key length must be at least {RSA_BITS_MIN} bits", 500)
-    if kind not in ("ec", "rsa"):
-        raise CallerError("private key type must be either 'ec' or 'rsa'", 500)
-    private_key, root_cert = str(config.get("PrivateKey") or ""), str(config.get("RootCert") or "")
-    if root_cert and not private_key:
-        raise CallerError("RootCert needs its PrivateKey", 500)
-    return AuthoritySettings(leaf / SECOND, intermediate / SECOND, root / SECOND, private_key, root_cert, kind, bits)
+    found = read_settings(config)
+    leaf, intermediate, root = found.leaf_seconds, found.intermediate_seconds, found.root_seconds
+    both = f"root cert ttl: {format_seconds(root)}, intermediate cert ttl: {format_seconds(intermediate)}"
+    for broken, why in (
+        (leaf < LEAF_SECONDS_MIN, f"leaf cert TTL must be greater or equal than {format_seconds(LEAF_SECONDS_MIN)}"),
+        (leaf > LEAF_SECONDS_MAX, f"leaf cert TTL must be less than {format_seconds(LEAF_SECONDS_MAX)}"),
+        (
+            intermediate < 3 * leaf,
+            f"Intermediate Cert TTL must be greater or equal than 3 * LeafCertTTL (>={format_seconds(3 * leaf)}).",
+        ),
+        (
+            root < intermediate,
+            f"Root Cert TTL is set and is not greater than intermediate cert ttl. {both}",
+        ),
+        (found.key_type == "ec" and found.key_bits not in EC_BITS, f"EC key length must be one of {EC_BITS} bits"),
+        (
+            found.key_type == "rsa" and found.key_bits < RSA_BITS_MIN,
+            f"RSA key length must be at least {RSA_BITS_MIN} bits",
+        ),
+        (found.key_type not in ("ec", "rsa"), "private key type must be either 'ec' or 'rsa'"),
+        (found.root_cert and not found.private_key, "RootCert needs its PrivateKey"),
+    ):
+        if broken:
+            raise CallerError(why, 500)
 
 
 def _duration(config: Mapping[str, Any], name: str) -> int:
     """Nanoseconds, given as a text or as their number."""
     value = config[name]
+    if not isinstance(value, str):
+        return _number(value, f"{name} must be a duration, such as 72h")
     try:
-        if isinstance(value, str):
-            return parse_duration(value)
-        if isinstance(value, int) and not isinstance(value, bool):
-            return value
+        return parse_duration(value)
     except DecodeError as error:
         raise CallerError(f"{name}: {error}", 500) from error
-    raise CallerError(f"{name} must be a duration, such as 72h", 500)
+
+
+def _number(value: Any, complaint: str) -> int:
+    """In Consul's calls and snapshots, a number that came as JSON is a float."""
+    with suppress(TypeError, ValueError, OverflowError):
+        if not isinstance(value, bool):
+            return int(value)
+    raise CallerError(complaint, 500)

@@ -17,7 +17,7 @@ from pyconsul.codec.dns_label import undiscoverable
 from pyconsul.codec.quote import quote
 from pyconsul.config import checks as checks
 from pyconsul.config.addresses import ListenAddress, Network, is_any
-from pyconsul.config.authority import normal_names, read_settings
+from pyconsul.config.authority import check_config
 from pyconsul.config.interfaces import private_ipv4, public_ipv6
 from pyconsul.config.keys import CONFIG, REQUEST_LIMITS_MODES
 from pyconsul.config.runtime_config import (
@@ -330,7 +330,7 @@ class _Builder:
     def _connect(self) -> ConnectConfig:
         found = self._values.build(ConnectConfig)
         try:
-            read_settings(found.ca_provider, normal_names(found.ca_config))
+            check_config(found.ca_provider, found.ca_config)
         except CallerError as error:
             self._values.errors.append(f"connect.ca_config: {error}")
         return found

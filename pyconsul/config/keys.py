@@ -172,8 +172,6 @@ def _circonus(text: str) -> tuple[Key, ...]:
 
 
 _UNSERVED = (
-    # access control
-    *_all(DURATION, "acl.policy_ttl acl.role_ttl"),
     # TLS
     *_all(STRING, "server_name"),
     Key("enable_agent_tls_for_checks", BOOL, False),

@@ -472,6 +472,8 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
         "What holds on client agents while no server answers: allow, deny, extend-cache or async-cache.",
     )
     token_ttl_seconds: float = setting("acl.token_ttl", "30s", "How long client agents rely on what they know.")
+    policy_ttl_seconds: float = setting("acl.policy_ttl", "30s", "Told by auto_config: how long agents cache policies.")
+    role_ttl_seconds: float = setting("acl.role_ttl", "0s", "Told by auto_config: how long agents cache roles.")
     enable_key_list_policy: bool = setting("acl.enable_key_list_policy", False, "Lists of keys need the right to list.")
     enable_token_replication: bool = setting(
         "acl.enable_token_replication",

@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import asyncio
+import struct
+from collections.abc import Awaitable, Callable
 from functools import lru_cache, partial
 from typing import Any, Protocol
 
 import msgspec
 
-from pyconsul.api.errors import FORWARDED_PREFIX
-from pyconsul.api.waiting import in_task
+from pyconsul.api.errors import FORWARDED_PREFIX, error_response
 from pyconsul.consul_rpc import hops
 from pyconsul.consul_rpc.argument import Argument
-from pyconsul.consul_rpc.calls import NOTHING, Call, encode_answer, pack, pack_list_head, pack_map_head
+from pyconsul.consul_rpc.calls import NOTHING, Call, as_bytes, encode_answer, pack, pack_list_head, pack_map_head
 from pyconsul.consul_rpc.config_entries import argument_of
 from pyconsul.consul_rpc.endpoints import Endpoints, error_of, has_value, pieces_of, rows_in, told_by
+from pyconsul.consul_rpc.large_replies import Fill, LargeReplies, Pause
 from pyconsul.consul_rpc.methods import METHODS, Method
 from pyconsul.consul_rpc.neighbours import Neighbours, seconds_for
 from pyconsul.consul_rpc.own import own_answer
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.http.large_answers import LARGE_BYTES
 from pyconsul.http.response import Deferred, Response, StreamedResponse
-from pyconsul.turns import PART_ROWS, Turns
+from pyconsul.turns import Turns
 
-Done = Callable[[bytes], None]
+Reply = bytes | bytearray
+Done = Callable[[Reply], None]
 """Takes the answer as it is sent; called once, perhaps at once."""
 
 _decode = msgspec.json.decode
-_rows = msgspec.json.Decoder(list[msgspec.Raw]).decode
-
+_LIST = struct.Struct(">BI")
+"""The head of a list in its longest form, 0xDD and the length, so that the length can be filled in last."""
 
 OF_TOKENS = ("ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve")
 """Answered where the tokens are."""
@@ -42,8 +45,9 @@ class Answering(Protocol):
 class Answers:
     """Answers the calls of client agents."""
 
-    def __init__(self, endpoints: Endpoints) -> None:
+    def __init__(self, endpoints: Endpoints, large: LargeReplies | None = None) -> None:
         self._endpoints = endpoints
+        self._large = large or LargeReplies()
 
     def begin(self, call: Call, turns: Turns, done: Done) -> Deferred | None:
         try:
@@ -53,85 +57,76 @@ class Answers:
                 call = call._replace(argument=given.given)
             datacenter, neighbours = given.text("Datacenter"), self._endpoints.neighbours
             if neighbours is not None and datacenter not in ("", neighbours.datacenter):
-                return _passed_on(neighbours, datacenter, call, given, turns, done)
+                return self._passed_on(neighbours, datacenter, call, given, turns, done)
             own = own_answer(call.method, given)
             if own is not None:
                 return answer_later(call, partial(own, self._endpoints.api(turns), given), done)
             method = METHODS.get(call.method)
             if method is None:
                 raise DecodeError(f"rpc: can't find method {call.method}")
-            secret = given.data("Token") or given.part("WriteRequest").data("Token")
             asked = method.ask(given)
             if given.number(hops.FIELD):
                 asked = asked._replace(query=(*asked.query, (hops.PARAMETER, str(given.number(hops.FIELD)))))
-            answer = self._endpoints.ask(turns, asked, secret, given.data("Datacenter"))
+            answer = self._endpoints.ask(turns, asked, as_bytes(given.token), given.data("Datacenter"))
         except (CallerError, DecodeError, RecursionError) as error:
             done(encode_answer(call, NOTHING, str(error)))
             return None
 
-        def answered(response: Response) -> None:
-            if isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES:
-                in_task(_in_turns(call, method, response, turns)).then(lambda made: done(made.body))
-            else:
-                done(_answer(call, method, response))
-
         if isinstance(answer, Response):
-            answered(answer)
-            return None
-        answer.then(answered)
-        return answer
+            return self._reply(call, method, answer, turns, done)
+        waiting = answer
 
+        def answered(response: Response) -> None:
+            if (building := self._reply(call, method, response, turns, done)) is not None:
+                waiting.follow(building)
 
-async def _packed_in_turns(call: Call, result: Any, turns: Turns) -> Response:
-    """A result as it came. Only lists in it are long."""
-    if not isinstance(result, dict):
-        return Response(200, encode_answer(call, pack(result)))
-    parts = [pack_map_head(len(result))]
-    for name, value in result.items():
-        parts.append(pack(name))
-        if not isinstance(value, list) or len(value) <= PART_ROWS:
-            parts.append(pack(value))
-            continue
-        parts.append(pack_list_head(len(value)))
-        for begin in range(0, len(value), PART_ROWS):
-            parts += map(pack, value[begin : begin + PART_ROWS])
-            await turns.next()
-    return Response(200, encode_answer(call, b"".join(parts)))
+        waiting.then(answered)
+        return waiting
 
-
-def _passed_on(
-    neighbours: Neighbours, datacenter: str, call: Call, given: Argument, turns: Turns, done: Done
-) -> Deferred | None:
-    """The servers of another datacenter answer, in their own words."""
-
-    def told(result: Any) -> None:
-        if isinstance(result, PyconsulError):
-            text = str(result)
-            done(encode_answer(call, NOTHING, text if text.startswith(FORWARDED_PREFIX) else FORWARDED_PREFIX + text))
-        else:
-            in_task(_packed_in_turns(call, result, turns)).then(lambda made: done(made.body))
-
-    is_read = "MinQueryIndex" in given.given
-    try:
-        exchange = neighbours.begin(
-            datacenter, call.method, call.argument, told, is_read, seconds_for({"MinQueryIndex": 0} | given.given)
-        )
-    except CallerError as error:
-        done(encode_answer(call, NOTHING, str(error)))
+    def _reply(self, call: Call, method: Method, response: Response, turns: Turns, done: Done) -> Deferred | None:
+        if has_value(response) and (isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES):
+            return self._reply_in_steps(call, partial(_fill_result, method, response), turns, done)
+        done(_answer(call, method, response))
         return None
-    return Deferred(exchange.cancel)
+
+    def _reply_in_steps(self, call: Call, fill: Fill, turns: Turns, done: Done) -> Deferred:
+        return _reply_later(call, partial(self._large.build, encode_answer(call, b""), fill, turns), done)
+
+    def _passed_on(
+        self, neighbours: Neighbours, datacenter: str, call: Call, given: Argument, turns: Turns, done: Done
+    ) -> Deferred:
+        """The servers of another datacenter answer, in their own words. Raises CallerError if none can be asked."""
+
+        def told(result: Any) -> None:
+            if isinstance(result, PyconsulError):
+                done(encode_answer(call, NOTHING, FORWARDED_PREFIX + str(result).removeprefix(FORWARDED_PREFIX)))
+            else:
+                waiting.follow(self._reply_in_steps(call, partial(_fill_as_it_came, result), turns, done))
+
+        is_read, seconds = "MinQueryIndex" in given.given, seconds_for(given.given)
+        waiting = Deferred(neighbours.begin(datacenter, call.method, call.argument, told, is_read, seconds).cancel)
+        return waiting
 
 
 def answer_later(call: Call, work: Callable[[], Awaitable[Any]], done: Done) -> Deferred:
-    async def made() -> Response:
-        try:
-            return Response(200, encode_answer(call, pack(await work())))
-        except PyconsulError as error:
-            return Response(200, encode_answer(call, NOTHING, str(error)))
+    """``work`` returns the result."""
 
-    answer = in_task(made())
-    answer.then(lambda response: done(response.body))
-    return answer
+    async def reply() -> bytes:
+        return encode_answer(call, pack(await work()))
+
+    return _reply_later(call, reply, done)
+
+
+def _reply_later(call: Call, reply: Callable[[], Awaitable[Reply]], done: Done) -> Deferred:
+    async def run() -> None:
+        try:
+            data = await reply()
+        except Exception as error:
+            why = str(error) if isinstance(error, PyconsulError) else error_of(error_response(error))
+            data = encode_answer(call, NOTHING, why)
+        done(data)
+
+    return Deferred(asyncio.get_running_loop().create_task(run()).cancel)
 
 
 def _answer(call: Call, method: Method, response: Response) -> bytes:
@@ -140,25 +135,44 @@ def _answer(call: Call, method: Method, response: Response) -> bytes:
     return encode_answer(call, _result(method, response))
 
 
-async def _in_turns(call: Call, method: Method, response: Response, turns: Turns) -> Response:
-    """A large answer, made in steps."""
-    parts: list[bytes] = []
-    others: list[bytes] = []
-    """The parts of a value that is no list."""
-    count = 0
-    is_list = bool(method.field) and has_value(response)
-    async for piece in pieces_of(response, turns):
-        if not is_list or not piece.startswith(b"["):
-            is_list = False
-            others.append(piece)
+async def _fill_result(method: Method, response: Response, reply: bytearray, pause: Pause) -> None:
+    """A list row by row. A value of another kind is gathered as JSON first."""
+    begin, head, count = len(reply), 0, 0
+    async for piece in pieces_of(response, pause):
+        if len(reply) == begin and method.field and piece.startswith(b"["):
+            reply += _before(method, response) + bytes(_LIST.size)
+            head = len(reply) - _LIST.size
+        if not head:
+            reply += piece
             continue
         for rows in rows_in(piece):
             count += len(rows)
-            parts.append(_packed(method, rows))
-            await turns.next()
-    if not is_list:
-        return Response(200, _answer(call, method, Response(response.status, b"".join(others), response.head)))
-    return Response(200, encode_answer(call, b"".join([_before(method, response), pack_list_head(count), *parts])))
+            reply += b"".join(pack(method.shape(_decode(row))) for row in rows)
+            await pause()
+    if head:
+        _LIST.pack_into(reply, head, 0xDD, count)
+    else:
+        reply[begin:] = _result(method, Response(response.status, bytes(reply[begin:]), response.head))
+
+
+async def _fill_as_it_came(result: Any, reply: bytearray, pause: Pause) -> None:
+    """Only lists in a result are long."""
+    if not isinstance(result, dict):
+        reply += pack(result)
+        return
+    reply += pack_map_head(len(result))
+    for name, value in result.items():
+        reply += pack(name)
+        if not isinstance(value, list):
+            reply += pack(value)
+            continue
+        reply += pack_list_head(len(value))
+        paused = len(reply)
+        for item in value:
+            reply += pack(item)
+            if len(reply) - paused > LARGE_BYTES:
+                paused = len(reply)
+                await pause()
 
 
 def _result(method: Method, response: Response) -> bytes:
@@ -185,7 +199,3 @@ def _packed_before(head: bytes, field: str) -> bytes:
     told = told_by(head)
     fields = pack(told)[1:]  # the first byte is the size of the map, which has one field more
     return pack_map_head(len(told) + 1) + fields + pack(field)
-
-
-def _packed(method: Method, rows: Sequence[msgspec.Raw]) -> bytes:
-    return b"".join(pack(method.shape(_decode(row))) for row in rows)

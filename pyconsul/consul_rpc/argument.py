@@ -17,6 +17,11 @@ class Argument:
     def __init__(self, given: Any) -> None:
         self.given: dict[str, Any] = _typed(given, dict, "", {})
 
+    @property
+    def token(self) -> str:
+        """The secret of the caller's ACL token."""
+        return self.text("Token") or self.part("WriteRequest").text("Token")
+
     def text(self, name: str) -> str:
         value = self.given.get(name)
         if type(value) is str:  # most are

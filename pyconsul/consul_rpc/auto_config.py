@@ -9,18 +9,19 @@ from typing import Any, NamedTuple
 from pyconsul.api.acl.shared import save
 from pyconsul.api.context import Api
 from pyconsul.clock import random_uuid
-from pyconsul.codec.duration import SECOND, format_duration
+from pyconsul.codec.duration import SECOND, format_seconds
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.codec.protobuf import each, integer, message, read, sized, text
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import parse_time
+from pyconsul.codec.utf8 import to_text
 from pyconsul.config.introductions import broken_assertion, method_of
 from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.consul_rpc.signing import certify, requested
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.records.acl import NodeIdentity, Token
-from pyconsul.records.authority import Certificate
-from pyconsul.server.authority import AGENT, computed
 from pyconsul.server.logins import identify
+from pyconsul.server.spiffe import AGENT
 
 DISABLED = "Auto Config is disabled"
 _VERSIONS = {"TLSv1_0": "tls10", "TLSv1_1": "tls11", "TLSv1_2": "tls12", "TLSv1_3": "tls13"}
@@ -41,7 +42,7 @@ def introduced(message: bytes) -> Introduced:
     """Raises DecodeError."""
     fields = read(message)
     texts = (fields.get(number, b"") for number in (1, 2, 5, 7))
-    return Introduced(*(each.decode("utf-8", "replace") if isinstance(each, bytes) else "" for each in texts))
+    return Introduced(*(to_text(each) if isinstance(each, bytes) else "" for each in texts))
 
 
 async def initial_configuration(
@@ -103,7 +104,9 @@ async def _access(api: Api, config: RuntimeConfig, node: str) -> dict[str, Any]:
     acl = config.acl
     found = {
         "Enabled": acl.enabled,
-        "TokenTTL": format_duration(int(acl.token_ttl_seconds * SECOND)),
+        "PolicyTTL": format_seconds(acl.policy_ttl_seconds),
+        "RoleTTL": format_seconds(acl.role_ttl_seconds),
+        "TokenTTL": format_seconds(acl.token_ttl_seconds),
         "DownPolicy": acl.down_policy,
         "DefaultPolicy": acl.default_policy,
         "EnableKeyListPolicy": acl.enable_key_list_policy,
@@ -132,13 +135,13 @@ def _tls(config: RuntimeConfig) -> dict[str, Any]:
 
 
 async def _certificate(api: Api, request: str, node: str) -> dict[str, Any]:
-    asked = await computed(lambda certificates: certificates.named_in(request, "/id/"))
-    if asked != node:
-        raise CallerError(
-            f"Spiffe ID agent name ({asked}) of the certificate signing request is not for the correct node ({node})",
-            500,
-        )
-    found: Certificate = await api.backend.authority.certify(node, request, AGENT)
+    subject, hosts = await requested(request)
+    if subject.kind != AGENT:
+        raise CallerError("SPIFFE ID is not an Agent ID", 500)
+    if subject.name != node:
+        why = f"of the certificate signing request is not for the correct node ({node})"
+        raise CallerError(f"Spiffe ID agent name ({subject.name}) {why}", 500)
+    found = await certify(api, request, subject, hosts)
     return {
         "SerialNumber": found.serial,
         "CertPEM": found.chain,
@@ -167,6 +170,8 @@ _CONFIG = message(
         5,
         message(
             ("Enabled", 1, integer),
+            ("PolicyTTL", 2, text),
+            ("RoleTTL", 3, text),
             ("TokenTTL", 4, text),
             ("DownPolicy", 5, text),
             ("DefaultPolicy", 6, text),

@@ -15,12 +15,10 @@ from pyconsul.consul_rpc.auto_config import Introduced, initial_configuration, i
 from pyconsul.consul_rpc.calls import NOTHING, Call, encode_answer
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of, has_value, whole_body
 from pyconsul.consul_rpc.methods import METHODS
-from pyconsul.consul_rpc.own import issued
+from pyconsul.consul_rpc.signing import sign
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.http.response import Deferred
 from pyconsul.relay.agent_certificate import NOT_ALLOWED
-from pyconsul.server.authority import AGENT, computed
-from pyconsul.server.tokens import judged
 from pyconsul.turns import Turns
 
 SIGN, CONFIGURE = "AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"
@@ -67,14 +65,15 @@ class CertificateAnswers:
         settings, api = self._settings, self._endpoints.api(turns)
         if not settings.allowed:
             raise CallerError(NOT_ALLOWED, 500)
-        request = given.text("CSR")
-        node = await computed(lambda certificates: certificates.named_in(request, "/id/"))
-        if api.resolver is not None:
-            secret = given.text("Token") or given.part("WriteRequest").text("Token")
-            (await judged(api.resolver, secret)).require("node:write", node)
-        found = await api.backend.authority.certify(node, request, AGENT)
+        theirs, ours = given.text("Datacenter"), api.backend.datacenter
+        if theirs not in ("", ours):
+            raise CallerError(
+                f"mismatched datacenter (client_dc='{theirs}' server_dc='{ours}'); "
+                "check client has same datacenter set as servers",
+                500,
+            )
         return {
-            "IssuedCert": {"Agent": node, "AgentURI": found.uri, **issued(found)},
+            "IssuedCert": await sign(api, given),
             "ConnectCARoots": METHODS["ConnectCA.Roots"].shape(await self._roots(turns)),
             "ManualCARoots": settings.roots,
             "VerifyServerHostname": settings.verify_server_hostname,

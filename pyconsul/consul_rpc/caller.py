@@ -10,7 +10,7 @@ from typing import Any
 import msgpack
 
 from pyconsul.consul_rpc.calls import ValueReader, pack
-from pyconsul.consul_rpc.yamux import OpeningSession
+from pyconsul.consul_rpc.yamux import STREAM_IDS, OpeningSession
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
 from pyconsul.net.connection import UNSENT_BYTES_MAX, Dialled, prepared
 from pyconsul.net.dial import Dialler
@@ -85,7 +85,7 @@ class _Answer:
 
 
 class Caller:
-    """The calls of this agent to one server. It dials when needed, one connection.
+    """The calls of this agent to one server. It dials when there is no connection, or that has no stream IDs left.
 
     ``server_name``: for which its certificate has to be, if the dialler checks that.
     """
@@ -95,6 +95,8 @@ class Caller:
         self._dialler = dialler
         self._server_name = server_name
         self._connection: CallingConnection | None = None
+        self._exhausted: list[CallingConnection] = []
+        """Earlier connections, until their calls are answered."""
         self._dialling: asyncio.Task[None] | None = None
         self._queued: dict[int, tuple[bytes, Done]] = {}
         """What is to be sent when there is a connection."""
@@ -105,6 +107,9 @@ class Caller:
         """Returns the number of the call, for ``forget``."""
         self._number += 1
         data = pack({"ServiceMethod": method, "Seq": self._number}) + pack(argument)
+        if self._connection is not None and self._connection.calls_left <= 0:
+            self._exhausted.append(self._connection)
+            self._connection = None
         if self._connection is not None and not self._connection.closed:
             self._connection.call(self._number, data, done)
             return self._number
@@ -116,9 +121,13 @@ class Caller:
     def forget(self, number: int) -> None:
         """The answer is not needed any more: the server is told, and ``done`` is not called."""
         self._queued.pop(number, None)
-        if self._connection is not None:
-            self._connection.forget(number)
+        for connection in self._connections:
+            connection.forget(number)
         self._close_if_finished()
+
+    @property
+    def _connections(self) -> list[CallingConnection]:
+        return self._exhausted if self._connection is None else [*self._exhausted, self._connection]
 
     async def _dial(self) -> None:
         connection = CallingConnection(self._close_if_finished)
@@ -135,6 +144,7 @@ class Caller:
         queued, self._queued = self._queued, {}
         for number, (data, done) in queued.items():
             connection.call(number, data, done)
+        self._close_if_finished()
 
     def finish(self) -> None:
         """Closes as soon as all calls are answered."""
@@ -142,7 +152,10 @@ class Caller:
         self._close_if_finished()
 
     def _close_if_finished(self) -> None:
-        if self._finishing and not self._queued and (self._connection is None or not self._connection.waiting):
+        for connection in [each for each in self._exhausted if not each.waiting]:
+            self._exhausted.remove(connection)
+            connection.close()
+        if self._finishing and not self._queued and not any(each.waiting for each in self._connections):
             self.close()
 
     def close(self, reason: str = "closed") -> None:
@@ -153,8 +166,8 @@ class Caller:
         queued, self._queued = self._queued, {}
         for _, done in queued.values():
             done(RpcError(reason, sent=False))
-        connection, self._connection = self._connection, None
-        if connection is not None:
+        connections, self._connection, self._exhausted = self._connections, None, []
+        for connection in connections:
             connection.close(reason)
 
 
@@ -164,6 +177,7 @@ class CallingConnection(Dialled):
     def __init__(self, on_idle: Callable[[], None]) -> None:
         self._closed = False
         self.waiting: dict[int, Done] = {}
+        self.calls_left = STREAM_IDS
         self._on_idle = on_idle
         self._session = OpeningSession()
         self._loop = asyncio.get_running_loop()
@@ -188,6 +202,7 @@ class CallingConnection(Dialled):
             why = "the connection is closed" if self.closed else "the server does not keep up"
             self._loop.call_soon(done, RpcError(why, sent=False))
             return
+        self.calls_left -= 1
         self.waiting[number] = done
         self._later.append((number, data))
         self._flush_soon()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from pyconsul.consul_rpc.answers import Answering
+from pyconsul.consul_rpc.answers import Answering, Reply
 from pyconsul.consul_rpc.calls import CallReader
 from pyconsul.errors import DecodeError
 from pyconsul.http.response import Deferred
@@ -29,7 +29,7 @@ class Streams(Protocol):
 
     def take(self, number: int, size: int) -> None: ...
 
-    def send(self, number: int, data: bytes) -> None: ...
+    def send(self, number: int, data: Reply) -> None: ...
 
     def reset(self, number: int) -> None: ...
 
@@ -43,7 +43,7 @@ class OneStream:
     ended = False
 
     def __init__(self) -> None:
-        self._out: list[bytes] = []
+        self._out: list[Reply] = []
 
     def feed(self, data: bytes) -> list[tuple[int, bytes | None]]:
         if self.ended:
@@ -53,7 +53,7 @@ class OneStream:
     def take(self, number: int, size: int) -> None:
         """There is no window."""
 
-    def send(self, number: int, data: bytes) -> None:
+    def send(self, number: int, data: Reply) -> None:
         self._out.append(data)
 
     def reset(self, number: int) -> None:
@@ -197,7 +197,7 @@ class CallConnection(asyncio.Protocol):
         self._session.reset(number)
         self._flush_soon()
 
-    def _answered(self, number: int, stream: _Stream, data: bytes) -> None:
+    def _answered(self, number: int, stream: _Stream, data: Reply) -> None:
         stream.serving, stream.is_busy = None, False
         if self._streams.get(number) is stream:
             self._session.send(number, data)

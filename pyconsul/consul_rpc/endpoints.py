@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
@@ -13,8 +14,11 @@ from pyconsul.api.context import Api
 from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
-from pyconsul.codec.json import encode, to_text
-from pyconsul.consul_rpc import for_secondaries, mesh_reads, service_config, service_dump
+from pyconsul.codec.json import encode
+from pyconsul.codec.utf8 import to_text
+from pyconsul.consul_rpc import for_secondaries, mesh_reads, service_config, service_dump, token_resolution
+from pyconsul.consul_rpc.calls import as_bytes
+from pyconsul.consul_rpc.large_replies import Pause
 from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.errors import DecodeError
 from pyconsul.http.response import JSON_HEAD, Deferred, Response, StreamedResponse
@@ -27,6 +31,7 @@ ENDPOINTS = {
         *ROUTES,
         *for_secondaries.ROUTES,
         *mesh_reads.ROUTES,
+        *token_resolution.ROUTES,
         service_config.ROUTE,
         service_dump.ROUTE,
         service_dump.AT_ADDRESS,
@@ -43,13 +48,18 @@ _rows = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 class Asked(NamedTuple):
-    """What is asked of an endpoint. ``endpoint``: method and path. ``body``: bytes as they are, all else is JSON."""
+    """What is asked of an endpoint. ``endpoint``: method and path. ``body``: bytes as they are, all else is JSON.
+
+    ``node``, ``client``: the name of the agent that was asked and the address of who asked it, where they count.
+    """
 
     endpoint: str
     argument: bytes = b""
     query: tuple[tuple[str, str], ...] = ()
     body: Any = b""
     options: ReadOptions = DEFAULT_OPTIONS
+    node: str = ""
+    client: str = ""
 
 
 class Endpoints:
@@ -77,25 +87,30 @@ class Endpoints:
         Raises DecodeError if JSON does not have what is asked.
         """
         return ENDPOINTS[asked.endpoint].ask(
-            self._http.api(turns),
+            self._http.api(turns, asked.node),
             asked.argument,
             asked.options,
             datacenter="" if datacenter == self._datacenter else to_text(datacenter),
             token=to_text(secret),
             body=asked.body if isinstance(asked.body, bytes) else _json(asked.body),
             stream=stream,
+            peer=asked.client,
             more=asked.query,
         )
 
 
 def _json(value: Any) -> bytes:
+    """Go's texts are any bytes: agents cut a check's output inside a letter. They go as they came, as over HTTP."""
     try:
-        return encode(value)
-    except (TypeError, ValueError) as error:  # a text that is no UTF-8 is a ValueError
+        try:
+            return encode(value)
+        except UnicodeEncodeError:
+            return as_bytes(json.dumps(value, ensure_ascii=False))
+    except (TypeError, ValueError) as error:
         raise DecodeError(f"unreadable call: {error}") from error
 
 
-async def pieces_of(response: Response, turns: Turns) -> AsyncIterator[bytes]:
+async def pieces_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
     """The body as it is made, with time for others in between. Each piece of a long JSON list is a list."""
     if not isinstance(response, StreamedResponse):
         yield response.body
@@ -104,7 +119,7 @@ async def pieces_of(response: Response, turns: Turns) -> AsyncIterator[bytes]:
         async for piece in pieces:
             if piece:
                 yield piece
-            await turns.next()
+            await pause()
 
 
 def rows_in(piece: bytes) -> Iterator[list[msgspec.Raw]]:
@@ -116,12 +131,12 @@ def rows_in(piece: bytes) -> Iterator[list[msgspec.Raw]]:
 
 async def whole_body(response: Response, turns: Turns) -> bytes:
     """The body of an answer that is no long list."""
-    return b"".join([piece async for piece in pieces_of(response, turns)])
+    return b"".join([piece async for piece in pieces_of(response, turns.next)])
 
 
 async def joined_body(response: Response, turns: Turns) -> bytes:
     """The same, also of a long list."""
-    pieces = [piece async for piece in pieces_of(response, turns)]
+    pieces = [piece async for piece in pieces_of(response, turns.next)]
     if len(pieces) < 2 or not response.is_json or not all(piece.startswith(b"[") for piece in pieces):
         return b"".join(pieces)
     return b"[%b]" % b",".join(piece[1:-1] for piece in pieces if len(piece) > 2)

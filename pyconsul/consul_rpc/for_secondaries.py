@@ -76,10 +76,8 @@ def _show_to(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
 
 
 def kind_of_tokens(given: Argument) -> str:
-    """``all``, unless only local or only global ones are wanted."""
-    if given.flag("IncludeLocal") == given.flag("IncludeGlobal"):
-        return "all"
-    return "local" if given.flag("IncludeLocal") else "global"
+    """``all``, or ``one`` if only local or only global ones are wanted."""
+    return "all" if given.flag("IncludeLocal") == given.flag("IncludeGlobal") else "one"
 
 
 class EntriesRead(CatalogRead):

@@ -123,9 +123,15 @@ class GrpcConnection(asyncio.Protocol):
             self._forget(event.stream_id)
         elif isinstance(event, events.WindowUpdated):
             self._moves += 1
-            for stream in [self._streams.get(event.stream_id)] if event.stream_id else self._streams.values():
-                if stream is not None:
-                    stream.window.set()
+            self._wake(event.stream_id)
+        elif isinstance(event, events.RemoteSettingsChanged):  # a larger initial window widens that of every stream
+            self._wake(0)
+
+    def _wake(self, number: int) -> None:
+        """Lets a stream look at its window again; 0: all of them."""
+        for stream in [self._streams.get(number)] if number else self._streams.values():
+            if stream is not None:
+                stream.window.set()
 
     def _on_data(self, number: int, data: bytes, size: int) -> None:
         assert self._h2 is not None

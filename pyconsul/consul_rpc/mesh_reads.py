@@ -26,6 +26,8 @@ from pyconsul.records.catalog import CONSUL_SERVICE, Health
 from pyconsul.state.store import Store
 from pyconsul.turns import part_by_part
 
+NO_PEERINGS = "this server has no peerings with other clusters"
+
 Names = Callable[[Store], Iterable[str]]
 
 
@@ -185,6 +187,6 @@ ROUTES = (
         VIRTUAL_ADDRESS,
         GET=Read(virtual_address, "The address for transparent proxies", "service:read", of=argument),
     ),
-    Route(FROM_PEERS, GET=BlockingRead(of_peers([]), "Services of other clusters", "")),
+    Route(FROM_PEERS, GET=BlockingRead(of_peers(None), "Services of other clusters", "")),
     Route(FOR_PEERS, GET=BlockingRead(of_peers({}), "Services that other clusters get", "")),
 )

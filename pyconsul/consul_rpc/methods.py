@@ -22,6 +22,7 @@ from pyconsul.consul_rpc import (
     service_config,
     service_dump,
     shapes,
+    token_resolution,
 )
 from pyconsul.consul_rpc.argument import Argument
 from pyconsul.consul_rpc.calls import as_sent, pack
@@ -129,7 +130,7 @@ tags = BothWays(
 
 
 MERGED = flag("merge-central-config", "MergeCentralConfig")
-_FOUND = (near, node_meta, MERGED, text("peer", "PeerName"))
+_FOUND = (near, node_meta, MERGED)
 
 # Requests
 
@@ -172,6 +173,19 @@ def one_of(choose: Callable[[Argument], str], methods: dict[str, Method]) -> Met
     return first._replace(ask=ask)
 
 
+def unless_of_peer(method: Method) -> Method:
+    """For reads of the catalog that may name a cluster peer. There are none, so nothing is found then."""
+
+    def ask(given: Argument) -> Asked:
+        return of_peer(options(given)) if given.text("PeerName") else method.ask(given)
+
+    return method._replace(ask=ask)
+
+
+def of_peer(read_options: ReadOptions) -> Asked:
+    return Asked(f"GET {mesh_reads.FROM_PEERS}", options=read_options)
+
+
 def write(ask: Callable[[Argument], Asked], shape: Shape = same, field: str | None = None) -> Method:
     return Method(ask, field, shape, False)
 
@@ -192,11 +206,23 @@ def _catalog(kind: str) -> Method:
 
 
 def _health(kind: str) -> Method:
-    return read(f"/v1/health/{kind}/{{service}}", "ServiceName", tags, *_FOUND, field="Nodes", shape=shapes.INSTANCE)
+    path, peer = f"/v1/health/{kind}/{{service}}", text("peer", "PeerName")
+    return read(path, "ServiceName", tags, *_FOUND, peer, field="Nodes", shape=shapes.INSTANCE)
 
 
 def _checks(path: str, argument: str) -> Method:
-    return read(path, argument, near, node_meta, field="HealthChecks", shape=shapes.CHECK)
+    return unless_of_peer(read(path, argument, near, node_meta, field="HealthChecks", shape=shapes.CHECK))
+
+
+def _no_peer(given: Argument) -> Iterable[tuple[str, str]]:
+    if given.text("PeerName"):
+        raise DecodeError("listing service names imported from a peer is not supported")
+    return ()
+
+
+def _of_kind(given: Argument) -> Iterable[tuple[str, str]]:
+    """The empty kind is that of ordinary services."""
+    return [("kind", given.text("ServiceKind"))] if given.flag("UseServiceKind") else ()
 
 
 # Keys
@@ -224,14 +250,28 @@ _OF_REGISTRATION = ("ID", "Node", "Address", "Datacenter", "TaggedAddresses", "N
 
 
 def _register(given: Argument) -> Asked:
-    body = {name: given.given.get(name) for name in (*_OF_REGISTRATION, "Check", "Checks")}
-    service = given.part("Service")
+    service, check, checks = given.part("Service"), given.part("Check"), given.parts("Checks")
+    if any(each.text("PeerName") for each in (given, service, check, *checks)):
+        raise DecodeError("cannot register requests with PeerName in them")
+    body = {name: given.given.get(name) for name in _OF_REGISTRATION}
+    body |= {"Check": _compact(check), "Checks": list(map(_compact, checks))}
     if service.given:
         body["Service"] = {**service.given, "Proxy": known_fields(service.part("Proxy").given, PROXY)}
-    return Asked("PUT /v1/catalog/register", body={name: item for name, item in body.items() if item})
+    return Asked("PUT /v1/catalog/register", body=_filled(body))
+
+
+def _compact(check: Argument) -> dict[str, Any]:
+    """Go sends every field. With the empty ones, some hundred checks would be more values than a body may have."""
+    return _filled({**check.given, "Definition": _filled(check.part("Definition").given)})
+
+
+def _filled(fields: dict[str, Any]) -> dict[str, Any]:
+    return {name: item for name, item in fields.items() if item}
 
 
 def _deregister(given: Argument) -> Asked:
+    if given.text("PeerName"):
+        raise DecodeError(mesh_reads.NO_PEERINGS)
     body = {name: given.text(name) for name in ("Datacenter", "Node", "ServiceID", "CheckID")}
     return Asked("PUT /v1/catalog/deregister", body=body)
 
@@ -280,10 +320,16 @@ def _change_query(given: Argument) -> Asked:
 
 
 def _query(action: str, field: str, shape: Shape = same) -> Method:
-    return read(
+    method = read(
         f"/v1/query/{{name}}/{action}", "QueryIDOrName", near, number("limit", "Limit"), flag("connect", "Connect"),
         field=field, shape=shape,
     )  # fmt: skip
+
+    def ask(given: Argument) -> Asked:
+        """For a query that is ``Near`` to ``_agent`` or ``_ip``."""
+        return method.ask(given)._replace(node=given.part("Agent").text("Node"), client=given.part("Source").text("Ip"))
+
+    return method._replace(ask=ask)
 
 
 def _execute_for_others(given: Argument) -> Asked:
@@ -326,7 +372,7 @@ _RESULTS = shapes.record(Results=each(shapes.RESULT))
 
 def _some(**fields: Any) -> Any:
     """The fields that are not empty; if there are none, there is no body."""
-    return {name: item for name, item in fields.items() if item} or b""
+    return _filled(fields) or b""
 
 
 def _set_autopilot(given: Argument) -> Asked:
@@ -418,12 +464,16 @@ def _token(value: Any) -> Any:
     if value is None:
         return None
     expanded = {name: shape(value.pop(name)) for name, shape in _EXPANDED.items() if name in value}
-    return {"Token": shapes.TOKEN(value), **expanded}
+    return {"SourceDatacenter": value.pop("SourceDatacenter", ""), "Token": shapes.TOKEN(value), **expanded}
 
 
-def _batch(path: str, ids: str, field: str, shape: Shape, *parameters: Parameter) -> Method:
+def _read_token(path: str) -> Method:
+    return read(path, "TokenID", flag("expanded", "Expanded"), field="", shape=_token)
+
+
+def _batch(path: str, ids: str, field: str, shape: Shape) -> Method:
     """Records by their IDs."""
-    return read(path, "", for_secondaries.ids(ids), *parameters, field=field, shape=shape)
+    return read(path, "", for_secondaries.ids(ids), field=field, shape=shape)
 
 
 # Config entries
@@ -432,7 +482,7 @@ def _batch(path: str, ids: str, field: str, shape: Shape, *parameters: Parameter
 def _config(argument: Callable[[Argument], str], join: Callable[[Any, dict[str, Any]], Any], may_miss: bool) -> Method:
     def ask(given: Argument) -> Asked:
         place = argument(given).encode("utf-8", "surrogateescape")
-        return Asked("GET /v1/config/{entry}", place, options=options(given))
+        return Asked("GET /v1/config/{entry}", place, tuple(FILTER(given)), options=options(given))
 
     return Method(ask, None, same, may_miss, join)
 
@@ -457,6 +507,8 @@ def _intention(given: Argument) -> Asked:
     id_, exact = given.data("IntentionID"), given.part("Exact")
     if id_:
         return Asked(f"GET {_INTENTIONS}/{{id}}", id_, options=options(given))
+    if exact.text("SourcePeer"):
+        raise DecodeError("Intention not found")
     ends = (("source", exact.text("SourceName")), ("destination", exact.text("DestinationName")))
     return Asked(f"GET {_INTENTIONS}/exact", query=ends, options=options(given))
 
@@ -469,6 +521,8 @@ def _check(given: Argument) -> Asked:
 
 def _change_intention(given: Argument) -> Asked:
     operation, intention = given.text("Op"), given.part("Intention")
+    if intention.text("SourcePeer"):
+        raise DecodeError("SourcePeer field is not supported on this endpoint. Use config entries instead")
     id_, exact = intention.data("ID"), given.part("Mutation")
     source, destination = intention.text("SourceName"), intention.text("DestinationName")
     if exact.given:
@@ -503,7 +557,8 @@ def _service_config(given: Argument) -> Asked:
 
 def _chain(given: Argument) -> Asked:
     where = given.text("EvaluateInDatacenter")
-    overrides = {name: item for name, item in given.given.items() if name.startswith("Override")}
+    names = ("OverrideMeshGateway", "OverrideProtocol", "OverrideConnectTimeout")
+    overrides = {name: item for name in names if (item := given.given.get(name)) is not None}
     return Asked(
         "POST /v1/discovery-chain/{service}",
         given.data("Name"),
@@ -539,19 +594,23 @@ METHODS: dict[str, Method] = {
     "Status.Leader": read("/v1/status/leader", "", field=None),
     "Status.Peers": read("/v1/status/peers", "", field=None),
     "Catalog.ListDatacenters": read("/v1/catalog/datacenters", "", field=None),
-    "Catalog.ListNodes": read("/v1/catalog/nodes", "", near, node_meta, field="Nodes"),
-    "Catalog.ListServices": read("/v1/catalog/services", "", node_meta, field="Services"),
-    "Catalog.ServiceNodes": one_of(
-        lambda given: "at" if given.text("ServiceAddress") else _kind_of_instances(given),
-        {
-            **{kind: _catalog(kind) for kind in ("service", "connect")},
-            "at": read(service_dump.AT_ADDRESS_PATH, "ServiceAddress", *_FOUND, field="ServiceNodes"),
-        },
+    "Catalog.ListNodes": unless_of_peer(read("/v1/catalog/nodes", "", near, node_meta, field="Nodes")),
+    "Catalog.ListServices": read("/v1/catalog/services", "", node_meta, _no_peer, field="Services"),
+    "Catalog.ServiceNodes": unless_of_peer(
+        one_of(
+            lambda given: "at" if given.text("ServiceAddress") else _kind_of_instances(given),
+            {
+                **{kind: _catalog(kind) for kind in ("service", "connect")},
+                "at": read(service_dump.AT_ADDRESS_PATH, "ServiceAddress", *_FOUND, field="ServiceNodes"),
+            },
+        )
     ),
-    "Catalog.NodeServices": read("/v1/catalog/node/{node}", "Node", field="NodeServices"),
-    "Catalog.NodeServiceList": read("/v1/catalog/node-services/{node}", "Node", MERGED, field="NodeServices"),
+    "Catalog.NodeServices": unless_of_peer(read("/v1/catalog/node/{node}", "Node", field="NodeServices")),
+    "Catalog.NodeServiceList": unless_of_peer(
+        read("/v1/catalog/node-services/{node}", "Node", MERGED, field="NodeServices")
+    ),
     "Catalog.GatewayServices": read("/v1/catalog/gateway-services/{gateway}", "ServiceName", field="Services"),
-    "Catalog.ServiceList": read(mesh_reads.SERVICE_NAMES, "", field="Services"),
+    "Catalog.ServiceList": unless_of_peer(read(mesh_reads.SERVICE_NAMES, "", field="Services")),
     "Catalog.VirtualIPForService": read(mesh_reads.VIRTUAL_ADDRESS, "ServiceName", field=None),
     "Catalog.Register": write(_register, nothing),
     "Catalog.Deregister": write(_deregister, nothing),
@@ -587,7 +646,12 @@ METHODS: dict[str, Method] = {
     "PreparedQuery.ExecuteRemote": Method(_execute_for_others, "", shapes.record(Nodes=each(shapes.INSTANCE)), False),
     "PreparedQuery.Explain": _query("explain", ""),
     "ConnectCA.Roots": read("/v1/connect/ca/roots", "", field="", shape=shapes.record(Roots=each(shapes.ROOT))),
-    "ACL.TokenRead": read("/v1/acl/token/{accessor}", "TokenID", flag("expanded", "Expanded"), field="", shape=_token),
+    "ACL.TokenRead": one_of(
+        lambda given: given.text("TokenIDType") or "accessor",
+        {"accessor": _read_token("/v1/acl/token/{accessor}"), "secret": _read_token(token_resolution.TOKEN_PATH)},
+    ),
+    "ACL.PolicyResolve": _batch(token_resolution.POLICIES_PATH, "PolicyIDs", "Policies", shapes.POLICY),
+    "ACL.RoleResolve": _batch(token_resolution.ROLES_PATH, "RoleIDs", "Roles", shapes.ROLE),
     "ACL.TokenList": one_of(
         for_secondaries.kind_of_tokens,
         {
@@ -600,9 +664,8 @@ METHODS: dict[str, Method] = {
                 field="Tokens",
                 shape=shapes.TOKEN,
             ),
-            "global": _batch(for_secondaries.OF_ONE_KIND_PATH, "", "Tokens", shapes.TOKEN),
-            "local": _batch(
-                for_secondaries.OF_ONE_KIND_PATH, "", "Tokens", shapes.TOKEN, flag("local", "IncludeLocal")
+            "one": read(
+                for_secondaries.OF_ONE_KIND_PATH, "", flag("local", "IncludeLocal"), field="Tokens", shape=shapes.TOKEN
             ),
         },
     ),
@@ -665,18 +728,20 @@ METHODS: dict[str, Method] = {
     "Intention.Match": Method(_match, "Matches", _matches, False),
     "Intention.Apply": write(_change_intention, _id_of),
     "Intention.Check": Method(_check, "", same, False),
-    "Internal.NodeInfo": read(
-        "/v1/internal/ui/node/{node}", "Node", field="Dump", shape=shapes.node_in_list, may_miss=True
+    "Internal.NodeInfo": unless_of_peer(
+        read("/v1/internal/ui/node/{node}", "Node", field="Dump", shape=shapes.node_in_list, may_miss=True)
     ),
-    "Internal.NodeDump": read("/v1/internal/ui/nodes", "", field="Dump", shape=shapes.NODE),
-    "Internal.ServiceDump": read(service_dump.PATH, "", field="Nodes", shape=shapes.INSTANCE),
+    "Internal.NodeDump": unless_of_peer(read("/v1/internal/ui/nodes", "", field="Dump", shape=shapes.NODE)),
+    "Internal.ServiceDump": unless_of_peer(read(service_dump.PATH, "", _of_kind, field="Nodes", shape=shapes.INSTANCE)),
     "Internal.ServiceTopology": read(
         mesh_reads.TOPOLOGY, "ServiceName", text("kind", "ServiceKind"), field="ServiceTopology", shape=shapes.TOPOLOGY
     ),
     "Internal.ServiceGateways": read(
         mesh_reads.GATEWAYS_OF, "ServiceName", text("kind", "ServiceKind"), field="Nodes", shape=shapes.INSTANCE
     ),
-    "Internal.GatewayServiceDump": read(mesh_reads.BEHIND_GATEWAY, "ServiceName", field="Dump", shape=shapes.INSTANCE),
+    "Internal.GatewayServiceDump": unless_of_peer(
+        read(mesh_reads.BEHIND_GATEWAY, "ServiceName", field="Dump", shape=shapes.INSTANCE)
+    ),
     "Internal.GatewayIntentions": Method(_behind_gateway, "Intentions", shapes.INTENTION, False),
     "Internal.IntentionUpstreams": read(mesh_reads.UPSTREAMS, "ServiceName", field="Services"),
     "Internal.IntentionUpstreamsDestination": read(mesh_reads.DESTINATIONS, "ServiceName", field="Services"),

@@ -11,6 +11,7 @@ from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt, CertificateAnswers
 from pyconsul.consul_rpc.connection import CallConnection, OneStream, Streams
 from pyconsul.consul_rpc.endpoints import Endpoints
 from pyconsul.consul_rpc.grpc import GrpcConnection
+from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.snapshots import SnapshotConnection
 from pyconsul.consul_rpc.yamux import Session
 from pyconsul.net.admission import Refusals
@@ -22,22 +23,26 @@ CALLS, MULTIPLEXED_CALLS, SNAPSHOT, GRPC = 0, 4, 5, 8
 
 CALL_BYTES_MAX = 16 * 1024 * 1024
 """Far above the limits of keys, transactions and other bodies, which hold here, too."""
+ANONYMOUS_BYTES_MAX = 256 * 1024
+"""For a call without a certificate: it has a CSR, and a token or a JWT."""
 
 
-def protocols(endpoints: Endpoints, clock: Clock, auto_encrypt: AutoEncrypt) -> dict[int, Acceptor]:
+def protocols(
+    endpoints: Endpoints, clock: Clock, auto_encrypt: AutoEncrypt, large: LargeReplies
+) -> dict[int, Acceptor]:
     """What is spoken with client agents, by the first byte."""
     common = Turns(clock)
     refusals = Refusals(logging.getLogger("agent.server"), "RPC connection or stream closed")
 
-    def calls(streams: Callable[[], Streams], answers: Answering) -> Acceptor:
-        return lambda: CallConnection(answers, streams(), Turns(clock, common), CALL_BYTES_MAX, refusals)
+    def calls(streams: Callable[[], Streams], answers: Answering, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:
+        return lambda: CallConnection(answers, streams(), Turns(clock, common), bytes_max, refusals)
 
-    answers = Answers(endpoints)
+    answers = Answers(endpoints, large)
 
     return {
         CALLS: calls(OneStream, answers),
         MULTIPLEXED_CALLS: calls(Session, answers),
-        CERTIFICATE_PROTOCOL: calls(OneStream, CertificateAnswers(endpoints, auto_encrypt)),
+        CERTIFICATE_PROTOCOL: calls(OneStream, CertificateAnswers(endpoints, auto_encrypt), ANONYMOUS_BYTES_MAX),
         SNAPSHOT: lambda: SnapshotConnection(endpoints, Turns(clock, common)),
         GRPC: lambda: GrpcConnection(endpoints, Turns(clock, common), refusals),
     }

@@ -14,7 +14,10 @@ from pyconsul.codec.record_fields import HEALTH
 
 PATH = "/service-dump"
 ROUTE = Route(
-    PATH, GET=BlockingRead(everything, "All instances of services", "service:read node:read", filters=Filters(HEALTH))
+    PATH,
+    GET=BlockingRead(
+        everything, "All instances of services", "service:read node:read", "kind", filters=Filters(HEALTH)
+    ),
 )
 AT_ADDRESS_PATH = "/services-at/{address}"
 AT_ADDRESS = Route(

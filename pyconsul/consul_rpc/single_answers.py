@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import NamedTuple
 
 from pyconsul.api.own_requests import response_of
+from pyconsul.api.query import ReadOptions
+from pyconsul.codec.duration import parse_duration
+from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.protobuf import integer, read
+from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of
+from pyconsul.consul_rpc.mesh_reads import NO_PEERINGS
+from pyconsul.consul_rpc.methods import of_peer
 from pyconsul.consul_rpc.subscription import INVALID, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.errors import DecodeError
+from pyconsul.server.backend import ReadMode
 from pyconsul.turns import Turns
 
 _PEERINGS = b"/hashicorp.consul.internal.peering.PeeringService/"
@@ -18,10 +24,8 @@ _NOTHING = {
     _PEERINGS + b"TrustBundleRead": b"",
     _PEERINGS + b"TrustBundleListByService": integer(1, 1),
 }
-"""Answers that tell of no peering. Whoever knows the index in the last one waits for a change."""
-NO_PEERINGS = "this server has no peerings with other clusters"
+"""Answers that tell of no peering."""
 HAND_OVER = b"/hashicorp.consul.internal.operator.OperatorService/TransferLeader"
-NO_CHANGE_SECONDS = 300.0
 
 META = (("index", "1"), ("knownleader", "true"), ("lastcontact", "0s"))
 """What a read tells of itself, in the headers of its answer."""
@@ -36,8 +40,7 @@ class Request(NamedTuple):
 async def single_answer(request: Request, endpoints: Endpoints, turns: Turns) -> bytes:
     """Raises EndedError."""
     if request.path in _NOTHING:
-        if request.headers.get(b"minqueryindex", b"0") != b"0":
-            await asyncio.sleep(NO_CHANGE_SECONDS)
+        await _ask(of_peer(_options(request)), request, endpoints, turns)
         return _NOTHING[request.path]
     if request.path.startswith(_PEERINGS):
         raise EndedError(UNIMPLEMENTED, NO_PEERINGS)
@@ -47,9 +50,21 @@ async def single_answer(request: Request, endpoints: Endpoints, turns: Turns) ->
         wanted = read(request.message).get(1, b"")
     except DecodeError as error:
         raise EndedError(INVALID, str(error)) from error
-    to = (("id", wanted.decode("utf-8", "replace")),) if isinstance(wanted, bytes) and wanted else ()
-    asked = Asked("POST /v1/operator/raft/transfer-leader", query=to)
-    response = await response_of(endpoints.ask(turns, asked, request.headers.get(b"token", b""), b""))
+    to = (("id", to_text(wanted)),) if isinstance(wanted, bytes) and wanted else ()
+    await _ask(Asked("POST /v1/operator/raft/transfer-leader", query=to), request, endpoints, turns)
+    return integer(1, 1)
+
+
+def _options(request: Request) -> ReadOptions:
+    """Those of a blocking query are in the headers. Without peerings, every server knows the answer."""
+    try:
+        index = parse_uint(to_text(request.headers.get(b"min-query-index", b"0")))
+        return ReadOptions(ReadMode.STALE, index, parse_duration(to_text(request.headers.get(b"max-query-time", b"0"))))
+    except DecodeError as error:
+        raise EndedError(INVALID, str(error)) from error
+
+
+async def _ask(asked: Asked, request: Request, endpoints: Endpoints, turns: Turns) -> None:
+    response = await response_of(endpoints.ask(turns, asked, request.headers.get(b"x-consul-token", b""), b""))
     if response.status >= 400:
         raise EndedError(UNKNOWN, error_of(response))
-    return integer(1, 1)

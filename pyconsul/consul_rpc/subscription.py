@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any
 
@@ -13,8 +13,8 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec import protobuf
-from pyconsul.codec.json import to_text
 from pyconsul.codec.protobuf import integer, sized
+from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
 from pyconsul.consul_rpc.health_messages import INSTANCE
 from pyconsul.errors import CallerError, DecodeError
@@ -30,6 +30,9 @@ UNKNOWN, INVALID, UNIMPLEMENTED, ABORTED = 2, 3, 12, 10
 
 EVENT_BYTES_MAX = 4 * 1024 * 1024
 """Client agents take twice as much. What changes at once has to be one event."""
+
+BATCH_BYTES = 256 * 1024
+"""The first state is sent in events of about this size."""
 
 LOOK_SECONDS = 5.0
 """Between looks for what wakes no read, other rights and a restored snapshot: agents answer from what they know."""
@@ -73,7 +76,7 @@ class Subscription:
         try:
             fields = protobuf.read(request)
             subject = protobuf.read(_bytes(fields, 10))
-            name = _bytes(subject, 1) or _bytes(fields, 2)
+            name, peer = _bytes(subject, 1) or _bytes(fields, 2), _bytes(subject, 4) or _bytes(fields, 8)
         except DecodeError as error:
             raise EndedError(INVALID, str(error)) from error
         topic = fields.get(1)
@@ -83,6 +86,7 @@ class Subscription:
             raise EndedError(INVALID, "a subscription needs the name of a service")
         self._endpoint = TOPICS[int(topic)]
         self._name = name
+        self._query = (("peer", to_text(peer)),) if peer else ()
         self._secret, self._datacenter = _bytes(fields, 3), _bytes(fields, 5)
         self._goes_on = bool(fields.get(4))
         self._endpoints = endpoints
@@ -114,7 +118,7 @@ class Subscription:
 
     async def _read(self, index: int) -> tuple[Response, int]:
         """Waits for a newer state than that of ``index``. Returns its index, too."""
-        asked = Asked(self._endpoint, self._name, options=ReadOptions(ReadMode.STALE, index))
+        asked = Asked(self._endpoint, self._name, self._query, options=ReadOptions(ReadMode.STALE, index))
         answer = self._endpoints.ask(self._turns, asked, self._secret, self._datacenter)
         response = await (response_of(answer) if isinstance(answer, Response) else self._while_valid(answer))
         if self._is_outdated:
@@ -155,12 +159,18 @@ class Subscription:
     async def _changes(self, response: Response, index: int) -> AsyncIterator[bytes]:
         """What is not known yet, in parts."""
         gone = set(self._known)
-        async for piece in pieces_of(response, self._turns):
+        batch = bytearray()
+        async for piece in pieces_of(response, self._turns.next):
             for rows in rows_in(piece):
-                changed = self._changed(rows, gone, index)
-                if changed:
-                    yield changed
+                for row in rows:
+                    batch += self._changed(row, gone, index)
+                    if len(batch) >= BATCH_BYTES:
+                        yield bytes(batch)
+                        batch.clear()
+                        await self._turns.next()
                 await self._turns.next()
+        if batch:
+            yield bytes(batch)
         for key in gone:
             del self._known[key]
         if gone:
@@ -169,17 +179,15 @@ class Subscription:
                 for node, service in sorted(gone)
             )
 
-    def _changed(self, rows: Iterable[msgspec.Raw], gone: set[Key], index: int) -> bytes:
-        """Those of the instances that are new or not as they were. All are taken out of ``gone``."""
-        changes = []
-        for row in rows:
-            identity, content = _identity(row), hash(bytes(row))
-            key = (identity.Node.Node, identity.Service.ID)
-            gone.discard(key)
-            if self._known.get(key) != content:
-                self._known[key] = content
-                changes.append(_change(index, b"", _decode(row)))
-        return b"".join(changes)
+    def _changed(self, row: msgspec.Raw, gone: set[Key], index: int) -> bytes:
+        """The instance, if it is new or not as it was. It is taken out of ``gone``."""
+        identity, content = _identity(row), hash(bytes(row))
+        key = (identity.Node.Node, identity.Service.ID)
+        gone.discard(key)
+        if self._known.get(key) == content:
+            return b""
+        self._known[key] = content
+        return _change(index, b"", _decode(row))
 
 
 def _event(index: int, changes: bytes) -> bytes:

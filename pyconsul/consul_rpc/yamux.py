@@ -25,6 +25,9 @@ STREAMS_MAX = 16_384
 
 SEND_WINDOW_MAX = 2**32 - 1
 
+STREAM_IDS = 2**31 - 1
+"""So many streams can be opened on one connection: their IDs are odd, have 32 bits, and are never used again."""
+
 HEADER = struct.Struct(">BBHII")
 
 
@@ -153,7 +156,7 @@ class Session:
             stream.room += stream.taken
             stream.taken = 0
 
-    def send(self, number: int, data: bytes) -> None:
+    def send(self, number: int, data: bytes | bytearray) -> None:
         """Sends it as soon as the other side has room. If the stream has ended, nobody wants it."""
         stream = self._streams.get(number)
         if stream is not None and data:

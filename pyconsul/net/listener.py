@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 from collections.abc import Callable
 from typing import Any, Protocol, cast
 from urllib.parse import urlsplit
@@ -90,7 +91,8 @@ class _Accepted(asyncio.Protocol):
             if data[0] in (TLS_PROTOCOL, CERTIFICATE_PROTOCOL) and listener.tls is not None:
                 self._inside_is = data[0] if data[0] == CERTIFICATE_PROTOCOL else None
                 self._stop_timer()  # the handshake has its own
-                self._tls = listener.tls.accept(lambda: _Inside(self))
+                context = listener.anonymous_tls if data[0] == CERTIFICATE_PROTOCOL else None
+                self._tls = listener.tls.accept(lambda: _Inside(self), context)
                 self._tls.connection_made(self.transport)
                 data = data[1:]
             elif listener.only_tls:
@@ -139,8 +141,9 @@ class _Accepted(asyncio.Protocol):
         return self._frames.eof_received() if self._frames is not None else None
 
     def _unread_changed(self, number: int, size: int) -> None:
-        if not self._full:
-            self._listener.unread.update(self, number, size, asyncio.get_running_loop().time())
+        if self._full and self._frames is not None:
+            number, size = 0, self._frames.unsent_bytes
+        self._listener.unread.update(self, number, size, asyncio.get_running_loop().time())
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -240,6 +243,8 @@ class Listener:
     def __init__(self, logger: logging.Logger, handshake_seconds: float = 5.0, per_address: int = 100) -> None:
         self.protocols: dict[int, Acceptor] = {}
         self.tls: TlsServer | None = None
+        self.anonymous_tls: ssl.SSLContext | None = None
+        """For agents that ask for a certificate. It asks them for none: they would show the one that has expired."""
         self.only_tls = False
         self.server_name = ""
         self.agents_roots: frozenset[bytes] = frozenset()

@@ -48,22 +48,23 @@ class TlsServer:
         self.for_agents = for_agents
         self.handshakes = handshakes or ClientLimit(0)
 
-    def accept(self, protocol: Callable[[], asyncio.Protocol]) -> TlsConnection:
-        """The protocol for an accepted connection. ``protocol`` is made once the handshake is done."""
-        return TlsConnection(self, protocol)
+    def accept(self, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext | None = None) -> TlsConnection:
+        """The protocol for an accepted connection. ``protocol`` is made once the handshake is done. ``context``: in
+        place of the usual one."""
+        return TlsConnection(self, protocol, context or self.context)
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):
     """A protocol for the transport below, and a transport for the protocol above."""
 
-    def __init__(self, server: TlsServer, protocol: Callable[[], asyncio.Protocol]) -> None:
+    def __init__(self, server: TlsServer, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext) -> None:
         super().__init__()
         self._server = server
         self._make = protocol
         self._above: asyncio.Protocol | None = None
         self._below: asyncio.Transport
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = server.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._timer: asyncio.TimerHandle | None = None
         self._begun = self._must_wait = self._ended = False
         self._counted = ""
@@ -205,7 +206,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         if name == "sslcontext":
-            return self._server.context
+            return self._tls.context
         if name == "ssl_object":
             return self._tls
         return self._below.get_extra_info(name, default)

@@ -49,8 +49,8 @@ class Authority(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Certificate(msgspec.Struct, array_like=True, frozen=True):
-    """A service's certificate. ``chain``: in PEM, followed by what leads to roots of before. ``index``: of the
-    authority when it was signed."""
+    """A leaf certificate. ``chain``: in PEM, followed by what leads to roots of before. ``index``: larger than that
+    of every certificate before it."""
 
     serial: str
     chain: str

@@ -25,7 +25,8 @@ from pyconsul.net.rpc_client import RpcClient
 from pyconsul.records.authority import Certificate
 from pyconsul.relay.server_list import ServerList
 from pyconsul.server.answering import Answering
-from pyconsul.server.authority import AGENT, AuthorityApi, computed
+from pyconsul.server.authority import AuthorityApi, computed
+from pyconsul.server.spiffe import AGENT
 from pyconsul.server.tokens import judged
 
 CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", SECOND)

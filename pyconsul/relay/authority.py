@@ -1,9 +1,9 @@
-"""How a client agent reaches the certificate authority: any server answers, and asks the leader if it has to."""
+"""How a client agent reaches the certificate authority: any server answers."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NoReturn
 
@@ -15,7 +15,8 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.records.authority import Certificate
 from pyconsul.relay.client_side import ClientRpc, ask_server
 from pyconsul.server.answering import Answering
-from pyconsul.server.authority import SERVICE, AuthorityApi
+from pyconsul.server.authority import AuthorityApi
+from pyconsul.server.spiffe import SERVICE, Host
 from pyconsul.server.tokens import judged
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", SECOND)
@@ -35,8 +36,8 @@ class ClientAuthority:
         self._rpc = rpc
         self._secret_for = secret_for
 
-    async def certify(self, name: str, request: str, kind: str = SERVICE) -> Certificate:
-        assert kind == SERVICE  # agents have no certificate yet when they ask for one: agent_certificate.py
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        assert kind == SERVICE and not hosts  # agents ask for their own in agent_certificate.py
         return await ask_server(self._rpc, CLIENT_CERTIFY, (self._secret_for(name), name, request))
 
     async def begin(self) -> None:

@@ -211,9 +211,9 @@ class ForwardedHttp:
             self._queries.total += 1
         return serving
 
-    def api(self, turns: Turns) -> Api:
-        """For callers that speak no HTTP. What they ask for names all nodes."""
-        return self._app("", turns).api
+    def api(self, turns: Turns, node: str = "") -> Api:
+        """For callers that speak no HTTP. ``node``: what ``_agent`` stands for."""
+        return self._app(node, turns).api
 
     def _app(self, node: str, turns: Turns) -> App:
         app = self._apps.get((node, turns))

@@ -1,4 +1,4 @@
-"""The certificate authority for services, as a leader runs it: roots, their rotation, signing.
+"""The certificate authority for services: roots and their rotation, which are the leader's work, and signing.
 
 Keys are made, and certificates signed, in a thread: the event loop only reads and writes the replicated state.
 """
@@ -7,31 +7,28 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
-from urllib.parse import quote
 
 import msgspec
 
 from pyconsul.clock import Clock, random_uuid
-from pyconsul.config.authority import AuthoritySettings, normal_names, read_settings, shown
+from pyconsul.config.authority import AuthoritySettings, check_config, normal_names, read_settings, shown
 from pyconsul.errors import RetryError
-from pyconsul.fsm.commands import AuthoritySet
+from pyconsul.fsm.commands import AuthoritySet, TombstoneReap
 from pyconsul.log import pairs
 from pyconsul.records.authority import PROVIDER, Authority, Certificate, Root
-from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.server.leadership.patience import Patience
+from pyconsul.server.spiffe import SERVICE, Host, SpiffeId
 
 if TYPE_CHECKING:
     from types import ModuleType
 
 T = TypeVar("T")
 
-SERVICE, AGENT = "service", "agent"
-"""Whom certificates are for."""
-
-_PATHS = {SERVICE: "ns/default/dc/{}/svc/{}", AGENT: "agent/client/dc/{}/id/{}"}
-"""The path in the SPIFFE ID of a service or an agent, for a datacenter and a name."""
+BARRIER = TombstoneReap(0)
+"""A log entry that changes nothing, and that servers of every release can read."""
 
 RENEW_AFTER = 0.9
 """The part of its lifetime after which a root is followed by another."""
@@ -47,8 +44,8 @@ class AuthorityApi(Protocol):
     async def begin(self) -> None:
         """Makes the first root, if there is none."""
 
-    async def certify(self, name: str, request: str, kind: str = SERVICE) -> Certificate:
-        """A certificate for a service or an agent. ``request``: a certificate signing request, in PEM."""
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        """A leaf certificate. ``request``: a certificate signing request, in PEM, of which only the key counts."""
 
     async def certify_signer(self, request: str) -> str:
         """A certificate with which a secondary datacenter signs by itself, in PEM."""
@@ -109,7 +106,7 @@ class CertificateAuthority:
             if self._current is not None:
                 return
             try:
-                await self._configure(PROVIDER, self._config)
+                await self._configure(self._config)
             except RetryError:
                 if self._current is None:
                     raise
@@ -124,14 +121,14 @@ class CertificateAuthority:
             if root_id != self._due[0]:
                 self._due = root_id, now
             elif old is not None and root_id and now - self._due[1] >= DUE_SECONDS:
-                await self._configure(PROVIDER, old.config, another=True)
+                await self._configure(old.config, another=True)
                 self._logger.info("the root certificate has been replaced by another one")
 
     def _is_due(self, authority: Authority) -> bool:
         """One that operators gave is theirs to replace."""
         root = authority.roots[0]
         end = root.not_before + RENEW_AFTER * (root.not_after - root.not_before)
-        is_given = bool(read_settings(PROVIDER, authority.config).root_cert)
+        is_given = bool(read_settings(authority.config).root_cert)
         return not is_given and not root.not_before <= self._clock.wall() < end
 
     async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
@@ -139,16 +136,16 @@ class CertificateAuthority:
 
         Raises CallerError for a wrong configuration, RetryError when another change came first.
         """
+        check_config(provider, config)
         async with self._changing:
-            await self._configure(provider, normal_names(config))
+            await self._configure(normal_names(config))
 
-    async def _configure(self, provider: str, config: Mapping[str, Any], another: bool = False) -> None:
+    async def _configure(self, config: Mapping[str, Any], another: bool = False) -> None:
         """``another``: the root is replaced in any case."""
-        settings = read_settings(provider, config)
-        old = self._current
+        settings, old = read_settings(config), self._current
         cluster_id = old.cluster_id if old else str(config.get("ClusterID") or random_uuid())
         roots = list(old.roots) if old else []
-        if old is None or another or settings.identity != read_settings(PROVIDER, old.config).identity:
+        if old is None or another or settings.identity != read_settings(old.config).identity:
             now = self._clock.wall()
             trust_domain = f"{cluster_id}.consul"
             active = roots[0] if roots and roots[0].not_before <= now < roots[0].not_after else None
@@ -157,21 +154,27 @@ class CertificateAuthority:
                 roots = [new, *(retired(root, now) for root in roots if root.id != new.id)]
         await self._write(Authority(cluster_id, shown(config), roots), old)
 
-    async def certify(self, name: str, request: str, kind: str = SERVICE) -> Certificate:
-        """Signs a certificate. Raises CallerError (500)."""
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        """Signs a certificate, at any server. Raises CallerError (500) and RetryError.
+
+        Agents of Consul pass a renewed one on to their proxies only if its index has grown. So each takes an index of
+        the log, which grows also over changes of the leader and restored snapshots.
+        """
         while (current := self._current) is None:
             await self.begin()
-        path = _PATHS[kind].format(self._datacenter, quote(name, safe="$&+=:@"))
-        uri = f"spiffe://{current.trust_domain}/{path}"
-        now, seconds = self._clock.wall(), read_settings(PROVIDER, current.config).leaf_seconds
-        signed: Certificate = await computed(lambda x509: x509.certify(current.roots[0], request, uri, now, seconds))
-        return msgspec.structs.replace(signed, index=current.modify_index)
+        root, uri = current.roots[0], SpiffeId(kind, self._datacenter, name).uri(current.trust_domain)
+        now, seconds = self._clock.wall(), read_settings(current.config).leaf_seconds
+        signed: Certificate = await computed(lambda x509: x509.certify(root, request, uri, now, seconds, hosts))
+        await self._consensus.write(BARRIER)
+        await self._consensus.read(ReadMode.DEFAULT)  # a follower has applied it then
+        store = self._consensus.store
+        return msgspec.structs.replace(signed, index=store.applied_index + store.shift)
 
     async def certify_signer(self, request: str) -> str:
         """Raises CallerError (500)."""
         while (current := self._current) is None:
             await self.begin()
-        now, seconds = self._clock.wall(), read_settings(PROVIDER, current.config).intermediate_seconds
+        now, seconds = self._clock.wall(), read_settings(current.config).intermediate_seconds
         root, trust_domain = current.roots[0], current.trust_domain
         signed: str = await computed(lambda x509: x509.certify_signer(root, request, trust_domain, now, seconds))
         return signed
@@ -188,7 +191,7 @@ class CertificateAuthority:
 
     def _in_use(self, authority: Authority) -> list[Root]:
         """Two lifetimes of a certificate after its end, nobody shows one of a retired root."""
-        oldest = self._clock.wall() - 2 * read_settings(PROVIDER, authority.config).leaf_seconds
+        oldest = self._clock.wall() - 2 * read_settings(authority.config).leaf_seconds
         return [root for root in authority.roots if not root.retired or root.retired > oldest]
 
     async def _forget_retired(self) -> None:

@@ -1,23 +1,24 @@
-"""The certificate authority as every server offers it: the leader does the work."""
+"""The certificate authority as every server offers it: each signs leaf certificates, the leader does the rest."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.records.authority import Certificate
 from pyconsul.server import rpc_methods
 from pyconsul.server.answering import Answering
-from pyconsul.server.authority import SERVICE, CertificateAuthority
+from pyconsul.server.authority import CertificateAuthority
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.spiffe import SERVICE, Host
 
 if TYPE_CHECKING:
     from pyconsul.server.consensus import Consensus  # client agents use the rest of this module
 
 
 class LeadersAuthority:
-    """AuthorityApi on a server. ``authority`` is this server's own, which works while it leads."""
+    """AuthorityApi on a server. ``authority`` is this server's own, which changes roots while it leads."""
 
     def __init__(self, consensus: Consensus, authority: CertificateAuthority) -> None:
         self._consensus = consensus
@@ -32,12 +33,9 @@ class LeadersAuthority:
             await self._consensus.at_leader(rpc_methods.BEGIN_AUTHORITY, None, self._begin)
             await self._consensus.read(ReadMode.DEFAULT)
 
-    async def certify(self, name: str, request: str, kind: str = SERVICE) -> Certificate:
-        return await self._consensus.at_leader(
-            rpc_methods.CERTIFY,
-            (name, request, cast(rpc_methods.Purpose, kind)),
-            lambda: self._certify(name, request, kind),
-        )
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        await self.begin()
+        return await self._authority.certify(name, request, kind, hosts)
 
     async def certify_signer(self, request: str) -> str:
         return await self._consensus.at_leader(
@@ -64,7 +62,7 @@ class LeadersAuthority:
         self._serving.answer(self._begin(), reply)
 
     def _on_certify(self, argument: tuple[str, str, rpc_methods.Purpose], reply: Reply) -> None:
-        self._serving.answer(self._certify(*argument), reply)
+        self._serving.answer(self.certify(*argument), reply)
 
     def _on_certify_signer(self, request: str, reply: Reply) -> None:
         self._serving.answer(self._certify_signer(request), reply)
@@ -75,10 +73,6 @@ class LeadersAuthority:
     async def _begin(self) -> None:
         self._consensus.raft.check_leads(caught_up=True)
         await self._authority.begin()
-
-    async def _certify(self, name: str, request: str, kind: str) -> Certificate:
-        self._consensus.raft.check_leads(caught_up=True)
-        return await self._authority.certify(name, request, kind)
 
     async def _certify_signer(self, request: str) -> str:
         self._consensus.raft.check_leads(caught_up=True)

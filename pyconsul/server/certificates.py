@@ -6,8 +6,9 @@ Making a key may take seconds (RSA), and loading this module takes a moment: cal
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 from datetime import UTC, datetime
-from urllib.parse import unquote
+from typing import Any
 
 import msgspec
 from cryptography import x509
@@ -21,6 +22,7 @@ from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.errors import CallerError
 from pyconsul.pem import WITHOUT_PASSPHRASE, blocks_in
 from pyconsul.records.authority import Certificate, Root
+from pyconsul.server.spiffe import Host
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
@@ -111,7 +113,7 @@ def certify_signer(root: Root, request: str, trust_domain: str, now: float, seco
     """A certificate, in PEM, with which a secondary datacenter signs by itself. Raises CallerError."""
     signer, asked = x509.load_pem_x509_certificate(root.certificate.encode()), _read_request(request)
     own = f"spiffe://{trust_domain}"
-    for uri in _uris_in(asked):
+    for uri in _names_in(asked, x509.UniformResourceIdentifier):
         if uri.lower() != own:
             raise CallerError(f'incoming CSR domain "{uri}" is not valid for our domain "{own}"', 500)
     end, serial = min(now + seconds, root.not_after), x509.random_serial_number() >> 96
@@ -153,30 +155,34 @@ def new_request() -> tuple[str, str]:
     return _key_pem(key), request.public_bytes(Encoding.PEM).decode()
 
 
-def named_in(request: str, before: str) -> str:
-    """Whom a request names by its SPIFFE id, behind ``/svc/`` or ``/id/``. Raises CallerError."""
-    try:
-        asked = x509.load_pem_x509_csr(request.encode())
-        names = asked.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound) as error:
-        raise CallerError(f"error parsing CSR: {error}", 500) from error
-    for uri in names.get_values_for_type(x509.UniformResourceIdentifier):
-        _, found, name = uri.partition(before)
-        if found and uri.startswith("spiffe://"):
-            return unquote(name)
-    raise CallerError("SPIFFE ID in CSR must be a service, mesh-gateway, or agent ID", 500)
+def names_in(request: str) -> tuple[str, list[Host]]:
+    """The one URI that a request asks for, and its DNS names and IP addresses. Raises CallerError."""
+    asked = _read_request(request)
+    uris = _names_in(asked, x509.UniformResourceIdentifier)
+    if len(uris) != 1:
+        raise CallerError(f"CSR SAN contains an invalid number of URIs: {len(uris)}", 500)
+    if _names_in(asked, x509.RFC822Name):
+        raise CallerError("CSR SAN does not allow specifying email addresses", 500)
+    hosts = _names_in(asked, x509.DNSName) + _names_in(asked, x509.IPAddress)
+    for host in hosts:
+        if not isinstance(host, Host) or not str(host).isascii():
+            raise CallerError(f"CSR SAN {str(host)!r} is neither a DNS name in ASCII nor an IP address", 500)
+    return uris[0], hosts
 
 
-def certify(root: Root, request: str, uri: str, now: float, seconds: float) -> Certificate:
+def certify(root: Root, request: str, uri: str, now: float, seconds: float, hosts: Sequence[Host] = ()) -> Certificate:
     """Signs the key of a request for a SPIFFE id. Raises CallerError."""
     signer, asked = x509.load_pem_x509_certificate((root.signer or root.certificate).encode()), _read_request(request)
     end = min(now + seconds, signer.not_valid_after_utc.timestamp())
+    if end <= now:
+        what = "intermediate" if root.signer else "root"
+        raise CallerError(f"{what} expired: certificate expired, expiration date: {signer.not_valid_after_utc}", 500)
     builder = _builder(x509.Name([]), signer.subject, asked.public_key(), x509.random_serial_number(), now, end)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(key_usage(signs_certificates=False), critical=True)
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
     builder = builder.add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
-    builder = builder.add_extension(_uri(uri), critical=True)  # the subject is empty
+    builder = builder.add_extension(_uri(uri, hosts), critical=True)  # the subject is empty
     found = _signed(builder, read_key(root.private_key), _key_id(signer))
     serial = found.serial_number
     return Certificate(
@@ -200,12 +206,15 @@ def _read_request(request: str) -> x509.CertificateSigningRequest:
     return asked
 
 
-def _uris_in(request: x509.CertificateSigningRequest) -> list[str]:
+def _names_in(request: x509.CertificateSigningRequest, kind: type[Any]) -> list[Any]:
+    """Its subject alternative names of one kind. Raises CallerError."""
     try:
         names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return []
-    return names.get_values_for_type(x509.UniformResourceIdentifier)
+    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
+        raise CallerError(f"error parsing CSR: {error}", 500) from error
+    return list(names.get_values_for_type(kind))
 
 
 def colons(data: bytes) -> str:
@@ -267,8 +276,9 @@ def key_usage(signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _uri(uri: str) -> x509.SubjectAlternativeName:
-    return x509.SubjectAlternativeName([x509.UniformResourceIdentifier(uri)])
+def _uri(uri: str, hosts: Sequence[Host] = ()) -> x509.SubjectAlternativeName:
+    more = (x509.DNSName(host) if isinstance(host, str) else x509.IPAddress(host) for host in hosts)
+    return x509.SubjectAlternativeName([*more, x509.UniformResourceIdentifier(uri)])
 
 
 def _pem(certificate: x509.Certificate) -> str:

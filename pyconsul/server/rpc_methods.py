@@ -79,7 +79,7 @@ BEGIN_AUTHORITY = Method[None, None]("authority.begin", SECOND)
 Purpose = Literal["service", "agent"]
 
 CERTIFY = Method[tuple[str, str, Purpose], Certificate]("authority.certify", SECOND)
-"""Argument: name, certificate signing request, what it is for."""
+"""Argument: name, certificate signing request, what it is for. Only followers of earlier releases ask."""
 
 CERTIFY_SIGNER = Method[str, str]("authority.certify-signer", THIRD)
 """Argument: a certificate signing request. Result: a certificate with which a secondary datacenter signs."""

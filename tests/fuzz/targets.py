@@ -25,9 +25,11 @@ from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.query_fields import PREPARED_QUERY
 from pyconsul.codec.record_fields import HEALTH
 from pyconsul.codec.user_event import EVENT_PREFIX
+from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
 from pyconsul.consul_rpc.caller import CallingConnection
 from pyconsul.consul_rpc.endpoints import Endpoints
+from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
 from pyconsul.dns.directory import OwnDirectory
 from pyconsul.dns.responder import QuestionTimes, Responder
@@ -170,7 +172,7 @@ def _of_consul(first: int) -> Target:
         async def serve() -> None:
             backend, clock = LocalBackend(), SystemClock()
             http = ForwardedHttp(backend, AGENT, clock, seeded_random(1), Metrics())
-            connection = protocols(Endpoints(http, "dc1"), clock, AutoEncrypt())[first]()
+            connection = protocols(Endpoints(http, "dc1"), clock, AutoEncrypt(), LargeReplies())[first]()
             await _received(cast(asyncio.Protocol, connection), data, turn)
             backend.consensus.close()
 
@@ -283,7 +285,7 @@ def archive(data: bytes, turn: Turn) -> None:
 
 def rules(data: bytes, turn: Turn) -> None:
     """The text of a policy; a long one is read in a thread."""
-    document, mistake = parse_document(json.to_text(data))
+    document, mistake = parse_document(to_text(data))
     Authorizer(rules_in(document), default=False).allows("key:read", "a")
     doubts_in(document, mistake)
 
@@ -305,7 +307,7 @@ def pattern(data: bytes, turn: Turn) -> None:
 
 def filter_(data: bytes, turn: Turn) -> None:
     """An expression for instances of services."""
-    INSTANCES.compile(json.to_text(data))(INSTANCE)
+    INSTANCES.compile(to_text(data))(INSTANCE)
 
 
 def template(data: bytes, turn: Turn) -> None:

@@ -91,10 +91,12 @@ def connect(call: Call) -> CatalogRead:
 
 
 def everything(call: Call) -> CatalogRead:
-    """The instances of all services, for callers that speak no HTTP."""
+    """The instances of all services, or of one ``kind``, for callers that speak no HTTP."""
+    kinds = call.query.all("kind")
     return _instances(
         call,
         rows=lambda store: store.catalog.services(),
+        fits=lambda instance: not kinds or instance.kind in kinds,
         index=lambda store: max(store.catalog.node_services_index, store.catalog.checks_index),
         watch=watch_tables("nodes", "services", "checks"),
     )
@@ -238,7 +240,7 @@ ROUTES = (
             service,
             "The instances of a service with nodes and checks",
             "service:read node:read",
-            "node-meta near tag passing merge-central-config",
+            "node-meta near tag passing merge-central-config peer",
             INSTANCES,
             check=needs("Missing service name"),
             filters=OF_INSTANCES,
@@ -251,7 +253,7 @@ ROUTES = (
                 handler,
                 summary,
                 "service:read node:read",
-                "node-meta near passing merge-central-config",
+                "node-meta near passing merge-central-config peer",
                 INSTANCES,
                 guard=_may_see,
                 check=needs("Missing service name"),

@@ -11,7 +11,7 @@ from pyconsul.archive.authority_records import root_from
 from pyconsul.clock import Clock
 from pyconsul.config.authority import AuthoritySettings, read_settings, shown
 from pyconsul.errors import DecodeError
-from pyconsul.records.authority import PROVIDER, Authority, Root
+from pyconsul.records.authority import Authority, Root
 from pyconsul.server.authority import CertificateAuthority, computed, retired
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary, as_fields
@@ -51,11 +51,11 @@ class SecondaryAuthority(CertificateAuthority):
         index: int = (await self._primary.follow("ConnectCA.Roots", last))["Index"]
         async with self._changing:
             if (current := self._current) is not None:
-                await self._configure(PROVIDER, current.config)
+                await self._configure(current.config)
         return index
 
-    async def _configure(self, provider: str, config: Mapping[str, Any], another: bool = False) -> None:
-        settings, old, now = read_settings(provider, config), self._current, self._clock.wall()
+    async def _configure(self, config: Mapping[str, Any], another: bool = False) -> None:
+        settings, old, now = read_settings(config), self._current, self._clock.wall()
         cluster_id, theirs = _read_roots(await self._primary.ask("ConnectCA.Roots"))
         known = {root.id for root in theirs}
         before = [retired(root, now) for root in (self._in_use(old) if old else ()) if root.id not in known]
@@ -70,7 +70,7 @@ class SecondaryAuthority(CertificateAuthority):
     async def _still_good(self, old: Authority, settings: AuthoritySettings, root_id: str) -> Root | None:
         """The root with which this datacenter signs, if it may go on."""
         root = old.roots[0]
-        same_key = settings.identity == read_settings(PROVIDER, old.config).identity
+        same_key = settings.identity == read_settings(old.config).identity
         if root.id != root_id or not root.signer or not same_key:
             return None
         begin, end = await computed(lambda x509: x509.lifetime(root.signer))

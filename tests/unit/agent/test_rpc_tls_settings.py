@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import datetime
 import logging
 import time
@@ -14,10 +15,12 @@ from pyconsul.agent.rpc_tls import secure_calls, secure_port
 from pyconsul.clock import SystemClock
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.tls_context import dialling
 from pyconsul.errors import RpcError
 from pyconsul.formats import FIRST
+from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialler
-from pyconsul.net.frames import RPC_PROTOCOL
+from pyconsul.net.frames import CERTIFICATE_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
@@ -139,6 +142,23 @@ async def test_agents_with_certificates_of_the_own_authority_are_no_servers(fold
     secure_port(server, config, SystemClock(), root.certificate)
     assert await may_do(port, settings(folder, "agent", "verify_outgoing = true")) == READS
     assert await may_do(port, settings(folder, "server", "verify_outgoing = true")) == ALL
+    await server.stop()
+
+
+@pytest.mark.parametrize("caller", ["expired", "stranger", "server"])
+async def test_an_agent_of_consul_that_asks_for_a_certificate_is_asked_for_none(folder: Path, caller: str) -> None:
+    """It would show the one that it has to replace. Nor does a good one make it a server there."""
+    server = listener()
+    secure_port(server, settings(folder, "server", IN_TURN[2]), SystemClock(), "")
+    _, writer = await asyncio.open_connection("127.0.0.1", await server.start("127.0.0.1", 0))
+    came: asyncio.Future[FrameConnection] = asyncio.get_running_loop().create_future()
+    server.protocols[CERTIFICATE_PROTOCOL] = lambda: came.set_result(RpcServer().accept()) or came.result()
+    writer.write(bytes([CERTIFICATE_PROTOCOL]))
+    await writer.start_tls(dialling(settings(folder, caller, "verify_outgoing = true").tls.internal_rpc))
+    writer.write(b"\0")
+    async with asyncio.timeout(30):
+        assert not (await came).from_server
+    writer.transport.abort()
     await server.stop()
 
 

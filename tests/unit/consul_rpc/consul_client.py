@@ -7,6 +7,10 @@ from collections import defaultdict
 from typing import Any, Self
 
 import msgpack
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from pyconsul.consul_rpc.yamux import DATA, FIN, HEADER, SYN, WINDOW, header
 
@@ -19,6 +23,13 @@ def pack(value: Any) -> bytes:
 def unpack(text: str) -> Any:
     """A value in bytes, which are read as text here."""
     return msgpack.unpackb(text.encode("utf-8", "surrogateescape"), unicode_errors="surrogateescape")
+
+
+def request_for(uri: str, *more: x509.GeneralName) -> str:
+    """A CSR with these subject alternative names."""
+    names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier(uri), *more])
+    builder = x509.CertificateSigningRequestBuilder(x509.Name([])).add_extension(names, critical=False)
+    return builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
 class CallError(Exception):

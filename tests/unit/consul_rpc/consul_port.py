@@ -10,8 +10,10 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
 from pyconsul.consul_rpc.endpoints import Endpoints
+from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.consul_rpc.port import protocols
+from pyconsul.net.held_bytes import BYTES_MAX, HeldBytes
 from pyconsul.net.listener import Listener
 from pyconsul.relay.server_side import ForwardedHttp
 from pyconsul.telemetry.metrics import Metrics
@@ -26,12 +28,17 @@ class Port:
 
 @asynccontextmanager
 async def served_port(
-    backend: LocalBackend | None = None, resolver: Resolver | None = None, neighbours: Neighbours | None = None
+    backend: LocalBackend | None = None,
+    resolver: Resolver | None = None,
+    neighbours: Neighbours | None = None,
+    unread_bytes_max: int = BYTES_MAX,
 ) -> AsyncIterator[Port]:
     backend, clock = backend or LocalBackend(), SystemClock()
     http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
     listener = Listener(logging.getLogger("test"))
-    listener.protocols.update(protocols(Endpoints(http, backend.datacenter, neighbours), clock, AutoEncrypt()))
+    listener.unread = HeldBytes("answers that are not read", listener.unread.drop, unread_bytes_max)
+    large = LargeReplies(lambda: listener.unread.bytes, unread_bytes_max)
+    listener.protocols.update(protocols(Endpoints(http, backend.datacenter, neighbours), clock, AutoEncrypt(), large))
     yield Port(listener, await listener.start("127.0.0.1", 0), backend)
     await listener.stop()
     backend.consensus.close()

@@ -9,10 +9,7 @@ from typing import Any
 
 import msgpack
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding
+from consul_client import request_for
 
 from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.consul_rpc.answers import Answering, Answers
@@ -48,12 +45,6 @@ async def ask(answers: Answering, method: str, secret: str = MANAGEMENT, **argum
     return head["Error"] or result
 
 
-def request_for(uri: str) -> str:
-    names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier(uri)])
-    builder = x509.CertificateSigningRequestBuilder(x509.Name([])).add_extension(names, critical=False)
-    return builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256()).public_bytes(Encoding.PEM).decode()
-
-
 async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> None:
     answers = Answers(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "a" { policy = "read" }'})
@@ -61,19 +52,52 @@ async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> Non
     secret = token["SecretID"]
     found = await ask(answers, "ACL.TokenRead", secret, TokenID=secret, TokenIDType="secret")
     assert [link["ID"] for link in found["Token"]["Policies"]] == [policy["ID"]]
-    known = "00000000-0000-0000-0000-000000000001"
-    resolved = await ask(answers, "ACL.PolicyResolve", secret, PolicyIDs=[policy["ID"], known])
-    assert [each["Rules"] for each in resolved["Policies"]] == [policy["Rules"]]  # others are not for this token
-    assert (await ask(answers, "ACL.RoleResolve", secret, RoleIDs=["x"]))["Roles"] == []
+    resolved = await ask(answers, "ACL.PolicyResolve", secret, PolicyIDs=[policy["ID"]])
+    assert [each["Rules"] for each in resolved["Policies"]] == [policy["Rules"]]
     unknown = await ask(answers, "ACL.TokenRead", "x", TokenID="x", TokenIDType="secret")
     assert unknown == "token does not exist: ACL not found"
+
+
+@pytest.mark.parametrize(("kind", "field"), [("Policy", "Policies"), ("Role", "Roles")])
+async def test_only_what_is_deleted_is_left_out(endpoints: Endpoints, kind: str, field: str) -> None:
+    """Agents cache what is left out as deleted, for all tokens."""
+    answers = Answers(endpoints)
+    kept, deleted, taken = [(await ask(answers, f"ACL.{kind}Set", **{kind: {"Name": name}}))["ID"] for name in "abc"]
+    token = await ask(answers, "ACL.TokenSet", ACLToken={field: [{"ID": kept}, {"ID": deleted}]}, Create=True)
+    await ask(answers, f"ACL.{kind}Delete", **{f"{kind}ID": deleted})
+
+    async def resolved(*ids: str) -> Any:
+        return await ask(answers, f"ACL.{kind}Resolve", token["SecretID"], **{f"{kind}IDs": list(ids)})
+
+    assert [each["ID"] for each in (await resolved(kept, deleted))[field]] == [kept]
+    assert await resolved(kept, taken) == "Permission denied"
+
+
+async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p"})
+    await ask(answers, "ACL.RoleSet", Role={"Name": "r", "Policies": [{"Name": "p"}]})
+    token = await ask(answers, "ACL.TokenSet", ACLToken={"Roles": [{"Name": "r"}]}, Create=True)
+    assert len((await ask(answers, "ACL.PolicyResolve", token["SecretID"], PolicyIDs=[policy["ID"]]))["Policies"]) == 1
+    assert await ask(answers, "ACL.PolicyResolve", "", PolicyIDs=[policy["ID"]]) == "Permission denied"
+
+
+async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one"}, Create=True)
+    own = {"TokenID": token["SecretID"], "TokenIDType": "secret"}
+    first = await ask(answers, "ACL.TokenRead", "", **own)
+    assert (first["Index"], first["SourceDatacenter"]) == (token["ModifyIndex"], "dc1")
+    waiting = asyncio.create_task(ask(answers, "ACL.TokenRead", "", **own, MinQueryIndex=first["Index"]))
+    await asyncio.sleep(0)
+    await ask(answers, "ACL.TokenSet", ACLToken={"AccessorID": token["AccessorID"], "Description": "two"})
+    assert (await waiting)["Token"]["Description"] == "two"
 
 
 async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
     endpoints: Endpoints, recwarn: pytest.WarningsRecorder
 ) -> None:
-    argument = {"Token": MANAGEMENT, "TokenID": MANAGEMENT, "TokenIDType": "secret"}
-    waiting = Answers(endpoints).begin(Call("ACL.TokenRead", 1, argument), Turns(SystemClock()), pytest.fail)
+    waiting = Answers(endpoints).begin(Call("Status.Ping", 1, {}), Turns(SystemClock()), pytest.fail)
     assert waiting is not None
     waiting.cancel()
     await asyncio.sleep(0)
@@ -137,6 +161,7 @@ async def test_an_agent_without_a_certificate_may_only_ask_for_one(endpoints: En
     assert "AllowTLS must be enabled" in await ask(answers, "AutoEncrypt.Sign", CSR=request)
     settings.allowed = True
     assert "lacks permission 'node:write' on \"host1\"" in await ask(answers, "AutoEncrypt.Sign", "", CSR=request)
+    assert "mismatched datacenter" in await ask(answers, "AutoEncrypt.Sign", CSR=request, Datacenter="dc2")
     found = await ask(answers, "AutoEncrypt.Sign", CSR=request)
     assert found["IssuedCert"]["Agent"] == "host1"
     assert found["ManualCARoots"] == ["a root"]

@@ -10,9 +10,11 @@ from typing import Any
 import jwt
 import msgpack
 import pytest
+from consul_client import request_for
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from test_access import MANAGEMENT, request_for
+from cryptography.x509 import DNSName, SubjectAlternativeName, load_pem_x509_certificate
+from test_access import MANAGEMENT
 
 from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec.protobuf import read, text
@@ -45,7 +47,7 @@ def config_of(*, certificate: str = "a.pem", server: bool = True, **changed: Any
     """A server that introduces agents."""
     return agent_config(
         server=server,
-        acl={"enabled": True, "default_policy": "deny"},
+        acl={"enabled": True, "default_policy": "deny", "policy_ttl": "5s"},
         tls={"internal_rpc": {"cert_file": certificate, "key_file": certificate}},
         auto_config={"authorization": {"enabled": True, "static": {**STATIC, **changed}}},
     )
@@ -71,7 +73,11 @@ async def ask() -> AsyncIterator[Ask]:
     answers = CertificateAnswers(Endpoints(http, "dc1"), AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
 
     async def asked(node: str, token: str, certified: str = "") -> Any:
-        request = request_for(f"spiffe://x.consul/agent/client/dc/dc1/id/{certified}") if certified else ""
+        request = (
+            request_for(f"spiffe://x.consul/agent/client/dc/dc1/id/{certified}", DNSName("localhost"))
+            if certified
+            else ""
+        )
         message = (text(2, node) + text(5, token) + text(7, request)).decode("utf-8", "surrogateescape")
         came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         answers.begin(Call(CONFIGURE, 1, message), Turns(clock), came.set_result)
@@ -90,9 +96,12 @@ async def test_it_gets_all_that_it_needs(ask: Ask) -> None:
     config, certificate = read(found[1]), read(found[3])
     assert (config[1], config[3]) == (b"dc1", b"host1")
     assert (certificate[6], certificate[2][:10], found[4]) == (b"host1", b"-----BEGIN", b"a root")
+    names = load_pem_x509_certificate(certificate[2]).extensions.get_extension_for_class(SubjectAlternativeName)
+    assert names.value.get_values_for_type(DNSName) == ["localhost"]
     assert read(read(config[7])[1])[1] == b"a key"
     access = read(config[5])
     assert (access[1], access[6], len(read(access[8])[5])) == (1, b"deny", 36)
+    assert (access[2], access[3], access[4]) == (b"5s", b"0s", b"30s")
     assert read(read(found[2])[3])[8].startswith(b"-----BEGIN")
 
 

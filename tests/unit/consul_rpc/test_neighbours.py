@@ -10,8 +10,10 @@ from consul_client import CallError, ConsulClient
 from consul_port import Port, served_port
 
 from pyconsul.clock import seeded_random
+from pyconsul.consul_rpc import caller
 from pyconsul.consul_rpc import neighbours as module
 from pyconsul.consul_rpc.neighbours import Neighbours
+from pyconsul.consul_rpc.yamux import STREAM_IDS, OpeningSession
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip_pool.server_tags import ServerInfo
@@ -44,6 +46,32 @@ async def test_many_calls_share_a_connection(neighbours: Neighbours) -> None:
     assert written == [True] * 600
     found = await asyncio.gather(*(neighbours.ask("dc1", "KVS.Get", {"Key": key}) for key in keys))
     assert [each["Entries"][0]["Value"] for each in found] == keys
+
+
+async def test_a_connection_without_stream_ids_is_replaced(
+    neighbours: Neighbours, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Twice, with a restart of the server in between, and with a blocking query on the old connection."""
+    left, begin = 5, OpeningSession.__init__
+
+    def near_the_end(session: OpeningSession) -> None:
+        begin(session)
+        session._newest += 2 * (STREAM_IDS - left)
+
+    monkeypatch.setattr(OpeningSession, "__init__", near_the_end)
+    monkeypatch.setattr(caller, "STREAM_IDS", left)
+    for _ in range(2):
+        async with served_port() as port, asyncio.timeout(60):
+            neighbours.update([server(port.number)])
+            index = (await neighbours.ask("dc1", "KVS.Get", {"Key": "a"}))["Index"]
+            waiting = asyncio.create_task(neighbours.ask("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 60))
+            for number in range(4 * left):
+                assert await neighbours.ask("dc1", "KVS.Apply", entry(f"k{number}"), repeatable=False)
+            assert not waiting.done()
+            await neighbours.ask("dc1", "KVS.Apply", entry("a", "1"))
+            assert (await waiting)["Entries"][0]["Value"] == "1"
+            while len(port.listener.accepted) > 1:
+                await asyncio.sleep(0)
 
 
 async def test_an_answer_larger_than_a_window(neighbours: Neighbours) -> None:

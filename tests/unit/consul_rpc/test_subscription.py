@@ -12,9 +12,11 @@ from consul_port import served_port
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import DataReceived, StreamEnded, TrailersReceived
+from h2.settings import SettingCodes
 
 from pyconsul.codec.protobuf import integer, read, sized, text
 from pyconsul.consul_rpc import subscription
+from pyconsul.consul_rpc.single_answers import HAND_OVER
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
 
 PEERINGS = "/hashicorp.consul.internal.peering.PeeringService"
@@ -25,17 +27,27 @@ PATH = "/subscribe.StateChangeSubscription/Subscribe"
 class Follower:
     """One stream."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes, path: str) -> None:
+    def __init__(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes, path: str, **headers: str
+    ) -> None:
         self._reader, self._writer = reader, writer
         self._h2 = H2Connection(H2Configuration(header_encoding="utf-8"))
         self._h2.initiate_connection()
         self._data = b""
         self.trailers: dict[Any, Any] = {}
         self.ended = False
+        self.makes_room = True
         head = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "x")]
+        head += [(name.replace("_", "-"), value) for name, value in headers.items()]
         self._h2.send_headers(1, [*head, ("content-type", "application/grpc"), ("te", "trailers")])
         self._h2.send_data(1, b"\0" + len(request).to_bytes(4, "big") + request, end_stream=True)
         writer.write(b"\x08" + self._h2.data_to_send())
+
+    def use_settings_for_room(self) -> None:
+        """The stream's window grows by SETTINGS alone, once it is used up."""
+        self.makes_room = False
+        self._h2.increment_flow_control_window(2**24)
+        self._writer.write(self._h2.data_to_send())
 
     async def event(self) -> dict[int, Any] | None:
         """The next one; None: the stream has ended."""
@@ -49,7 +61,10 @@ class Follower:
             for found in self._h2.receive_data(await asyncio.wait_for(self._reader.read(65_536), 30)):
                 if isinstance(found, DataReceived):
                     self._data += found.data
-                    self._h2.acknowledge_received_data(found.flow_controlled_length, 1)
+                    if self.makes_room:
+                        self._h2.acknowledge_received_data(found.flow_controlled_length, 1)
+                    elif not self._h2.remote_flow_control_window(1):
+                        self._h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 2**24})
                 elif isinstance(found, TrailersReceived):
                     self.trailers = dict(found.headers)
                 elif isinstance(found, StreamEnded):
@@ -64,10 +79,10 @@ Follow = Callable[..., Awaitable[Follower]]
 async def follow(port: Any) -> AsyncIterator[Follow]:
     writers = []
 
-    async def begin(request: bytes, path: str = PATH) -> Follower:
+    async def begin(request: bytes, path: str = PATH, **headers: str) -> Follower:
         reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
         writers.append(writer)
-        return Follower(reader, writer, request, path)
+        return Follower(reader, writer, request, path, **headers)
 
     yield begin
     for writer in writers:
@@ -159,6 +174,59 @@ async def test_an_agent_begins_anew_when_an_older_state_is_restored(
     machine.restore(older)
     assert await events.event() is None
     assert events.trailers["grpc-status"] == str(subscription.ABORTED)
+
+
+async def large_service(client: ConsulClient, instances: int) -> None:
+    checks = [{"CheckID": f"c{number}", "Output": "x" * 4096} for number in range(9)]
+    await client.call("Catalog.Register", {"Node": "n1", "Address": "10.0.0.1", "Checks": checks})
+    for number in range(instances):
+        await register(client, "n1", ID=f"web{number}")
+
+
+async def test_the_first_state_comes_in_events_that_agents_take(client: ConsulClient, follow: Follow) -> None:
+    await large_service(client, 120)
+    events, batches = await follow(asked("web")), []
+    while 4 in (event := await events.event()):
+        batches.append(event[4])
+    assert max(map(len, batches)) < subscription.EVENT_BYTES_MAX < sum(map(len, batches))
+    assert b"".join(batches).count(b"x" * 4096) == 120 * 9
+
+
+async def test_a_window_grows_by_settings(client: ConsulClient, follow: Follow) -> None:
+    await large_service(client, 4)
+    events = await follow(asked("web"))
+    events.use_settings_for_room()
+    assert len((await events.event())[4]) > 2**17
+
+
+async def test_instances_here_are_not_those_of_a_peer(client: ConsulClient, follow: Follow) -> None:
+    await register(client, "n1")
+    events = await follow(integer(1, 1) + sized(10, text(1, "web") + text(4, "other")))
+    assert (await events.event()).keys() == {1, 2}, "the end of the snapshot comes first"
+
+
+@pytest.mark.parametrize("method", ["PeeringList", "TrustBundleRead", "TrustBundleListByService"])
+async def test_reads_of_peerings_block(port: Any, follow: Follow, method: str) -> None:
+    """An agent asks again at once, for each of its sidecars."""
+    watches, path = port.backend.consensus.store.watches, f"{PEERINGS}/{method}"
+    before = len(watches)
+    await follow(b"", path, min_query_index="1", max_query_time="10m0s")
+    async with asyncio.timeout(30):
+        while len(watches) == before:
+            await asyncio.sleep(0)
+    assert await (await follow(b"", path, min_query_index="1", max_query_time="1ms")).event() is not None
+
+
+async def test_the_token_of_a_call_is_in_its_headers() -> None:
+    backend = LocalBackend()
+    async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
+        for secret in ("", MANAGEMENT):
+            reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+            answers = Follower(reader, writer, b"", HAND_OVER.decode(), x_consul_token=secret)
+            while await answers.event() is not None:
+                pass
+            writer.close()
+            assert ("Permission denied" in answers.trailers["grpc-message"]) == (not secret)
 
 
 async def test_who_comes_back_gets_all_again(client: ConsulClient, follow: Follow) -> None:

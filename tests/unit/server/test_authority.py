@@ -9,10 +9,15 @@ from typing import Any
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
+from msgspec.structs import replace
 
+from pyconsul.archive.authority_records import authority_to
+from pyconsul.archive.kinds import AUTHORITY_KEY
 from pyconsul.errors import CallerError
+from pyconsul.fsm.commands import AuthoritySet
 from pyconsul.records.authority import Authority
 from pyconsul.server.authority import DUE_SECONDS, CertificateAuthority
+from pyconsul.server.certificates import new_request
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul_cli.certificates import create_authority
@@ -130,6 +135,36 @@ async def test_wrong_configurations_are_refused(
     with pytest.raises(CallerError, match=text):
         await authority.configure(provider, config)
     assert current(consensus) == before
+
+
+@pytest.mark.parametrize("bits", [384, 384.0, "384"])
+async def test_numbers_count_in_every_type_that_consul_takes(setting: Setting, bits: Any) -> None:
+    authority, consensus, _ = setting
+    await authority.configure("consul", {"PrivateKeyBits": bits, "LeafCertTTL": 7200e9, "RootCertTTL": None})
+    leaf = await authority.certify("web", new_request()[1])
+    assert (current(consensus).roots[0].key_bits, leaf.not_after) == (384, NOW + 7200)
+    as_number = replace(current(consensus), config={"PrivateKeyBits": 384})
+    assert dict(authority_to(current(consensus)))[AUTHORITY_KEY] == dict(authority_to(as_number))[AUTHORITY_KEY]
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [{"PrivateKeyBits": 256.0}, {"IntermediateCertTTL": "100000h"}, {"LeafCertTTL": "30m", "SkipValidate": True}],
+)
+async def test_a_configuration_that_consul_stored_signs_and_can_be_replaced(setting: Setting, stored: Any) -> None:
+    authority, consensus, _ = setting
+    first = current(consensus)
+    await consensus.write(AuthoritySet(replace(first, config=stored), first.modify_index))
+    assert (await authority.certify("web", new_request()[1])).root_id == first.roots[0].id
+    await authority.configure("consul", {})
+    assert current(consensus).roots == first.roots
+
+
+async def test_a_root_that_has_expired_is_named(setting: Setting) -> None:
+    authority, _, clock = setting
+    clock.now += 11 * 365 * DAY
+    with pytest.raises(CallerError, match="root expired"):
+        await authority.certify("web", new_request()[1])
 
 
 async def test_the_root_of_an_operator_in_any_form(setting: Setting) -> None:
