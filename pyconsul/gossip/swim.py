@@ -129,7 +129,7 @@ class Swim:
 
     def announce(self, meta: bytes) -> None:
         """Tells everybody that we are here, with this Meta. At the start, and whenever Meta changes."""
-        self.incarnation += 1
+        self.incarnation = _after(self.incarnation)
         config = self.config
         self.alive(Alive(self.incarnation, config.name, config.address, config.port, meta, VERSIONS), own=True)
 
@@ -147,7 +147,7 @@ class Swim:
         return any(not node.gone and node.name != self.me for node in self.order)
 
     def _refute(self, node: Node, accused: int) -> None:
-        self.incarnation = max(self.incarnation + 1, accused + 1)
+        self.incarnation = _after(max(self.incarnation, accused))
         node.incarnation = self.incarnation
         self.awareness.apply(1)
         self.queue.push(_alive_claim(node).encode(), node.name)
@@ -190,7 +190,7 @@ class Swim:
                 return
         if not is_me and not takeover and claim.incarnation <= node.incarnation:
             return
-        if is_me and claim.incarnation < node.incarnation:
+        if is_me and not own and claim.incarnation < node.incarnation:
             return
         self._cancel_suspicion(node.name)
         if is_me and not own:
@@ -412,6 +412,11 @@ class Swim:
             # Incarnation 0: a real member with this name has a later one, and stays.
             nodes += (NodeState(name, self.config.address, self.config.port, meta, 0, STATE_LEFT, VERSIONS),)
         return PushPull(join, nodes, self.delegate.local_state())
+
+
+def _after(incarnation: int) -> int:
+    """The next one. Messages have 32 bits for it, and nobody takes up a member with 0."""
+    return incarnation % 0xFFFFFFFF + 1
 
 
 def _alive_claim(node: Node) -> Alive:

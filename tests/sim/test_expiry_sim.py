@@ -243,3 +243,25 @@ def test_events_and_queries_go_round_their_buffers_and_pass_32_bits(monkeypatch:
             assert 0 < len(each.files.contents(DATA / each.name / "serf" / "local.snapshot")) <= 4096
 
     cluster.twice(cross)
+
+
+def test_a_member_whose_incarnation_wraps_around_comes_back() -> None:
+    """The others take its refutation for an old one, so it is dead to them until they have dropped its record."""
+    cluster = Ageing()
+    cluster.gossip_judge._look = lambda *_: None  # it wants incarnations to grow
+
+    def cross() -> None:
+        node = cluster.follower()
+        swim = gossip_of(node).swim
+        swim.incarnation = 2**32 - 2
+        swim.announce(swim.nodes[node.name].meta)
+        cluster.wait(1.0)
+        assert gossip_of(cluster.leader()).swim.nodes[node.name].incarnation == 2**32 - 1
+        node.process.stand_still()
+        cluster.until(lambda: cluster.statuses(node) == {FAILED})
+        node.process.go_on(True)
+        cluster.until(lambda: cluster.statuses(node) == {ALIVE})
+        assert swim.incarnation < 1000
+        cluster.until(lambda: cluster.places(node) == (True, True))
+
+    cluster.twice(cross)
