@@ -401,6 +401,9 @@ def _unserved(tree: Tree, dev: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:
     for path, key in sorted(leaves(CONFIG.keys)):
         value = look_up(tree, path)
         off = value <= 0 if isinstance(value, int | float) else value in (None, "", [], {}, *key.off)
-        if key.effect != SERVED and not off and not (dev and look_up(DEV, path) == value):
+        if path in ("acl.policy_ttl", "acl.role_ttl"):  # they are only passed on to agents of Consul
+            is_used = look_up(tree, "auto_config.authorization.enabled") or value in (None, key.default)
+            found[IGNORED] += () if is_used else (path,)
+        elif key.effect != SERVED and not off and not (dev and look_up(DEV, path) == value):
             found[key.effect].append(path)
     return tuple(found[IGNORED]), tuple(found[REFUSED])

@@ -105,6 +105,11 @@ async def test_it_gets_all_that_it_needs(ask: Ask) -> None:
     assert read(read(found[2])[3])[8].startswith(b"-----BEGIN")
 
 
+def test_what_is_only_passed_on_has_no_effect_without_it() -> None:
+    assert config_of().without_effect == agent_config().without_effect == ()
+    assert agent_config(acl={"policy_ttl": "5s"}).without_effect == ("acl.policy_ttl",)
+
+
 async def test_others_get_nothing(ask: Ask) -> None:
     before = len(ask.tokens)
     assert "Failed JWT claim assertion" in await ask("host2", introduction("host1"))
