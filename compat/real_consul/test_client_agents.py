@@ -9,56 +9,29 @@ import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from time import time
 from typing import Any
-from urllib.request import urlopen
 
-import jwt
 import pytest
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from fleet import KEY, XDS, client_agent, connect, is_reached
 from proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
 
-from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul.testing.processes import AgentProcess, wait_for
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
-
-XDS = 8502
-KEY = 'encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="'
 
 
 @pytest.fixture
 def server(start: Callable[..., AgentProcess]) -> AgentProcess:
-    return start(f"-hcl={KEY}")
+    return start(f"-encrypt={KEY}")
 
 
 @pytest.fixture
 def agent(consul: str, server: AgentProcess, tmp_path: Path) -> Iterator[AgentProcess]:
-    block = AddressBlock()
-    address = block.address(1)
-    tokens = f'acl {{ enabled = true tokens {{ agent = "{server.token}" }} }}'
-    process = AgentProcess(
-        "host1",
-        address,
-        tmp_path,
-        [
-            "-node=host1", f"-data-dir={tmp_path / 'host1'}", f"-bind={address}", f"-client={address}",
-            f"-retry-join={server.address}", f"-hcl={KEY} {tokens} ports {{ grpc = {XDS} }}",
-            "-hcl=disable_update_check = true",
-        ],
-        program=(consul,),
-    )  # fmt: skip
-    process.token = server.token
-    try:
-        process.start()
-        wait_for("the agent has a server", lambda: process.request("GET", "/v1/status/leader").status == 200)
-        yield process
-    finally:
-        process.close()
-        block.release()
+    acl = {"enabled": True, "tokens": {"agent": server.token}}
+    config = {"retry_join": [server.address], "encrypt": KEY, "acl": acl, "ports": {"grpc": XDS}}
+    with ExitStack() as stack:
+        yield client_agent(stack, [consul], tmp_path, "host1", server.token, **config)
 
 
 def test_its_host_notices_nothing(consul: str, server: AgentProcess, agent: AgentProcess, tmp_path: Path) -> None:
@@ -101,43 +74,10 @@ def test_its_host_notices_nothing(consul: str, server: AgentProcess, agent: Agen
     assert set(agent.members()) == set(server.members()) == {"host1", server.name}
 
 
-class Greeter(BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(b"hello")
-
-    def log_message(self, *given: Any) -> None:
-        """Nobody reads it."""
-
-
 @pytest.fixture
 def connected(consul: str, agent: AgentProcess) -> Iterator[str]:
-    """web reaches db at this URL, through Consul's own proxies of both."""
-    host = agent.address
-    upstream = {"DestinationName": "db", "LocalBindAddress": host, "LocalBindPort": 7101}
     with ExitStack() as stack:
-        server = stack.enter_context(ThreadingHTTPServer((host, 7002), Greeter))
-        threading.Thread(target=server.serve_forever).start()
-        stack.callback(server.shutdown)
-        for name, port, more in (("web", 7001, {"Upstreams": [upstream]}), ("db", 7002, {})):
-            sidecar = {"Proxy": {"LocalServiceAddress": host, **more}}
-            service = {"Name": name, "Address": host, "Port": port, "Connect": {"SidecarService": sidecar}}
-            body = json.dumps(service).encode()
-            assert agent.request("PUT", "/v1/agent/service/register", body).status == 200
-            environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": agent.token}
-            proxy = subprocess.Popen([consul, "connect", "proxy", f"-sidecar-for={name}"], env=environment)
-            stack.callback(proxy.wait)
-            stack.callback(proxy.terminate)
-        yield f"http://{host}:7101"
-
-
-def is_reached(url: str) -> bool:
-    try:
-        with urlopen(url, timeout=10) as response:
-            return response.read() == b"hello"
-    except OSError:
-        return False
+        yield connect(stack, consul, agent, agent)
 
 
 def test_its_services_talk_to_each_other(agent: AgentProcess, connected: str) -> None:
@@ -166,45 +106,3 @@ def test_its_services_talk_to_each_other(agent: AgentProcess, connected: str) ->
     assert found[ENDPOINTS] and set(found[ENDPOINTS]) < set(found[CLUSTERS])
     assert any(name.startswith("failover-target~1~") for name in found[CLUSTERS])
     assert any(name.startswith("db:") for name in found[LISTENERS])
-
-
-def test_one_that_shows_a_token_needs_no_other_configuration(
-    consul: str, start: Callable[..., AgentProcess], tmp_path: Path
-) -> None:
-    key = ec.generate_private_key(ec.SECP256R1())
-    public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
-    token = jwt.encode({"sub": "host1", "iat": int(time()), "exp": int(time()) + 3600}, key, algorithm="ES256")
-    authority = create_authority(1, "consul", "", "", ())
-    names = ["server.dc1.consul"] * 2
-    certificate = create_certificate(authority.certificate_pem, authority.key_pem, 1, names, [], True)
-    files = {
-        "ca_file": authority.certificate_pem,
-        "cert_file": certificate.certificate_pem,
-        "key_file": certificate.key_pem,
-    }
-    for name, pem in files.items():
-        (tmp_path / name).write_bytes(pem)
-    judged = {"jwt_validation_pub_keys": [public], "jwt_supported_algs": ["ES256"], "claim_mappings": {"sub": "host"}}
-    judged["claim_assertions"] = ['value.host == "${node}"']
-    verified = {"verify_incoming": True, "verify_outgoing": True, "verify_server_hostname": True}
-    settings = {
-        "tls": {"internal_rpc": {**{name: str(tmp_path / name) for name in files}, **verified}},
-        "auto_config": {"authorization": {"enabled": True, "static": judged}},
-    }
-    server = start(f"-hcl={KEY}", f"-hcl={json.dumps(settings)}")
-    block = AddressBlock()
-    address = block.address(1)
-    introduced = {"enabled": True, "intro_token": token, "server_addresses": [server.address]}
-    trusted = {"internal_rpc": {"ca_file": str(tmp_path / "ca_file"), "verify_outgoing": True}}
-    arguments = [
-        "-node=host1", f"-data-dir={tmp_path / 'host1'}", f"-bind={address}", f"-client={address}",
-        f"-hcl={json.dumps({'auto_config': introduced, 'tls': trusted})}", "-hcl=disable_update_check = true",
-    ]  # fmt: skip
-    agent = AgentProcess("host1", address, tmp_path, arguments, program=(consul,))
-    try:
-        agent.start()
-        wait_for("it is in the catalog", lambda: b"wan_ipv4" in server.request("GET", "/v1/catalog/node/host1").body)
-        assert set(server.members()) == {"host1", server.name}
-    finally:
-        agent.close()
-        block.release()

@@ -1,0 +1,101 @@
+"""An idle agent of Consul calls our servers no more often than Consul's."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from http.client import HTTPException
+from pathlib import Path
+
+import pytest
+from fleet import XDS, ask, client_agent, register
+
+from pyconsul.testing.processes import AgentProcess, wait_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+
+WATCHES = [
+    {"type": "key", "key": "a"},
+    {"type": "keyprefix", "prefix": "none/"},
+    {"type": "services"},
+    {"type": "nodes"},
+    {"type": "service", "service": "web"},
+    {"type": "checks", "state": "critical"},
+]
+CACHED = [
+    "catalog/services", "catalog/service/web", "health/service/web", "health/connect/db", "health/ingress/db",
+    "discovery-chain/db", "peerings",
+]  # fmt: skip
+FOLLOWED = [
+    "acl/token/self", "acl/tokens", "peerings", "session/list", "connect/intentions", "connect/ca/roots",
+    "config/service-defaults", "query", "catalog/gateway-services/ingress-gateway",
+    "agent/connect/ca/leaf/web", "health/service/none", "health/service/web?peer=other",
+]  # fmt: skip
+"""By blocking queries, one after the other."""
+
+
+def follow(agent: AgentProcess, path: str, started: threading.Semaphore) -> None:
+    """Until the agent ends."""
+    with suppress(OSError, HTTPException):
+        index = agent.request("GET", f"/v1/{path}").headers["x-consul-index"]
+        started.release()
+        while True:
+            target = f"/v1/{path}{'&' if '?' in path else '?'}index={index}"
+            index = agent.request("GET", target, timeout_s=1200).headers.get("x-consul-index", index)
+
+
+def idle_agent(stack: ExitStack, consul: str, server: AgentProcess, folder: Path) -> AgentProcess:
+    """With two sidecars, a gateway of each kind, watches, cached reads and blocking queries."""
+    acl = {"enabled": True, "token_ttl": "1h", "policy_ttl": "1h", "tokens": {"default": server.token}}
+    agent = client_agent(
+        stack, [consul], folder, f"host-of-{server.name}", server.token,
+        retry_join=[server.address], acl=acl, ports={"grpc": XDS}, disable_coordinates=True,
+        telemetry={"prometheus_retention_time": "1h"}, watches=[{**watch, "args": ["true"]} for watch in WATCHES],
+    )  # fmt: skip
+    listeners = [{"Port": 8080, "Services": [{"Name": "db"}]}]
+    for entry in (
+        {"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}},
+        {"Kind": "ingress-gateway", "Name": "ingress-gateway", "TLS": {"Enabled": True}, "Listeners": listeners},
+        {"Kind": "terminating-gateway", "Name": "terminating-gateway", "Services": [{"Name": "legacy"}]},
+    ):
+        ask(agent, "PUT", "/v1/config", entry)
+    register(agent, "web", server.token, upstream="db")
+    register(agent, "db", server.token)
+    for kind in ("mesh-gateway", "ingress-gateway", "terminating-gateway"):
+        ask(agent, "PUT", "/v1/agent/service/register", {"Name": kind, "Kind": kind, "Port": 8443})
+    for path in CACHED:
+        ask(agent, "GET", f"/v1/{path}?cached")
+    started = threading.Semaphore(0)
+    for path in FOLLOWED:
+        threading.Thread(target=follow, args=(agent, path, started), daemon=True).start()
+        assert started.acquire(timeout=60), f"{path} has no index"
+    return agent
+
+
+def calls_of(agent: AgentProcess) -> int:
+    """By both protocols, as the agent counts them."""
+    metrics = agent.request("GET", "/v1/agent/metrics?format=prometheus").body.decode()
+    names = ("consul_client_rpc", "consul_grpc_client_request_count")
+    counts = [sum(map(float, re.findall(rf"^{name}(?:{{.*}})? (\S+)$", metrics, re.M))) for name in names]
+    assert all(counts), f"{agent.name} does not count {names}"
+    return int(sum(counts))
+
+
+def test_an_idle_agent_makes_no_more_calls_than_with_consul(
+    consul: str, start: Callable[..., AgentProcess], tmp_path: Path
+) -> None:
+    with ExitStack() as stack:
+        servers = [start("-hcl=disable_coordinates = true", real=real) for real in (True, False)]
+        agents = [idle_agent(stack, consul, server, tmp_path) for server in servers]
+
+        def is_as_quiet() -> bool:
+            """Anti-entropy makes a few calls each minute, at a moment of its own: another window is tried then."""
+            before = list(map(calls_of, agents))
+            servers[0].request("GET", f"/v1/kv/a?index={2**32}&wait=10s", timeout_s=60)
+            theirs, ours = (calls_of(agent) - count for agent, count in zip(agents, before, strict=True))
+            print(f"calls in 10 s: {theirs} with Consul's server, {ours} with ours")
+            return ours <= theirs <= 5
+
+        wait_for("both agents are idle", is_as_quiet, 90)
