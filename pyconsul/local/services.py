@@ -154,7 +154,7 @@ class LocalServices:
             await self.sync.write_changes()
 
     def _restore_report(self, check: LocalCheck) -> bool:
-        """Restores the last report of a TTL check, for the rest of its TTL. Returns False if that has expired."""
+        """Restores the last report of a TTL check, whose TTL begins anew. Returns False if the report has expired."""
         report = self._reports.get(check.record.check_id)
         if report is None or not check.definition.ttl_ns:
             return True

@@ -1,4 +1,4 @@
-"""The program ``pyconsul`` with clocks that a test puts forward, for tests/process/test_expiry.py.
+"""The program ``pyconsul`` with clocks that a test shifts (shifted_clock.py).
 
 The file SHIFT of the environment holds the seconds, as one double; all agents that map it see a change at once. Raft,
 gossip and the event loop keep the machine's time, so that nobody seems silent and no request times out. What sleeps on
@@ -17,12 +17,13 @@ from types import SimpleNamespace
 from pyconsul.agent import telemetry
 from pyconsul.clock import SystemClock
 from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.local import services
+from pyconsul.local import certificates, services
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.relay import primary_tokens
-from pyconsul.server import identity_providers
+from pyconsul.server import authority, identity_providers
 from pyconsul.server.leadership import access_work, history_work
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.secondary import primary
 from pyconsul.telemetry import formats
 from pyconsul_cli.main import main
 
@@ -56,16 +57,21 @@ async def dial_near_the_end_of_32_bits(self, dial=RpcClient._dial):
     await dial(self)
 
 
-replace(SystemClock, "monotonic", staticmethod(lambda: time.monotonic() + shift[0]))
+replace(SystemClock, "monotonic", staticmethod(lambda: time.monotonic() + max(0.0, shift[0])))
 replace(SystemClock, "wall", staticmethod(lambda: time.time() + shift[0]))
 replace(identity_providers, "time", SystemClock)
 replace(primary_tokens, "ASK_SECONDS", 60.0)  # on a busy machine, the down policy would answer
+replace(certificates, "AGAIN_SECONDS", 2.0)  # the least time between two renewals
 replace(RpcClient, "_dial", dial_near_the_end_of_32_bits)
 for each in (RaftLoop, GossipPool):
     keep_machine_time(each)
 for module, pause in (
     (access_work, "LOOK_SECONDS"),
     (history_work, "LOOK_SECONDS"),
+    (authority, "LOOK_SECONDS"),
+    (authority, "DUE_SECONDS"),
+    (primary, "FOLLOW_SECONDS"),
+    (certificates, "LOOK_SECONDS"),
     (services, "REAP_SECONDS"),
     (telemetry, "INTERVAL_SECONDS"),
     (formats, "INTERVAL_SECONDS"),

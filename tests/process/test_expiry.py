@@ -13,31 +13,32 @@ import base64
 import gzip
 import heapq
 import json
-import mmap
 import os
 import subprocess
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 from access import MANAGEMENT, asked, new_token
+from cryptography import x509
+from shifted_clock import ShiftedClock
 from test_logins import Issuer, Provider
 
 from pyconsul.clock import random_uuid
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, closing_agents, wait_for
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
-PROGRAM = (sys.executable, str(Path(__file__).with_name("shifted_agent.py")))
 SETTINGS = f"""
 primary_datacenter = "dc1"
 encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 gossip_lan {{ suspicion_mult = 60 }}  # a busy machine is no failure
 gossip_wan {{ suspicion_mult = 60 }}
 telemetry {{ prometheus_retention_time = "1s" }}
+connect {{ ca_config {{ root_cert_ttl = "2400h" intermediate_cert_ttl = "720h" }} }}
 acl {{
   enabled = true
   default_policy = "deny"
@@ -52,9 +53,8 @@ class Site:
 
     def __init__(self, folder: Path, block: AddressBlock) -> None:
         self.folder = folder
-        with (folder / "shift").open("w+b") as file:
-            file.truncate(8)
-            self.shift = memoryview(mmap.mmap(file.fileno(), 0)).cast("d")
+        clock = ShiftedClock(folder / "shift")
+        self.shift = clock.shift
         first = block.address(1)
         logs = [f"-log-file={folder}/rotated.log", "-log-rotate-max-files=2"]
         roles = {
@@ -67,8 +67,8 @@ class Site:
         for number, (name, role) in enumerate(roles.items(), 1):
             address = block.address(number)
             flags = [f"-node={name}", f"-data-dir={folder / name}", f"-bind={address}", f"-client={address}"]
-            shifted = ["env", f"SHIFT={folder / 'shift'}"]
-            self.agents.append(AgentProcess(name, address, folder, [*role, *flags, "-hcl", SETTINGS], shifted, PROGRAM))
+            arguments = [*role, *flags, "-hcl", SETTINGS]
+            self.agents.append(AgentProcess(name, address, folder, arguments, program=clock.program))
             self.agents[-1].token = MANAGEMENT
         self.server, self.client, self.secondary = self.agents
 
@@ -315,6 +315,53 @@ def tombstones(site: Site, name: str):
     site.server.kv_put(f"{name}/comes", b"")
     index, keys = blocking.result(60)
     assert index > deleted and keys == [f"{name}/comes", f"{name}/stays"]
+
+
+@case
+def leaf_certificates(site: Site, name: str):
+    def leaf(agent: AgentProcess, query: str = "") -> dict:
+        return asked(agent, "GET", f"/v1/agent/connect/ca/leaf/{name}{query}", None)
+
+    first = [wait_for(f"{agent.name} has a certificate", partial(leaf, agent)) for agent in site.agents]
+    yield 66 * HOUR
+    for agent, old in zip(site.agents, first, strict=True):
+        renewed = partial(leaf, agent, f"?index={old['ModifyIndex']}&wait=5s")
+        wait_for(f"{agent.name} renews it in time", lambda: renewed()["ValidBefore"] > old["ValidBefore"])  # noqa: B023
+
+
+@case
+def roots_and_intermediates(site: Site, name: str):
+    """Roots last 100 days here, and the secondary datacenter's intermediates 30."""
+
+    def roots(agent: AgentProcess) -> list[dict]:
+        return asked(agent, "GET", "/v1/connect/ca/roots", None)["Roots"]
+
+    def signers() -> tuple[x509.Certificate, x509.Certificate]:
+        """Once both datacenters have the same active root, and neither it nor the intermediate is due."""
+        root, theirs = roots(site.server)[0], roots(site.secondary)[0]
+        found = pem(root["RootCert"])[0], pem(theirs["IntermediateCerts"][-1])[0]
+        assert root["ID"] == theirs["ID"]
+        for each, due in zip(found, (0.9, 0.5), strict=True):
+            begin, end = each.not_valid_before_utc.timestamp(), each.not_valid_after_utc.timestamp()
+            assert site.now() < begin + due * (end - begin)
+        return found
+
+    def pem(text: str) -> list[x509.Certificate]:
+        return x509.load_pem_x509_certificates(text.encode())
+
+    seen = set()
+    for week in range(16):
+        root, intermediate = wait_for("the CAs renew in time", signers)
+        seen.add((root, intermediate))
+        intermediate.verify_directly_issued_by(root)
+        for agent, signer in zip(site.agents, (root, root, intermediate), strict=True):
+            leaf = pem(asked(agent, "GET", f"/v1/agent/connect/ca/leaf/{name}-{week}", None)["CertPEM"])[0]
+            leaf.verify_directly_issued_by(signer)
+            assert leaf.not_valid_before_utc.timestamp() <= site.now() < leaf.not_valid_after_utc.timestamp()
+        yield 7 * DAY
+        assert site.now() < intermediate.not_valid_after_utc.timestamp() <= root.not_valid_after_utc.timestamp()
+    assert len({root for root, _ in seen}) == 2 and len(seen) >= 4
+    wait_for("the old root is dropped", lambda: len(roots(site.server)) == len(roots(site.secondary)) == 1)
 
 
 @case
