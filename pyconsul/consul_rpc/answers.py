@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import lru_cache, partial
 from typing import Any, Protocol
 
@@ -60,7 +60,7 @@ class Answers:
                 return self._passed_on(neighbours, datacenter, call, given, turns, done)
             own = own_answer(call.method, given)
             if own is not None:
-                return answer_later(call, partial(own, self._endpoints.api(turns), given), done)
+                return answer_later(call, partial(own, self._endpoints.api(turns), given), turns, done)
             method = METHODS.get(call.method)
             if method is None:
                 raise DecodeError(f"rpc: can't find method {call.method}")
@@ -108,8 +108,9 @@ class Answers:
         return waiting
 
 
-def answer_later(call: Call, work: Callable[[], Awaitable[Any]], done: Done) -> Deferred:
+def answer_later(call: Call, work: Callable[[], Awaitable[Any]], turns: Turns, done: Done) -> Deferred:
     """``work`` returns the result."""
+    turns.end()  # it begins in the next iteration of the event loop
 
     async def reply() -> bytes:
         return encode_answer(call, pack(await work()))
@@ -147,8 +148,7 @@ async def _fill_result(method: Method, response: Response, reply: bytearray, pau
             continue
         for rows in rows_in(piece):
             count += len(rows)
-            reply += b"".join(pack(method.shape(_decode(row))) for row in rows)
-            await pause()
+            await _fill_items((method.shape(_decode(row)) for row in rows), reply, pause)
     if head:
         _LIST.pack_into(reply, head, 0xDD, count)
     else:
@@ -167,12 +167,16 @@ async def _fill_as_it_came(result: Any, reply: bytearray, pause: Pause) -> None:
             reply += pack(value)
             continue
         reply += pack_list_head(len(value))
-        paused = len(reply)
-        for item in value:
-            reply += pack(item)
-            if len(reply) - paused > LARGE_BYTES:
-                paused = len(reply)
-                await pause()
+        await _fill_items(value, reply, pause)
+
+
+async def _fill_items(items: Iterable[Any], reply: bytearray, pause: Pause) -> None:
+    paused = len(reply)
+    for item in items:
+        reply += pack(item)
+        if len(reply) - paused > LARGE_BYTES:
+            paused = len(reply)
+            await pause()
 
 
 def _result(method: Method, response: Response) -> bytes:

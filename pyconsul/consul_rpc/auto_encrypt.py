@@ -54,7 +54,7 @@ class CertificateAnswers:
         except DecodeError as error:
             done(encode_answer(call, NOTHING, str(error)))
             return None
-        return answer_later(call, work, done)
+        return answer_later(call, work, turns, done)
 
     async def _configure(self, given: Introduced, turns: Turns) -> bytes:
         settings, api = self._settings, self._endpoints.api(turns)

@@ -63,14 +63,18 @@ def given_root(certificate: str, private_key: str) -> Root:
     return root_of(found, key)
 
 
-def read_key(private_key: str) -> Key:
-    """Raises CallerError for what is neither an EC nor an RSA key in PEM."""
+def read_key(private_key: str, is_stored: bool = False) -> Key:
+    """Raises CallerError for what is neither an EC nor an RSA key in PEM.
+
+    ``is_stored``: it was validated when it came. With RSA that stops all threads for up to half a second.
+    """
     found = next((block for block in blocks_in(private_key) if block.is_key), None)
     if found is not None and found.is_locked:
         remedy = WITHOUT_PASSPHRASE.format("KEY_FILE")
         raise CallerError(f"error parsing private key: it has a passphrase; {remedy}", 500)
     try:
-        key = serialization.load_pem_private_key(found.text.encode() if found else b"", None)
+        pem = found.text.encode() if found else b""
+        key = serialization.load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=is_stored)
     except (ValueError, TypeError) as error:
         raise CallerError(f"error parsing private key: {error}", 500) from error
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
@@ -106,7 +110,7 @@ def cross_signed(new: Root, old: Root) -> str:
     for extension in certificate.extensions:
         if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
             builder = builder.add_extension(extension.value, extension.critical)
-    return _pem(_signed(builder, read_key(old.private_key), _key_id(signer)))
+    return _pem(_signed(builder, read_key(old.private_key, is_stored=True), _key_id(signer)))
 
 
 def certify_signer(root: Root, request: str, trust_domain: str, now: float, seconds: float) -> str:
@@ -122,7 +126,7 @@ def certify_signer(root: Root, request: str, trust_domain: str, now: float, seco
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(key_usage(signs_certificates=True), critical=True)
     builder = builder.add_extension(_uri(own), critical=not asked.subject)
-    return _pem(_signed(builder, read_key(root.private_key), _key_id(signer)))
+    return _pem(_signed(builder, read_key(root.private_key, is_stored=True), _key_id(signer)))
 
 
 def signer_request(trust_domain: str, datacenter: str, key: Key) -> str:
@@ -183,7 +187,7 @@ def certify(root: Root, request: str, uri: str, now: float, seconds: float, host
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
     builder = builder.add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
     builder = builder.add_extension(_uri(uri, hosts), critical=True)  # the subject is empty
-    found = _signed(builder, read_key(root.private_key), _key_id(signer))
+    found = _signed(builder, read_key(root.private_key, is_stored=True), _key_id(signer))
     serial = found.serial_number
     return Certificate(
         serial=colons(serial.to_bytes((serial.bit_length() + 7) // 8, "big")),

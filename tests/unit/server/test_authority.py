@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
@@ -158,6 +159,19 @@ async def test_a_configuration_that_consul_stored_signs_and_can_be_replaced(sett
     assert (await authority.certify("web", new_request()[1])).root_id == first.roots[0].id
     await authority.configure("consul", {})
     assert current(consensus).roots == first.roots
+
+
+async def test_an_rsa_key_is_not_validated_for_each_certificate(
+    setting: Setting, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That would hold the interpreter's lock for longer than gossip waits."""
+    authority, consensus, _ = setting
+    await authority.configure("consul", {"PrivateKeyType": "rsa"})
+    load = Mock(wraps=serialization.load_pem_private_key)
+    monkeypatch.setattr(serialization, "load_pem_private_key", load)
+    leaf = await authority.certify("web", new_request()[1])
+    certificate(leaf.chain).verify_directly_issued_by(certificate(current(consensus).roots[0].certificate))
+    assert [call.kwargs for call in load.call_args_list] == [{"unsafe_skip_rsa_key_validation": True}]
 
 
 async def test_a_root_that_has_expired_is_named(setting: Setting) -> None:
