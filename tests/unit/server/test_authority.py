@@ -161,9 +161,7 @@ async def test_a_configuration_that_consul_stored_signs_and_can_be_replaced(sett
     assert current(consensus).roots == first.roots
 
 
-async def test_an_rsa_key_is_not_validated_for_each_certificate(
-    setting: Setting, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_an_rsa_key_is_validated_only_once(setting: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
     """That would hold the interpreter's lock for longer than gossip waits."""
     authority, consensus, _ = setting
     await authority.configure("consul", {"PrivateKeyType": "rsa"})
