@@ -1,6 +1,7 @@
 """Outside clients, fetched from their registries once and kept between runs.
 
 A test that needs one is skipped, with the reason, where the tool is missing or the registry cannot be reached.
+This module needs no pytest, so that CI can begin to fetch before that is installed.
 """
 
 from __future__ import annotations
@@ -13,8 +14,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-
-import pytest
+from unittest import SkipTest
 
 FETCH_S = 300.0
 RUN_S = 240.0
@@ -23,7 +23,7 @@ RUN_S = 240.0
 def cache_folder(name: str, *pins: Path) -> Path:
     """Where the client is kept; another folder when a file with its versions changes."""
     base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "pyconsul-compat"
-    digest = hashlib.sha256(b"".join(pin.read_bytes() for pin in pins) + sys.version.encode()).hexdigest()[:16]
+    digest = hashlib.sha256(b"".join(pin.read_bytes() for pin in pins)).hexdigest()[:16]
     return base / f"{name}-{digest}"
 
 
@@ -42,15 +42,15 @@ def _fetch_again(folder: Path, command: Sequence[str], seconds: float) -> None:
     try:
         result = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=seconds, check=False)
     except subprocess.TimeoutExpired:
-        pytest.skip(f"{command[0]} could not fetch it within {seconds:.0f} s")
+        raise SkipTest(f"{command[0]} could not fetch it within {seconds:.0f} s") from None
     if result.returncode != 0:
-        pytest.skip(f"cannot be fetched here: {(result.stdout + result.stderr)[-500:]}")
+        raise SkipTest(f"cannot be fetched here: {(result.stdout + result.stderr)[-500:]}")
     (folder / "fetched").touch()
 
 
 def python_client(name: str, requirements: Path) -> Path:
     """A folder for PYTHONPATH with the pinned packages, and nothing of ours."""
-    folder = cache_folder(name, requirements)
+    folder = cache_folder(f"{name}-{sys.implementation.cache_tag}", requirements)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
     fetch(folder, [*pip, "--target", str(folder / "packages"), "--requirement", str(requirements)])
     return folder / "packages"
@@ -59,7 +59,7 @@ def python_client(name: str, requirements: Path) -> Path:
 def npm_client(name: str, package: Path, lock: Path) -> Path:
     """A folder with ``node_modules`` as the lock file says."""
     if shutil.which("npm") is None or shutil.which("node") is None:
-        pytest.skip("npm or node is not on this machine")
+        raise SkipTest("npm or node is not on this machine")
     folder = cache_folder(name, package, lock)
     copy = f"cp '{package}' '{lock}' . && npm ci --silent --no-audit --no-fund"
     fetch(folder, ["sh", "-c", copy])
@@ -70,7 +70,7 @@ def go() -> str:
     """The Go tool."""
     found = shutil.which("go") or shutil.which("go", path="/usr/local/go/bin")
     if found is None:
-        pytest.skip("Go is not on this machine")
+        raise SkipTest("Go is not on this machine")
     return found
 
 
@@ -83,7 +83,7 @@ def go_test(module: Path, address: str) -> str:
         check=False,
     )  # fmt: skip
     if downloaded.returncode != 0:
-        pytest.skip(f"the Go modules cannot be fetched here: {downloaded.stderr[-500:]}")
+        raise SkipTest(f"the Go modules cannot be fetched here: {downloaded.stderr[-500:]}")
     environment["CONSUL_HTTP_ADDR"] = address
     return run([tool, "test", "-count=1", "-v", "."], module, environment)
 

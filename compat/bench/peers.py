@@ -34,7 +34,8 @@ class Server:
 
     def start(self) -> None:
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+            quiet = {**os.environ, "CHECKPOINT_DISABLE": "1"}  # Consul would ask its makers for updates
+            self.process = subprocess.Popen(self.command, env=quiet, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
 
     def kill(self, number: signal.Signals = signal.SIGKILL) -> None:
         if self.process is not None and self.process.poll() is None:

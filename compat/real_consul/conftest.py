@@ -1,9 +1,7 @@
-"""A real Consul 1.16.1 beside our agents: built once from its Go module, unless ``CONSUL`` names a program."""
+"""A real Consul 1.16.1 beside our agents."""
 
 from __future__ import annotations
 
-import os
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -14,11 +12,10 @@ import pytest
 sys.path.extend(
     str(Path(__file__).parents[up] / name) for up, name in ((0, ""), (1, ""), (2, "tests/process"), (2, "tests/check"))
 )
-from fetching import cache_folder, fetch, go
+import consul_release
 
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
 
-BUILD_S = 1800.0
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 
 Start = Callable[..., AgentProcess]
@@ -26,16 +23,17 @@ Start = Callable[..., AgentProcess]
 
 
 @pytest.fixture(scope="session")
-def consul() -> str:
-    """The program."""
-    given = os.environ.get("CONSUL") or shutil.which("consul")
-    if given:
-        return given
-    pins = [Path(__file__).with_name(name) for name in ("go.mod", "go.sum")]
-    folder = cache_folder("consul", *pins)
-    copied = " ".join(f"'{pin}'" for pin in pins)
-    fetch(folder, ["sh", "-c", f"cp {copied} . && '{go()}' build -o consul github.com/hashicorp/consul"], BUILD_S)
-    return str(folder / "consul")
+def consul() -> Iterator[str]:
+    """The program. Child processes inherit the setting that keeps it from asking its makers for updates."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CHECKPOINT_DISABLE", "1")
+        yield consul_release.required(consul_release.program)
+
+
+@pytest.fixture(scope="session")
+def consul_source() -> Path:
+    """The folder of its Go module."""
+    return consul_release.required(consul_release.source)
 
 
 @pytest.fixture

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
-from fetching import go
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]  # the source may have to be fetched
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the source may have to be fetched
 
 HERE = Path(__file__).parent
 SERVICES = (
@@ -27,15 +25,8 @@ def is_of_an_agent(file: Path) -> bool:
     return "consul" not in file.parts[:-1] or file.name in OF_CLIENTS
 
 
-def test_the_list_is_that_of_the_source() -> None:
-    found = subprocess.run(
-        [go(), "mod", "download", "-json", "github.com/hashicorp/consul@v1.16.1"],
-        cwd=HERE, capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    folder = re.search(r'"Dir": "(.+)"', found.stdout)
-    if folder is None:
-        pytest.skip(f"the source of Consul cannot be fetched: {found.stderr}")
-    agent = Path(folder[1]) / "agent"
+def test_the_list_is_that_of_the_source(consul_source: Path) -> None:
+    agent = consul_source / "agent"
     files = [file for file in agent.rglob("*.go") if is_of_an_agent(file.relative_to(agent))]
     called = {method for file in files for method in METHOD.findall(file.read_text())}
     assert sorted(called) == sorted((HERE.parent / "consul_calls/methods.txt").read_text().split())

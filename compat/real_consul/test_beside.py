@@ -11,7 +11,7 @@ import pytest
 from pyconsul.client.blocking import Client
 from pyconsul.testing.processes import PYCONSUL, AgentProcess
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 
 @pytest.mark.parametrize("real", [True, False], ids=["at Consul", "at ours"])

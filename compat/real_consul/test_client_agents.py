@@ -18,7 +18,7 @@ from proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configura
 
 from pyconsul.testing.processes import AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 
 @pytest.fixture

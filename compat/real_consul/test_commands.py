@@ -13,7 +13,7 @@ import pytest
 
 from pyconsul.testing.processes import AgentProcess
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 COMMANDS = """
 kv put a/b 1; kv put -flags=5 a/c x; kv put -base64 a/d MQ==; kv get -detailed a/b; kv get -recurse a/; kv get -keys a/
@@ -46,6 +46,7 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
     folder.mkdir()
     said: dict[str, str] = {}
     environment = {"PATH": os.defpath, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": agent.token}
+    environment["CHECKPOINT_DISABLE"] = "1"
     own = rf"{agent.name}|{re.escape(agent.address)}|{re.escape(str(folder))}|{ip_address(agent.address).packed.hex()}"
     for number, command in enumerate(re.split(r";|\n", COMMANDS.strip())):
         words = shlex.split(command.replace("${node}", agent.name).replace("${folder}", str(folder)))

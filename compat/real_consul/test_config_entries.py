@@ -16,14 +16,18 @@ import chains
 import proxies
 from consul_server import Server
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
-NUMBERS = range(1000, 1300)
+NUMBERS = [
+    pytest.param(range(1000, 1060), marks=pytest.mark.slow, id="some"),
+    pytest.param(range(1060, 1300), marks=pytest.mark.soak, id="more"),
+]
 
 
+@pytest.mark.parametrize("numbers", NUMBERS)
 @pytest.mark.parametrize("module", [chains, proxies], ids=["chains", "proxies"])
-async def test_answers_are_those_of_consul(start: Callable[..., AgentProcess], module: Any) -> None:
+async def test_answers_are_those_of_consul(start: Callable[..., AgentProcess], module: Any, numbers: range) -> None:
     agent = start(real=True)
     server = Server(agent.http_url, agent.token)
-    found = {number: await module.mismatches(module.told(server, number)) for number in NUMBERS}
+    found = {number: await module.mismatches(module.told(server, number)) for number in numbers}
     assert {number: differing for number, differing in found.items() if differing} == {}

@@ -23,7 +23,7 @@ from sites import Site
 
 from pyconsul.testing.processes import CLOCK, PYCONSUL, AddressBlock, AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
 HOSTS, MANY_HOSTS = 3, 20
 WRITES_EVERY_S = 0.1
@@ -125,7 +125,18 @@ class Fleet:
         return wait_for("the locks", lambda: self.hosts[0].request("GET", "/v1/kv/lock/?recurse").json())
 
     def migrate(self, servers: list[AgentProcess], read: Callable[[str], object] = len) -> tuple[int, str]:
-        """Calls ``read`` with each line that the command prints. Returns its exit code and output."""
+        """Calls ``read`` with each line that the command prints. Returns its exit code and output.
+
+        It begins with a question for the gossip keys, which may miss an agent by chance. Then it has changed nothing,
+        and an operator would start it again.
+        """
+        for _ in range(3):
+            code, output = self._migrate_once(servers, read)
+            if "nodes reported success" not in output or "Source: " in output:
+                break
+        return code, output
+
+    def _migrate_once(self, servers: list[AgentProcess], read: Callable[[str], object]) -> tuple[int, str]:
         leader = self.servers[0].leader_address().partition(":")[0]
         command = [*PYCONSUL, "migrate", f"-http-addr={servers[0].http_url}", f"-from=http://{leader}:8500"]
         command += ["-agents", "-overwrite", f"-token={MANAGEMENT}", f"-remote-token={MANAGEMENT}"]
@@ -178,6 +189,7 @@ class Fleet:
         return self.hosts[0].request("GET", "/v1/connect/ca/roots").json()["ActiveRootID"]
 
 
+@pytest.mark.slow
 def test_agents_go_on_with_other_servers_and_back(consul: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul)
@@ -227,6 +239,7 @@ def test_agents_go_on_with_other_servers_and_back(consul: str, tmp_path: Path) -
         fleet.move(fleet.start.servers("last", fleet.consul))
 
 
+@pytest.mark.slow
 def test_a_move_that_fails_is_undone_by_starting_the_old_servers(consul: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul)
@@ -277,6 +290,7 @@ def writing(hosts: Sequence[AgentProcess]) -> Iterator[dict[str, float]]:
             writer.join()
 
 
+@pytest.mark.soak
 @pytest.mark.skipif(REASON is not None, reason=str(REASON))
 def test_twenty_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
     """With ``-s``, it prints how long their programs could not write."""

@@ -14,7 +14,7 @@ from pyconsul.client import txn
 from pyconsul.client.blocking import Client
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 KEYS = 5_000
 WRITERS = 3

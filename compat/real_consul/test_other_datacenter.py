@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.testing.processes import AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 SETTINGS = f'acl {{ default_policy = "deny" tokens {{ default = "{MANAGEMENT}" }} }}'

@@ -11,7 +11,7 @@ from policies import WRITTEN, Server, some
 
 from pyconsul.testing.processes import AgentProcess
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 POLICIES = 400
 

@@ -15,9 +15,12 @@ from variations import THEMES
 
 from pyconsul.testing.processes import AgentProcess
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
-SEEDS = range(40)
+SEEDS = [
+    pytest.param(range(12), marks=pytest.mark.slow, id="some"),
+    pytest.param(range(12, 40), marks=pytest.mark.soak, id="more"),
+]
 KNOWN = {
     "cannot unmarshal": "Consul takes some values of a wrong type for none",
     "/intentions/match.* want None, got \\[\\]": "an empty list instead of null",
@@ -32,9 +35,10 @@ KNOWN = {
 """Differences that remain, with the reason."""
 
 
+@pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize("theme", sorted(THEMES))
-def test_conversations(pair: tuple[AgentProcess, AgentProcess], theme: str) -> None:
-    found = list(compare(theme, SEEDS, pair[0].http_url, pair[1].http_url))
+def test_conversations(pair: tuple[AgentProcess, AgentProcess], theme: str, seeds: range) -> None:
+    found = list(compare(theme, seeds, pair[0].http_url, pair[1].http_url))
     new = [difference for difference in found if not any(re.search(known, difference, re.DOTALL) for known in KNOWN)]
     assert not new, "\n".join(new)
 
@@ -52,6 +56,7 @@ NAMES = """web.service.consul v1.web.service.consul MAIN.web.service.consul none
     a.b.c.web.service.consul web.connect.consul"""
 
 
+@pytest.mark.slow
 def test_names(pair: tuple[AgentProcess, AgentProcess]) -> None:
     query = {"Name": "q1", "Service": {"Service": "web"}, "DNS": {"TTL": "7s"}}
     for agent in pair:

@@ -12,7 +12,7 @@ from variations import NO_NULL, Maker
 
 from pyconsul.testing.processes import AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 KEPT = Path(__file__).parents[2] / "tests/unit/archive/data/entries116.json"
 SERVICE = {"ID": "web1", "Service": "web", "Port": 80, "Tags": ["a"], "Weights": {"Passing": 3, "Warning": 1}}

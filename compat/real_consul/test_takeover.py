@@ -12,7 +12,7 @@ import pytest
 
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 REGISTERED: tuple[tuple[str, Any], ...] = (
     (

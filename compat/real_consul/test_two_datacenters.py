@@ -14,7 +14,7 @@ from cryptography import x509
 
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 TLS = """
 tls {{ internal_rpc {{

@@ -1,0 +1,63 @@
+"""Consul 1.16.1 as a program and as source. Run with ``compat`` in PYTHONPATH, it builds the program in advance."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+from unittest import SkipTest
+
+from fetching import FETCH_S, cache_folder, fetch, go
+
+T = TypeVar("T")
+
+HERE = Path(__file__).parent
+MODULE = "github.com/hashicorp/consul"
+VERSION = "v1.16.1"
+BUILD_S = 3600.0
+
+
+def is_the_release(program: str) -> bool:
+    """Not another version, and not pyconsul under Consul's name."""
+    environment = {**os.environ, "CHECKPOINT_DISABLE": "1"}
+    said = subprocess.run([program, "version"], env=environment, capture_output=True, text=True, check=False).stdout
+    return said.startswith(f"Consul {VERSION}\n") and "pyconsul" not in said
+
+
+def program() -> str:
+    """The one that CONSUL names; else the one on PATH, if it is this release; else one that is built once."""
+    if named := os.environ.get("CONSUL"):
+        if not is_the_release(named):
+            raise ValueError(f"CONSUL={named} is not Consul {VERSION}")
+        return named
+    if (found := shutil.which("consul")) and is_the_release(found):
+        return found
+    folder = cache_folder("consul", HERE / "go.mod", HERE / "go.sum")
+    fetch(folder, [go(), "build", "-C", str(HERE), "-ldflags=-s -w", "-o", str(folder / "consul"), MODULE], BUILD_S)
+    return str(folder / "consul")
+
+
+def source() -> Path:
+    command = [go(), "mod", "download", "-json", f"{MODULE}@{VERSION}"]
+    done = subprocess.run(command, cwd=HERE, capture_output=True, text=True, timeout=FETCH_S, check=False)
+    if done.returncode != 0:
+        raise SkipTest(f"the source of Consul cannot be fetched: {(done.stdout + done.stderr)[-500:]}")
+    return Path(json.loads(done.stdout)["Dir"])
+
+
+def required(find: Callable[[], T]) -> T:
+    """What cannot be had skips a test, but fails it in CI."""
+    try:
+        return find()
+    except SkipTest as reason:
+        if os.environ.get("CI"):
+            raise RuntimeError(f"CI needs Consul: {reason}") from None
+        raise
+
+
+if __name__ == "__main__":
+    print(program())
