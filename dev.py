@@ -90,11 +90,11 @@ def test(arguments: list[str]) -> NoReturn:
     """Becomes pytest, which ends in order after Ctrl-C.
 
     Most tests start agents and wait for them: there is room for more than one on each core. Tests of one class or
-    module, which may share a cluster, stay together.
+    module, which may share a cluster, stay together, in the order of tests/conftest.py.
     """
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # hundreds of agents would compile their sources each time
     together = [] if any(word.startswith("-n") for word in arguments) else ["-n", str(2 * (os.cpu_count() or 1))]
-    command = [str(BIN / "python"), "-m", "pytest", *together, "--dist", "loadscope", *arguments]
+    command = [str(BIN / "python"), "-m", "pytest", *together, "--dist=loadscope", "--no-loadscope-reorder", *arguments]
     print("+", *command, flush=True)
     os.chdir(ROOT)
     os.execv(command[0], command)

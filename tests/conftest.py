@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import sys
+from collections.abc import Generator
 from itertools import chain
 from pathlib import Path
 
@@ -19,6 +21,13 @@ sys.path[:0] = [
 
 from seed_of_commit import seed  # noqa: E402 (from there)
 
+ORDER = (
+    "tests/process/test_partition.py", "tests/process/test_operator.py", "tests/process/test_nemesis.py",
+    "compat/test_recordings", "compat/docker_cluster_store/", "compat/cli/", "compat/", "tests/process/", "tests/sim/",
+    "tests/ui/",
+)  # fmt: skip
+"""Tests that wait for long begin first, and the many short ones fill the end: no worker is left to finish alone."""
+
 # How long an example takes says how busy the machine is, not whether the code is right. The rest is as without the
 # variable CI: where that is set, Hypothesis has another profile, which takes no seed.
 settings.register_profile(
@@ -31,6 +40,24 @@ settings.load_profile("pyconsul")
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(seed())
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Thousands of tests and their modules stay to the end: the garbage collector need not look at them, ever."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    def place(item: pytest.Item) -> int:
+        return next((number for number, start in enumerate(ORDER) if item.nodeid.startswith(start)), len(ORDER))
+
+    items.sort(key=place)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -45,6 +45,7 @@ def test_no_flood_costs_the_leader_its_office(tmp_path: Path) -> None:
     assert not names
 
 
+@pytest.mark.slow
 def test_clients_cannot_take_much_memory(one_server: Cluster) -> None:
     """Half of the connections send all but the end of the largest body, the others ask for a long list and read
     nothing."""

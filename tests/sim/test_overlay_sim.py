@@ -149,7 +149,7 @@ class Run:
         assert not any(endpoints.by_address for endpoints in view.endpoints.values()), "addresses are left behind"
 
 
-@pytest.mark.parametrize("block", range(5))
+@pytest.mark.parametrize("block", [0, *(pytest.param(block, marks=pytest.mark.slow) for block in range(1, 5))])
 def test_hosts_agree_in_the_end(block: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(block * SEEDS // 5, (block + 1) * SEEDS // 5):

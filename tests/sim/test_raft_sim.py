@@ -29,6 +29,7 @@ def test_the_same_seed_tells_the_same_story() -> None:
     assert stories[0]
 
 
+@pytest.mark.slow
 def test_the_faults_and_operations_of_the_model_do_happen() -> None:
     faults: dict[str, int] = {}
     operations: dict[str, int] = {}

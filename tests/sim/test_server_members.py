@@ -130,6 +130,7 @@ def test_who_is_wrongly_told_to_leave_stays() -> None:
         check_agreement(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failed", [False, True], ids=["at once", "after they were missed"])
 @pytest.mark.parametrize("power", [False, True], ids=["processes", "machines"])
 def test_islands_of_servers_that_started_while_they_were_cut_off_find_each_other(failed: bool, power: bool) -> None:

@@ -1,6 +1,7 @@
 """Seeds of whole simulated servers. SEEDS=n runs n of them (default 16), FIRST_SEED=n begins elsewhere.
 
-The slow run takes 50 others for each commit; a failure names the command that repeats it.
+All but the first 8 belong to the slow run, which takes 50 others for each commit, too.
+A failure names the command that repeats it.
 """
 
 from __future__ import annotations
@@ -27,7 +28,9 @@ REMARKABLE = [24, 39, 64, 105, 159, 175]
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, BLOCK))
+@pytest.mark.parametrize(
+    "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]
+)
 def test_promises_hold_under_faults(first: int) -> None:
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):
         run_seed(seed)
@@ -48,6 +51,7 @@ def test_what_was_found_once_stays_away(seed: int) -> None:
     run_seed(seed, gossip=HEARSAY)
 
 
+@pytest.mark.slow
 def test_the_same_seed_tells_the_same_story() -> None:
     stories = []
     for _ in range(2):
@@ -81,6 +85,7 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
     pytest.fail(f"too rare: {missing}")
 
 
+@pytest.mark.slow
 def test_a_failure_names_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sim_cluster, "check_agreement", lambda cluster: _fail())
     with pytest.raises(Violation, match=r"replay with: python tests/sim/server_cluster.py 5 "):
