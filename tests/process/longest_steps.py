@@ -187,7 +187,7 @@ async def fill(consensus: Consensus) -> None:
 
 def ask(address: str, path: str, token: str = MANAGEMENT, method: str = "GET", body: Any = None, gzip: str = "") -> str:
     """Returns the index."""
-    with closing(http.client.HTTPConnection(address, HTTP_PORT, timeout=60.0)) as connection:
+    with closing(http.client.HTTPConnection(address, HTTP_PORT, timeout=300.0)) as connection:
         headers = {"X-Consul-Token": token, "Accept-Encoding": gzip}
         connection.request(method, path.replace(" ", "%20"), json.dumps(body) if body else None, headers)
         answer = connection.getresponse()

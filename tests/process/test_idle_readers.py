@@ -18,6 +18,7 @@ FILES_WANTED = READERS + 500
 MEMORY_MAX_BYTES = 200 * 1024 * 1024
 IDLE_S = 5.0
 IDLE_CPU_MORE_S = 1.0
+CLOSED_AT_ONCE = 500
 
 
 def memory_bytes(pid: int) -> int:
@@ -88,6 +89,11 @@ def test_ten_thousand_idle_readers(tmp_path: Path, many_files: None) -> None:
                     assert piece, f"closed after {answer!r}"
                     answer += piece
                 assert answer.startswith(b"HTTP/1.1 200 OK\r\n"), answer
+            # An agent that had to wait for a processor would find them all closed, in one long iteration of its loop.
+            for first in range(0, READERS, CLOSED_AT_ONCE):
+                for reader in readers[first : first + CLOSED_AT_ONCE]:
+                    reader.close()
+                assert agent.kv_get("watched") == b"2"
         finally:
             for reader in readers:
                 reader.close()
