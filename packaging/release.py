@@ -38,11 +38,13 @@ STEPS = {
     "check": "dev.py check",
     "test": "dev.py test -q",
     "slow": "dev.py test -q -m slow",
+    "bare-machine": ".ci/bare-machine",
+    "newest-python": ".ci/newest-python",
     "wheel": "dev.py wheel",
     "bundle": "dev.py bundle",
     "deb": "dev.py deb",
 }
-"""What Python runs, in this order. Files for users go to dist."""
+"""What is run, in this order: a script of .ci by itself, all else by Python. Files for users go to dist."""
 
 
 class Stop(Exception):
@@ -144,7 +146,7 @@ def run(steps: dict[str, str], folder: Path, python: str = sys.executable) -> No
     for name, command in steps.items():
         print(f"--- {name}: {command or 'left out'}", flush=True)
         if command:
-            words = [python, *shlex.split(command)]
+            words = shlex.split(command) if command.startswith(".ci/") else [python, *shlex.split(command)]
             code = subprocess.run(words, cwd=folder, env=environment, check=False).returncode
             if code != 0:
                 raise Stop(f"the step {name} has failed with {code}")

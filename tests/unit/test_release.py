@@ -36,7 +36,7 @@ version = "0.1.0"
 name = "cd6912d"
 format = 2
 """
-STEPS = ("check", "test", "slow", "wheel", "bundle", "deb")
+STEPS = ("check", "test", "slow", "bare-machine", "newest-python", "wheel", "bundle", "deb")
 MAKE_FILE = '-c \'from pathlib import Path; Path("dist").mkdir(); Path("dist/pyconsul").write_bytes(b"x")\''
 
 
@@ -139,6 +139,20 @@ def test_a_step_that_fails_leaves_nothing_behind(repository: Repository, step: s
     done = repository.release(test=step, bundle=MAKE_FILE)
     assert done.returncode == 1 and f"No release: {reason}" in done.stderr
     assert repository.state() == before
+
+
+@pytest.mark.parametrize("name", ["bare-machine", "newest-python"])
+def test_stages_that_ci_may_leave_out_are_run(repository: Repository, name: str) -> None:
+    script = repository.folder / ".ci" / name
+    script.parent.mkdir()
+    script.write_text("#!/bin/sh\nexit 7\n")
+    script.chmod(0o755)
+    repository.git("add", "--all")
+    repository.git("commit", "--quiet", "--message=Add a stage")
+    others = [f"--step={other}=" for other in STEPS if other != name]
+    command = [sys.executable, "dev.py", "release", "0.2.0", *others]
+    done = subprocess.run(command, cwd=repository.folder, capture_output=True, text=True, check=False)
+    assert done.returncode == 1 and f"the step {name} has failed with 7" in done.stderr
 
 
 def test_somebody_commits_meanwhile(repository: Repository) -> None:
