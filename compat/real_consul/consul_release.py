@@ -19,6 +19,8 @@ HERE = Path(__file__).parent
 MODULE = "github.com/hashicorp/consul"
 VERSION = "v1.16.1"
 BUILD_S = 3600.0
+QUICK_BUILD = ("-gcflags=all=-l -dwarf=false", "-ldflags=-s -w")
+"""No inlining and nothing for debuggers: enough for tests, but not for benchmarks."""
 
 
 def is_the_release(program: str) -> bool:
@@ -37,7 +39,8 @@ def program() -> str:
     if (found := shutil.which("consul")) and is_the_release(found):
         return found
     folder = cache_folder("consul", HERE / "go.mod", HERE / "go.sum")
-    fetch(folder, [go(), "build", "-C", str(HERE), "-ldflags=-s -w", "-o", str(folder / "consul"), MODULE], BUILD_S)
+    build = [go(), "build", "-C", str(HERE), *QUICK_BUILD, "-o", str(folder / "consul"), MODULE]
+    fetch(folder, ["env", "GOGC=400", *build], BUILD_S)
     return str(folder / "consul")
 
 
