@@ -40,6 +40,8 @@ settings.load_profile("pyconsul")
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(seed())
+    # Hypothesis cannot see that an object which pytest_collection has frozen refers to its own generator.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
 
 
 @pytest.hookimpl(wrapper=True)
