@@ -62,6 +62,7 @@ def test_the_victim_does_all_kinds_of_operations(monkeypatch: pytest.MonkeyPatch
     assert seen >= {"create", "write", "sync", "rename", "remove", "sync_dir"}
 
 
+@pytest.mark.slow
 def test_some_operations_are_the_last() -> None:
     _, count = run(0, False, False)
     assert count > 100

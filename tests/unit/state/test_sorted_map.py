@@ -45,6 +45,7 @@ def check(found: Any, expected: dict[bytes, int]) -> None:
         assert found.has_prefix(name) == any(each.startswith(name) for each in expected)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(steps)
 @example([*(("put", name) for name in (b"ba", b"bc", b"c", b"bb")), ("undone", b"bb"), ("undone", b"b")])
