@@ -30,7 +30,8 @@ NEVER_RETRIED = {
         backup backups disk fsm migrate restore snapshot snapshots storage
     """,
     "access control": """
-        tests/unit/api/test_door.py tests/unit/api/test_logins.py
+        tests/unit/api/test_door.py tests/unit/api/test_logins.py tests/process/test_expiry.py
+        tests/unit/consul_rpc/test_auto_config.py tests/unit/consul_rpc/test_signing.py
         compat/real_consul/test_two_datacenters.py tests/process/test_secondary_datacenter.py
         access acl permissions policies policy rights secure secured token tokens
     """,

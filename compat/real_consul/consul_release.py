@@ -40,7 +40,7 @@ def program() -> str:
         return found
     folder = cache_folder("consul", HERE / "go.mod", HERE / "go.sum")
     build = [go(), "build", "-C", str(HERE), *QUICK_BUILD, "-o", str(folder / "consul"), MODULE]
-    fetch(folder, ["env", "GOGC=400", *build], BUILD_S)
+    fetch(folder, ["/usr/bin/env", "GOGC=400", *build], BUILD_S)
     return str(folder / "consul")
 
 
