@@ -65,6 +65,7 @@ async def running(
 
 async def _kill(process: asyncio.subprocess.Process) -> None:
     """Ends it with its children, unless it is another user's."""
-    with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(process.pid, signal.SIGKILL)
+    with contextlib.suppress(PermissionError):
+        with contextlib.suppress(ProcessLookupError):  # it has just ended, and the event loop has yet to learn that
+            os.killpg(process.pid, signal.SIGKILL)
         await process.wait()

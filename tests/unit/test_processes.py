@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from pathlib import Path
 from typing import Any
 
@@ -54,3 +55,15 @@ async def test_who_is_cancelled_during_the_start_leaves_nothing(
         await task
     for pid in map(int, pids.read_text().split()):
         await until(lambda pid=pid: not is_alive(pid))
+
+
+async def test_a_program_that_ends_just_before_it_is_killed_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    def too_late(group: int, number: int) -> None:
+        os.kill(group, number)
+        raise ProcessLookupError
+
+    monkeypatch.setattr(os, "killpg", too_late)
+    with pytest.raises(TimeoutError):
+        async with running(["sleep", "600"], asyncio.Protocol()) as process:
+            raise TimeoutError
+    assert process.returncode is not None
