@@ -111,6 +111,7 @@ SHOWN_BY = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
 def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -32,6 +32,8 @@ from pyconsul.server.replication import recovery
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 
+pytestmark = pytest.mark.slow
+
 SEED = 2
 SPEED = 10.0
 RECONNECT_SECONDS, TOMBSTONE_SECONDS = 12.0, 36.0

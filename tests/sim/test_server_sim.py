@@ -46,6 +46,7 @@ def test_promises_hold_in_runs_that_nobody_has_seen(block: int) -> None:
         run_seed(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", REMARKABLE)
 def test_what_was_found_once_stays_away(seed: int) -> None:
     run_seed(seed, gossip=HEARSAY)
