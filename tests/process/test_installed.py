@@ -50,6 +50,7 @@ def run(*command: str | Path) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(900)  # it builds, installs and compiles, beside browsers
 def test_the_wheel_is_enough(tmp_path: Path) -> None:
     source = tmp_path / "source"  # a build leaves files behind
     source.mkdir()
