@@ -61,7 +61,7 @@ class LargeReplies:
             raise CallerError(f"{why}: ask for less at a time, or use the HTTP API of a server", 500)
 
     async def _room_for(self, size: int) -> None:
-        """Waits no longer than it takes to tell that somebody does not read."""
+        """Waits until the reply fits beside the unread ones, for at most WAIT_SECONDS."""
         for _ in range(int(WAIT_SECONDS / POLL_SECONDS)):
             await asyncio.sleep(0)  # the last reply is counted when it is sent
             if self._unread_bytes() <= max(0, self._bytes_max - RESERVE_BYTES - size):
