@@ -13,16 +13,12 @@ from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
+from access import asked
+
 from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
 
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="
 XDS, SERVICE_PORT, UPSTREAM_PORT = 8502, 7001, 7101
-
-
-def ask(agent: AgentProcess, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
-    answer = agent.request(method, path, b"" if body is None else json.dumps(body).encode(), token=token)
-    assert answer.status == 200, f"{method} {path} at {agent.name}: {answer}"
-    return json.loads(answer.body or b"null")
 
 
 def client_agent(
@@ -61,7 +57,7 @@ def register(agent: AgentProcess, name: str, token: str, upstream: str = "") -> 
     upstreams = [{"DestinationName": upstream, "LocalBindAddress": host, "LocalBindPort": UPSTREAM_PORT}]
     proxy = {"LocalServiceAddress": host, "Upstreams": upstreams if upstream else []}
     service = {"Name": name, "Address": host, "Port": SERVICE_PORT, "Connect": {"SidecarService": {"Proxy": proxy}}}
-    ask(agent, "PUT", "/v1/agent/service/register", service, token)
+    asked(agent, "PUT", "/v1/agent/service/register", service, token)
 
 
 def connect(stack: ExitStack, consul: str, web: AgentProcess, db: AgentProcess) -> str:
@@ -70,7 +66,7 @@ def connect(stack: ExitStack, consul: str, web: AgentProcess, db: AgentProcess) 
     threading.Thread(target=server.serve_forever).start()
     stack.callback(server.shutdown)
     for agent, name, upstream in ((web, "web", "db"), (db, "db", "")):
-        token = ask(agent, "PUT", "/v1/acl/token", {"ServiceIdentities": [{"ServiceName": name}]})["SecretID"]
+        token = asked(agent, "PUT", "/v1/acl/token", {"ServiceIdentities": [{"ServiceName": name}]})["SecretID"]
         wait_for(f"{name} is registered", lambda: register(agent, name, token, upstream) is None)  # noqa: B023
         environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": token}
         proxy = subprocess.Popen([consul, "connect", "proxy", f"-sidecar-for={name}"], env=environment)

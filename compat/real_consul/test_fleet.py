@@ -17,9 +17,10 @@ from typing import NamedTuple
 
 import jwt
 import pytest
+from access import asked
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from fleet import KEY, ask, client_agent, connect, is_reached
+from fleet import KEY, client_agent, connect, is_reached
 from rpc_tls import SETTINGS, make_files
 from shifted_clock import ShiftedClock
 
@@ -77,7 +78,7 @@ def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
 
         def joining(node: str) -> dict[str, object]:
             identity = {"NodeIdentities": [{"NodeName": node, "Datacenter": "dc1"}]}
-            tokens = {"agent": ask(servers.agents[0], "PUT", "/v1/acl/token", identity)["SecretID"]}
+            tokens = {"agent": asked(servers.agents[0], "PUT", "/v1/acl/token", identity)["SecretID"]}
             return {"encrypt": KEY, "retry_join": addresses, "acl": {**acl, "tokens": tokens}}
 
         claims = {"sub": "host2", "iat": int(time()) - 2 * LEAF_S, "exp": int(time()) + LEAF_S}
@@ -94,7 +95,7 @@ def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
                 (on_time.program, "host3", {"tls": tls, **joining("host3"), "auto_encrypt": {"tls": True}}),
             )
         ]
-        ask(agents[0], "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": "allow"})
+        asked(agents[0], "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": "allow"})
         yield Fleet(servers, agents, connect(stack, consul, agents[0], agents[1]))
     servers.assert_no_tracebacks()
 
@@ -104,7 +105,7 @@ def works(fleet: Fleet) -> bool:
     assert is_reached(fleet.url), "web does not reach db"
     for agent in fleet.agents:
         agent.kv_put(agent.name, b"1")
-    roots = ask(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
+    roots = asked(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
     context = ssl.create_default_context(cadata="".join(root["RootCert"] for root in roots))
     for agent in fleet.agents[:2]:
         for name in ("localhost", "127.0.0.1", agent.name):
@@ -127,14 +128,14 @@ def until_all_have_expired(fleet: Fleet | None) -> None:
 
 
 def replace_root(fleet: Fleet, bits: int) -> None:
-    config = ask(fleet.agents[0], "GET", "/v1/connect/ca/configuration")["Config"]
-    ask(
+    config = asked(fleet.agents[0], "GET", "/v1/connect/ca/configuration")["Config"]
+    asked(
         fleet.agents[0],
         "PUT",
         "/v1/connect/ca/configuration",
         {"Provider": "consul", "Config": {**config, "PrivateKeyBits": bits}},
     )
-    roots = ask(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
+    roots = asked(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
     assert [root["PrivateKeyBits"] for root in roots if root["Active"]] == [bits]
 
 
@@ -168,9 +169,9 @@ def test_after_a_migration_certificates_have_higher_indexes_than_consuls(start: 
     """Or its agents would keep those of Consul's servers. A number in the CA's configuration is a float there."""
     old, new = start(real=True), start()
     config = {"Provider": "consul", "Config": {"PrivateKeyBits": 256, "LeafCertTTL": "1h"}}
-    wait_for("Consul has a CA", lambda: ask(old, "PUT", "/v1/connect/ca/configuration", config) is None)
-    last = [ask(old, "GET", f"/v1/agent/connect/ca/leaf/web{number}") for number in range(30)][-1]
+    wait_for("Consul has a CA", lambda: asked(old, "PUT", "/v1/connect/ca/configuration", config) is None)
+    last = [asked(old, "GET", f"/v1/agent/connect/ca/leaf/web{number}") for number in range(30)][-1]
     assert new.request("PUT", "/v1/snapshot", old.request("GET", "/v1/snapshot").body).status == 200
-    first = ask(new, "GET", "/v1/agent/connect/ca/leaf/web")
+    first = asked(new, "GET", "/v1/agent/connect/ca/leaf/web")
     assert first["ModifyIndex"] > last["ModifyIndex"]
     assert first["ServiceURI"] == last["ServiceURI"].removesuffix("29")

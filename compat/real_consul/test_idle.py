@@ -10,7 +10,8 @@ from http.client import HTTPException
 from pathlib import Path
 
 import pytest
-from fleet import XDS, ask, client_agent, register
+from access import asked
+from fleet import XDS, client_agent, register
 
 from pyconsul.testing.processes import AgentProcess, wait_for
 
@@ -60,13 +61,13 @@ def idle_agent(stack: ExitStack, consul: str, server: AgentProcess, folder: Path
         {"Kind": "ingress-gateway", "Name": "ingress-gateway", "TLS": {"Enabled": True}, "Listeners": listeners},
         {"Kind": "terminating-gateway", "Name": "terminating-gateway", "Services": [{"Name": "legacy"}]},
     ):
-        ask(agent, "PUT", "/v1/config", entry)
+        asked(agent, "PUT", "/v1/config", entry)
     register(agent, "web", server.token, upstream="db")
     register(agent, "db", server.token)
     for kind in ("mesh-gateway", "ingress-gateway", "terminating-gateway"):
-        ask(agent, "PUT", "/v1/agent/service/register", {"Name": kind, "Kind": kind, "Port": 8443})
+        asked(agent, "PUT", "/v1/agent/service/register", {"Name": kind, "Kind": kind, "Port": 8443})
     for path in CACHED:
-        ask(agent, "GET", f"/v1/{path}?cached")
+        asked(agent, "GET", f"/v1/{path}?cached")
     started = threading.Semaphore(0)
     for path in FOLLOWED:
         threading.Thread(target=follow, args=(agent, path, started), daemon=True).start()

@@ -21,9 +21,9 @@ FLAGS = (
 )
 
 
-def asked(agent: AgentProcess, method: str, path: str, body: Any) -> Any:
+def asked(agent: AgentProcess, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
     """The JSON answer to a request that must work."""
-    answer = agent.request(method, path, b"" if body is None else json.dumps(body).encode())
+    answer = agent.request(method, path, b"" if body is None else json.dumps(body).encode(), token=token)
     assert answer.status == 200, f"{method} {path} at {agent.name}: {answer}"
     return answer.json() if answer.body else None
 
