@@ -12,6 +12,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.ui import SOURCE, Summaries, Summary, UiRead, with_health
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, needs
+from pyconsul.api.guards import argument
 from pyconsul.api.mesh.chain import protocol_of
 from pyconsul.api.mesh.gateways import links, links_of
 from pyconsul.api.mesh.intention_rules import deciding, verdict
@@ -146,9 +147,10 @@ ROUTES = (
         GET=BlockingRead(
             topology,
             "The services that a service connects to, and those that connect to it",
-            "service:read node:read",
+            "service:read",
             "kind",
             ANY_OBJECT,
+            of=argument,
             check=needs("Missing service name"),
         ),
     ),

@@ -114,7 +114,7 @@ TABLE: dict[str, Asked] = {
         "/v1/internal/ui/gateway-services-nodes/gate", shows="web"
     ),
     "GET /v1/internal/ui/gateway-intentions/{gateway}": Asked("/v1/internal/ui/gateway-intentions/gate", shows="web"),
-    "GET /v1/internal/ui/service-topology/{service}": Asked("/v1/internal/ui/service-topology/db?kind=", shows="web"),
+    "GET /v1/internal/ui/service-topology/{service}": Asked("/v1/internal/ui/service-topology/db?kind="),
     "GET /v1/internal/ui/catalog-overview": Asked("/v1/internal/ui/catalog-overview"),
     "GET /v1/internal/ui/metrics-proxy/{path}": Asked("/v1/internal/ui/metrics-proxy/x"),
     "PUT /v1/event/fire/{name}": Asked("/v1/event/fire/deploy"),
