@@ -44,14 +44,14 @@ class KeptAnswers:
         self._now = clock.monotonic
         self._kept: Kept[tuple[bytes, float]] = Kept(self.BYTES_MAX)
 
-    def find(self, question: Hashable, age_allowed: float) -> tuple[bytes, float] | None:
+    def find(self, question: Hashable, version: Hashable, age_allowed: float) -> tuple[bytes, float] | None:
         """The body and its age in seconds."""
-        body, made = self._kept.find(question, None) or (b"", 0.0)
+        body, made = self._kept.find(question, version) or (b"", 0.0)
         age = self._now() - made
         return (body, age) if body and age < min(age_allowed, self.SECONDS_MAX) else None
 
-    def keep(self, question: Hashable, body: bytes) -> None:
-        self._kept.keep(question, None, (body, self._now()), len(body) + len(repr(question)))
+    def keep(self, question: Hashable, version: Hashable, body: bytes) -> None:
+        self._kept.keep(question, version, (body, self._now()), len(body) + len(repr(question)))
 
 
 def cache_head(hit: bool, age_ms: int) -> bytes:

@@ -41,6 +41,14 @@ class Asked(msgspec.Struct, array_like=True, frozen=True):
     most: int = 4096
 
 
+class _UnlearnedError(Exception):
+    """The token of a prepared query has to be asked for first."""
+
+    def __init__(self, ask: Callable[[Callable[[PyconsulError | None], None]], None]) -> None:
+        super().__init__()
+        self.ask = ask
+
+
 class Directory(Protocol):
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
         """Another one as soon as a node changes, or what may be seen of it. None: this has to be asked for."""
@@ -69,7 +77,7 @@ class OwnDirectory:
         self._node = node
         self._see = see or (lambda secret: consensus.store)
         self._default = default
-        self._learn = learn
+        self._learn: Learn = learn or (lambda secret: None)
         self._datacenter = datacenter
         self._clock = clock
         self._random = random
@@ -78,10 +86,11 @@ class OwnDirectory:
         self._tasks = Tasks()
 
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
-        if not self._is_new_enough(settings):
+        secret = self._default()
+        if not self._is_new_enough(settings) or self._learn(secret) is not None:
             return None
         try:
-            viewer = self._see(self._default()).viewer
+            viewer = self._see(secret).viewer
         except PyconsulError:
             return None
         store = self._consensus.store
@@ -93,7 +102,7 @@ class OwnDirectory:
         return meta is not None and meta.last_contact_ms <= settings.max_stale * 1000
 
     def ask(self, asked: Asked, done: Done) -> None:
-        ask = self._learn(asked.secret or self._default()) if self._learn is not None else None
+        ask = self._learn(self._secret(asked))
         if ask is None:
             self._ask(asked, done)
         else:
@@ -117,6 +126,8 @@ class OwnDirectory:
             reply = self._reply(asked, long)
         except Unfinished as search:
             self._go_on(search.steps, lambda: self._answer(asked, done, long))
+        except _UnlearnedError as unlearned:
+            unlearned.ask(lambda error: self._answer(asked, done, long) if error is None else done(error))
         except ElsewhereError as error:
             others, wanted = self._others, error.wanted
             if others is None or not others.knows(wanted.datacenter):
@@ -154,7 +165,8 @@ class OwnDirectory:
             Search(lambda wanted: found.instances, lambda name: Found(found.instances, found.service, found.ttl)),
             asked.most,
         )
-        done(zone.answer_for(asked.name, asked.type))
+        # Nothing here tells when it changes there.
+        done(msgspec.structs.replace(zone.answer_for(asked.name, asked.type), is_of_node=False))
 
     def _go_on(self, steps: Iterator[bytes], then: Callable[[], None]) -> None:
         """Takes one step in each iteration of the loop."""
@@ -191,6 +203,10 @@ class OwnDirectory:
         query = self._consensus.store.prepared_queries.resolve(name)
         if query is None:
             return None
+        if query.token and query.token not in long.learned:
+            long.learned.add(query.token)
+            if (ask := self._learn(query.token)) is not None:
+                raise _UnlearnedError(ask)
         asker = Asker(asked.node or self._node, asked.client)
         catalog, service = self._see(query.token or secret).catalog, query.service
         _, found = long.search(

@@ -46,6 +46,8 @@ class LongSearches:
     """Those for one question, which is asked again after each."""
 
     def __init__(self) -> None:
+        self.learned: set[str] = set()
+        """The tokens of prepared queries that were asked for."""
         self._found: dict[Hashable, tuple[Hashable, list[Health]]] = {}
 
     def search(

@@ -2,6 +2,9 @@
 
 A version tells which state a value was made of, for example the index of a service. It must change with everything
 that the value shows. ``Store.epoch`` belongs to it, too: after a snapshot, the same index may mean another state.
+
+What depends on rights is kept by the token's authorizer (``Store.viewer``), which is resolved before each use. What
+another datacenter has answered is never kept, because no version here changes with it.
 """
 
 from __future__ import annotations

@@ -263,26 +263,29 @@ class Execution(Explanation):
 
     async def _made(self, store: Store, meta: ReadMeta) -> Response:
         call, kept, head = self._call, self._api.kept_answers, self._head(store, meta)
+        query, access = self._resolved(), call.access
+        if query is None:
+            raise CallerError(NOT_FOUND, 404)
+        if query.token and self._api.resolver is not None:
+            access = await judged(self._api.resolver, query.token)
         if "cached" not in call.query or not self._api.config.http.use_cache:
-            return await self._executed(meta, head)
-        question = cached_as(call), call.access.authorizer  # when the rights of a token change, it gets another one
-        found = kept.find(question, age_allowed(call.header(b"cache-control")))
+            return (await self._executed(query, access, meta, head))[0]
+        question = cached_as(call), call.access.authorizer
+        version = self._api.consensus.store.epoch, access.authorizer
+        found = kept.find(question, version, age_allowed(call.header(b"cache-control")))
         if found is not None:
             body, age = found
             return Response(200, body, JSON_HEAD + head + cache_head(True, int(age * 1000)), True)
-        response = await self._executed(meta, head + cache_head(False, 0))
-        kept.keep(question, response.body)
+        response, failovers = await self._executed(query, access, meta, head + cache_head(False, 0))
+        if not failovers:  # nothing here tells when rights change in another datacenter
+            kept.keep(question, version, response.body)
         return response
 
-    async def _executed(self, meta: ReadMeta, head: bytes) -> Response:
-        """Carries out the query, with the rights of its own token if it has one."""
+    async def _executed(
+        self, query: PreparedQuery, access: Resolved, meta: ReadMeta, head: bytes
+    ) -> tuple[Response, int]:
+        """Carries out the query with these rights. Returns how many other datacenters were asked, too."""
         api, call, store = self._api, self._call, self._api.consensus.store
-        query = self._resolved()
-        if query is None:
-            raise CallerError(NOT_FOUND, 404)
-        access = call.access
-        if query.token and api.resolver is not None:
-            access = await judged(api.resolver, query.token)
         sight = Sight(access)
         seen = store if sight.is_whole else SeenStore(store, sight)
         near = call.query.get("near") or query.service.near
@@ -315,7 +318,7 @@ class Execution(Explanation):
             "Failovers": failovers,
             **self._told(meta, left_out=bool(sight.head)),
         }
-        return answer_around(json.encode(result), b"Nodes", shown(found, _show), head + sight.head)
+        return answer_around(json.encode(result), b"Nodes", shown(found, _show), head + sight.head), failovers
 
 
 class ExecutionForOthers(Execution):
