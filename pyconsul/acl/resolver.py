@@ -32,13 +32,23 @@ class UnknownTokenError(CallerError):
         super().__init__(f"{before}ACL not found", 403)
 
 
+class LocalTokenError(CallerError):
+    """The token holds in that other datacenter only."""
+
+    def __init__(self, datacenter: str) -> None:
+        super().__init__(f"{PERMISSION_DENIED}: This is a local token in datacenter {quote(datacenter)}", 403)
+
+
 class Resolved:
     """Who asks. ``accessor_id`` names the token without telling its secret; ``name`` is its description. ``expires``:
-    in seconds since 1970; 0: never."""
+    in seconds since 1970; 0: never. ``local``: it holds in this datacenter only; known at servers."""
 
-    __slots__ = ("accessor_id", "allows", "authorizer", "expires", "name")
+    __slots__ = ("accessor_id", "allows", "authorizer", "expires", "local", "name")
 
-    def __init__(self, accessor_id: str, authorizer: Authorizer, expires: float = 0.0, name: str = "") -> None:
+    def __init__(
+        self, accessor_id: str, authorizer: Authorizer, expires: float = 0.0, name: str = "", *, local: bool = False
+    ) -> None:
+        self.local = local
         self.accessor_id = accessor_id
         self.name = name
         self.authorizer = authorizer
@@ -72,6 +82,7 @@ class Resolver(Protocol):
     def resolve(self, secret: str) -> Resolved:
         """Who acts with this secret; the anonymous token if it is empty.
 
-        Raises UnknownTokenError, or CallerError for the words that Consul reserves. Call it for every request,
-        and again when a waiting one wakes: it costs nothing measurable, and knows of every change at once.
+        Raises UnknownTokenError, or CallerError for a local token of another datacenter and for the words that Consul
+        reserves. Call it after ``learn`` for every request, also one that a cache answers, and again when a waiting one
+        wakes. Other rights come with another ``authorizer``: caches are keyed by it.
         """

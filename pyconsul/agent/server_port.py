@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.rpc_tls import let_agents_in, secure_port
 from pyconsul.api.context import AgentBackend
@@ -25,6 +27,7 @@ from pyconsul.relay.own_node import ClientAnswers
 from pyconsul.relay.server_side import ForwardedHttp
 from pyconsul.relay.tokens import TokenAnswers
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.tokens import forwarded_secret
 
 
 class ServerPort:
@@ -48,6 +51,8 @@ class ServerPort:
         self._certificates = AgentCertificates(server.authority, resolver)
         self._allow_certificates(config)
         self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
+        if resolver is not None:
+            neighbours.forwarded_secret = partial(forwarded_secret, resolver)
         self.http.elsewhere = Elsewhere(neighbours)
         clients = ClientAnswers(rpc, server.consensus, resolver)
         self._parts = (

@@ -14,7 +14,7 @@ from pyconsul.api.errors import FORWARDED_PREFIX, error_response
 from pyconsul.consul_rpc import hops
 from pyconsul.consul_rpc.argument import Argument
 from pyconsul.consul_rpc.calls import NOTHING, Call, as_bytes, encode_answer, pack, pack_list_head, pack_map_head
-from pyconsul.consul_rpc.config_entries import argument_of
+from pyconsul.consul_rpc.config_entries import argument_of, packed_argument
 from pyconsul.consul_rpc.endpoints import Endpoints, error_of, has_value, pieces_of, rows_in, told_by
 from pyconsul.consul_rpc.large_replies import Fill, LargeReplies, Pause
 from pyconsul.consul_rpc.methods import METHODS, Method
@@ -103,8 +103,12 @@ class Answers:
             else:
                 waiting.follow(self._reply_in_steps(call, partial(_fill_as_it_came, result), turns, done))
 
+        argument, secret = call.argument, neighbours.forwarded_secret(given.token)
+        if secret != given.token:
+            fields = given.with_token(secret)
+            argument = packed_argument(fields) if isinstance(argument, str) else fields
         is_read, seconds = "MinQueryIndex" in given.given, seconds_for(given.given)
-        waiting = Deferred(neighbours.begin(datacenter, call.method, call.argument, told, is_read, seconds).cancel)
+        waiting = Deferred(neighbours.begin(datacenter, call.method, argument, told, is_read, seconds).cancel)
         return waiting
 
 

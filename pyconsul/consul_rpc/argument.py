@@ -22,6 +22,11 @@ class Argument:
         """The secret of the caller's ACL token."""
         return self.text("Token") or self.part("WriteRequest").text("Token")
 
+    def with_token(self, secret: str) -> dict[str, Any]:
+        """Its fields, with another secret in each place that ``token`` reads."""
+        nested = self.part("WriteRequest").given
+        return {**self.given, "Token": secret, **({"WriteRequest": {**nested, "Token": secret}} if nested else {})}
+
     def text(self, name: str) -> str:
         value = self.given.get(name)
         if type(value) is str:  # most are

@@ -10,6 +10,7 @@ from typing import Any
 import msgpack
 
 from pyconsul.consul_rpc.calls import ValueReader, pack
+from pyconsul.consul_rpc.grpc_caller import GrpcCaller
 from pyconsul.consul_rpc.yamux import STREAM_IDS, OpeningSession
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
 from pyconsul.net.connection import UNSENT_BYTES_MAX, Dialled, prepared
@@ -94,6 +95,7 @@ class Caller:
         self.address = address
         self._dialler = dialler
         self._server_name = server_name
+        self.grpc = GrpcCaller(address, dialler, server_name)
         self._connection: CallingConnection | None = None
         self._exhausted: list[CallingConnection] = []
         """Earlier connections, until their calls are answered."""
@@ -160,6 +162,7 @@ class Caller:
 
     def close(self, reason: str = "closed") -> None:
         """Closes; calls that are not answered fail for this reason."""
+        self.grpc.close(reason)
         if self._dialling is not None:
             self._dialling.cancel()
             self._dialling = None

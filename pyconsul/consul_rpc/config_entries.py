@@ -6,7 +6,7 @@ from typing import Any
 
 from pyconsul.codec.config_fields import check_kind, from_record, to_record
 from pyconsul.consul_rpc.argument import Argument
-from pyconsul.consul_rpc.calls import pack, unpack_all
+from pyconsul.consul_rpc.calls import as_sent, pack, unpack_all
 from pyconsul.consul_rpc.endpoints import Asked
 from pyconsul.errors import DecodeError
 
@@ -70,3 +70,8 @@ def argument_of(value: Any) -> Argument:
     if len(values) != 2 or not isinstance(values[1], dict):
         raise DecodeError("unreadable call: the argument is no map")
     return Argument({**values[1], "Kind": values[0]})
+
+
+def packed_argument(fields: dict[str, Any]) -> str:
+    """The argument of a changed config entry, as ``argument_of`` reads it."""
+    return as_sent(pack(fields["Kind"]) + pack({name: value for name, value in fields.items() if name != "Kind"}))

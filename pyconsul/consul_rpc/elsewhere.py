@@ -23,7 +23,8 @@ from pyconsul.api.waiting import in_task
 from pyconsul.codec import json
 from pyconsul.codec.json import encode_entries
 from pyconsul.consul_rpc import changes, far_snapshots, shown
-from pyconsul.consul_rpc.calls import as_bytes, as_sent, pack, unpack_all
+from pyconsul.consul_rpc.calls import as_bytes, as_sent, unpack_all
+from pyconsul.consul_rpc.config_entries import packed_argument
 from pyconsul.consul_rpc.endpoints import ENDPOINTS
 from pyconsul.consul_rpc.hops import PARAMETER, one_more
 from pyconsul.consul_rpc.methods import METHODS
@@ -389,12 +390,7 @@ def _read_config(call: Call) -> Way:
 
 
 def _change_config(method: str, tell: Callable[[Call], Fields], answer: Callable[[Call, Any], Response]) -> Way:
-    def send(fields: Fields) -> str:
-        """Bytes that begin with the kind."""
-        kind = fields.pop("Kind")
-        return as_sent(pack(kind) + pack(fields))
-
-    return Way(method, tell, answer, repeatable=False, send=send)
+    return Way(method, tell, answer, repeatable=False, send=packed_argument)
 
 
 def _deleted(call: Call, result: Fields) -> Response:
@@ -642,17 +638,18 @@ class Elsewhere:
     def __call__(self, call: Call, datacenter: str) -> Deferred:
         """Raises CallerError if the datacenter is not known, or has no such endpoint."""
         self._neighbours.servers(datacenter)
+        secret = self._neighbours.forwarded_secret(call.judged_token)
         if call.terms is ENDPOINTS["GET /v1/snapshot"]:
             stale = call.options.mode is ReadMode.STALE
-            return in_task(far_snapshots.save(self._neighbours, datacenter, call.judged_token, stale))
+            return in_task(far_snapshots.save(self._neighbours, datacenter, secret, stale))
         if call.terms is ENDPOINTS["PUT /v1/snapshot"]:
-            return in_task(far_snapshots.restore(self._neighbours, datacenter, call.judged_token, call.pieces()))
+            return in_task(far_snapshots.restore(self._neighbours, datacenter, secret, call.pieces()))
         way = self._ways[id(call.terms)]
         if not isinstance(way, Way):
             way = way(call)
         hops = call.query.get(PARAMETER)
         passed_on = one_more(int(hops) if hops.isdecimal() else 0)
-        argument = {**way.tell(call), **_how(call), **passed_on, "Token": call.judged_token}
+        argument = {**way.tell(call), **_how(call), **passed_on, "Token": secret}
         return _Asked(self._neighbours, datacenter, call, way, argument)
 
 

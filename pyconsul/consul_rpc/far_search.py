@@ -46,7 +46,7 @@ class FarSearch:
         return datacenter in self._neighbours.datacenters()
 
     async def _ask(self, datacenter: str, method: str, secret: str, **fields: Any) -> Any:
-        argument = {"Token": secret, "AllowStale": True, **fields}
+        argument = {"Token": self._neighbours.forwarded_secret(secret), "AllowStale": True, **fields}
         found = await self._neighbours.ask(datacenter, method, argument, SEARCH_SECONDS)
         if not isinstance(found, dict):
             raise DecodeError(f"unreadable answer to {method} from datacenter {datacenter}")
@@ -73,16 +73,15 @@ class FarSearch:
             raise
         return await _executed(result, datacenter)
 
-    async def _ask_all(self, method: str, **fields: Any) -> list[Any]:
+    async def _ask_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
         """All datacenters at the same time. Raises PyconsulError if one does not answer."""
-        others = self._neighbours.datacenters()
+        others, fields["Token"] = self._neighbours.datacenters(), self._neighbours.forwarded_secret(secret)
         return await asyncio.gather(*(self._neighbours.ask(name, method, fields, ALL_SECONDS) for name in others))
 
     async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringAnswer]:
         results = await self._ask_all(
-            "Internal.KeyringOperation", Operation=operation, Key=key, RelayFactor=relay_factor, Token=secret,
-            Forwarded=True,
-        )  # fmt: skip
+            "Internal.KeyringOperation", secret, Operation=operation, Key=key, RelayFactor=relay_factor, Forwarded=True
+        )
         return [
             KeyringAnswer(
                 bool(each["WAN"]), each["Datacenter"] or "", each["Keys"] or {}, each["PrimaryKeys"] or {},
@@ -93,7 +92,7 @@ class FarSearch:
         ]  # fmt: skip
 
     async def usage(self, secret: str) -> dict[str, Any]:
-        results = await self._ask_all("Operator.Usage", Token=secret)
+        results = await self._ask_all("Operator.Usage", secret)
         return {name: found for result in results for name, found in (shown.readable(result)["Usage"] or {}).items()}
 
     async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> FoundElsewhere | None:

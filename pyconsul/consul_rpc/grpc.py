@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from pyconsul.consul_rpc.endpoints import Endpoints
+from pyconsul.consul_rpc.grpc_wire import INVALID, PREFIX_BYTES, EndedError, framed
 from pyconsul.consul_rpc.single_answers import META, Request, single_answer
-from pyconsul.consul_rpc.subscription import INVALID, EndedError, Subscription
+from pyconsul.consul_rpc.subscription import SUBSCRIBE, Subscription
 from pyconsul.libraries import load
 from pyconsul.net.admission import Refusals
 from pyconsul.net.connection import prepared
@@ -20,14 +22,11 @@ if TYPE_CHECKING:
     from h2.connection import H2Connection
     from h2.events import Event
 
-SUBSCRIBE = b"/subscribe.StateChangeSubscription/Subscribe"
 REQUEST_BYTES_MAX = 65_536
 STREAMS_MAX = 4096
 """A client agent follows each service on a stream of its own."""
 UNREAD_BEFORE_H2 = 65_536
 """What may come while the library for HTTP/2 is loaded."""
-PREFIX_BYTES = 5
-"""So many bytes before a message say whether it is compressed, and how long it is."""
 
 
 class _Stream:
@@ -161,24 +160,26 @@ class GrpcConnection(asyncio.Protocol):
         self._h2.send_headers(number, [(":status", "200"), ("content-type", "application/grpc"), *META])
         self._flush()
         try:
-            async for message in self._answer(stream):
-                await self._send(number, stream, b"\0" + len(message).to_bytes(4, "big") + message)
+            async with aclosing(self._answer(stream)) as pieces:
+                async for piece in pieces:
+                    await self._send(number, stream, piece)
         except EndedError as error:
             code, text = error.code, str(error)
         self._streams.pop(number, None)
         self._h2.send_headers(number, [("grpc-status", str(code)), ("grpc-message", quote(text, " "))], end_stream=True)
         self._flush()
 
-    async def _answer(self, stream: _Stream) -> AsyncIterator[bytes]:
-        """Raises EndedError."""
+    def _answer(self, stream: _Stream) -> AsyncGenerator[bytes, None]:
+        """Framed messages, in pieces of any size. Raises EndedError."""
         if stream.request[:1] != b"\0" or len(stream.request) < PREFIX_BYTES:
             raise EndedError(INVALID, "unreadable request")
         path, message = stream.headers.get(b":path", b""), stream.request[PREFIX_BYTES:]
-        if path != SUBSCRIBE:
-            yield await single_answer(Request(path, stream.headers, message), self._endpoints, self._turns)
-            return
-        async for event in Subscription(self._endpoints, self._turns, message).events():
-            yield event
+        if path == SUBSCRIBE:
+            return Subscription(self._endpoints, self._turns, message).pieces()
+        return self._single(Request(path, stream.headers, message))
+
+    async def _single(self, request: Request) -> AsyncGenerator[bytes, None]:
+        yield framed(await single_answer(request, self._endpoints, self._turns))
 
     async def _send(self, number: int, stream: _Stream, data: bytes) -> None:
         """Returns when the other side has taken it all."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import aclosing
 from typing import Any, TypeVar
 
 from pyconsul.api.context import NO_PATH
@@ -65,6 +66,8 @@ class Neighbours:
         self._random = random
         self.server_came: Callable[[str], None] = lambda datacenter: None
         """Called when a datacenter has one more server that can be asked."""
+        self.forwarded_secret: Callable[[str], str] = str
+        """Gives the secret with which a caller's request goes to another datacenter."""
         self._servers: dict[str, ServerList] = {}
         self._callers: dict[str, Caller] = {}
         """By address."""
@@ -156,6 +159,27 @@ class Neighbours:
         if isinstance(result, PyconsulError):
             raise result
         return result
+
+    async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
+        """As ``GrpcCaller.stream``. Until something has come, each server is tried once.
+
+        Raises CallerError if nobody can be asked, too."""
+        servers, tried, began = self.servers(datacenter), set[str](), False
+        self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
+        while (server := self.servers(datacenter).current) is not None and server.rpc_address not in tried:
+            tried.add(server.rpc_address)
+            try:
+                async with aclosing(self.caller(server).grpc.stream(path, request)) as pieces:
+                    async for piece in pieces:
+                        began = True
+                        yield piece
+            except RpcError:
+                servers.failed(server.rpc_address)
+                if began:
+                    raise
+            else:
+                return
+        raise RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
 
     def failed(self, datacenter: str, method: str, server: str, error: RpcError) -> None:
         """Logs a call that nobody answered, unless a second has not passed since the last one."""

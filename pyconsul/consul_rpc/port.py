@@ -11,6 +11,7 @@ from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt, CertificateAnswers
 from pyconsul.consul_rpc.connection import CallConnection, OneStream, Streams
 from pyconsul.consul_rpc.endpoints import Endpoints
 from pyconsul.consul_rpc.grpc import GrpcConnection
+from pyconsul.consul_rpc.grpc_wire import GRPC
 from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.snapshots import SnapshotConnection
 from pyconsul.consul_rpc.yamux import Session
@@ -19,7 +20,7 @@ from pyconsul.net.frames import CERTIFICATE_PROTOCOL
 from pyconsul.net.listener import Acceptor
 from pyconsul.turns import Turns
 
-CALLS, MULTIPLEXED_CALLS, SNAPSHOT, GRPC = 0, 4, 5, 8
+CALLS, MULTIPLEXED_CALLS, SNAPSHOT = 0, 4, 5
 
 CALL_BYTES_MAX = 16 * 1024 * 1024
 """Far above the limits of keys, transactions and other bodies, which hold here, too."""

@@ -11,9 +11,9 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.protobuf import integer, read
 from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of
+from pyconsul.consul_rpc.grpc_wire import INVALID, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.consul_rpc.mesh_reads import NO_PEERINGS
 from pyconsul.consul_rpc.methods import of_peer
-from pyconsul.consul_rpc.subscription import INVALID, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.errors import DecodeError
 from pyconsul.server.backend import ReadMode
 from pyconsul.turns import Turns

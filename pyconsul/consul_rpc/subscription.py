@@ -3,30 +3,33 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, suppress
 from typing import Any
 
 import msgspec
 
-from pyconsul.acl.authorizer import Authorizer
+from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec import protobuf
-from pyconsul.codec.protobuf import integer, sized
+from pyconsul.codec.duration import SECOND
+from pyconsul.codec.protobuf import integer, sized, text
 from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
+from pyconsul.consul_rpc.grpc_wire import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError, framed
 from pyconsul.consul_rpc.health_messages import INSTANCE
-from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import Deferred, Response
+from pyconsul.consul_rpc.neighbours import Neighbours
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.http.response import Response
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.tokens import judged
 from pyconsul.turns import Turns
+
+SUBSCRIBE = b"/subscribe.StateChangeSubscription/Subscribe"
 
 TOPICS = {1: "GET /v1/health/service/{service}", 2: "GET /v1/health/connect/{service}"}
 """ServiceHealth and ServiceHealthConnect."""
-
-UNKNOWN, INVALID, UNIMPLEMENTED, ABORTED = 2, 3, 12, 10
-"""Codes of gRPC."""
 
 EVENT_BYTES_MAX = 4 * 1024 * 1024
 """Client agents take twice as much. What changes at once has to be one event."""
@@ -38,14 +41,6 @@ LOOK_SECONDS = 5.0
 """Between looks for what wakes no read, other rights and a restored snapshot: agents answer from what they know."""
 
 DEREGISTERED = 1
-
-
-class EndedError(Exception):
-    """The stream ends with this code. After ABORTED, the client agent begins anew at once."""
-
-    def __init__(self, code: int, text: str) -> None:
-        super().__init__(text)
-        self.code = code
 
 
 class _Named(msgspec.Struct):
@@ -70,13 +65,14 @@ Key = tuple[str, str]
 
 
 class Subscription:
-    """``events`` gives all instances, the end of the snapshot, then what changes. It ends only by EndedError."""
+    """``pieces`` gives events: all instances, the end of the snapshot, then what changes. It ends by EndedError."""
 
     def __init__(self, endpoints: Endpoints, turns: Turns, request: bytes) -> None:
         try:
             fields = protobuf.read(request)
             subject = protobuf.read(_bytes(fields, 10))
             name, peer = _bytes(subject, 1) or _bytes(fields, 2), _bytes(subject, 4) or _bytes(fields, 8)
+            self._secret, self._datacenter = _bytes(fields, 3), _bytes(fields, 5)
         except DecodeError as error:
             raise EndedError(INVALID, str(error)) from error
         topic = fields.get(1)
@@ -84,24 +80,56 @@ class Subscription:
             raise EndedError(UNIMPLEMENTED, f"this server does not tell changes of topic {topic!r}")
         if not name:
             raise EndedError(INVALID, "a subscription needs the name of a service")
-        self._endpoint = TOPICS[int(topic)]
-        self._name = name
-        self._query = (("peer", to_text(peer)),) if peer else ()
-        self._secret, self._datacenter = _bytes(fields, 3), _bytes(fields, 5)
-        self._goes_on = bool(fields.get(4))
+        self._topic, self._name, self._peer = int(topic), name, peer
+        self._index = index if isinstance(index := fields.get(4, 0), int) else 0
+        """Up to which the client agent has been told before."""
         self._endpoints = endpoints
         self._turns = turns
         self._known: dict[Key, int] = {}
         """What was told of each instance, as a hash."""
-        self._basis: tuple[object, Authorizer | None] | None = None
+        self._basis: object = None
         """With which the first read was answered."""
-        self._is_outdated = False
+        self._wait_ns = 0
 
-    async def events(self) -> AsyncIterator[bytes]:
-        if self._goes_on:
+    async def pieces(self) -> AsyncGenerator[bytes, None]:
+        """The framed events."""
+        neighbours, datacenter = self._endpoints.neighbours, to_text(self._datacenter)
+        if neighbours is not None and datacenter not in ("", neighbours.datacenter):
+            began = False
+            try:
+                async with aclosing(neighbours.stream(datacenter, SUBSCRIBE, self._forwarded(neighbours))) as pieces:
+                    async for piece in pieces:
+                        began = True
+                        yield piece
+                        await self._turns.next()
+                return
+            except PyconsulError as error:
+                if began:
+                    raise EndedError(UNAVAILABLE, str(error)) from error
+            except EndedError as error:
+                if began or error.code != UNIMPLEMENTED:
+                    raise
+            # Its servers do not stream. Only another read shows that rights have changed there.
+            self._wait_ns = int(LOOK_SECONDS * SECOND)
+        async for event in self._events():
+            yield framed(event)
+
+    def _forwarded(self, neighbours: Neighbours) -> bytes:
+        """The request for the servers of its datacenter. Older ones know the name of the service as field 2."""
+        secret = neighbours.forwarded_secret(to_text(self._secret))
+        subject = sized(1, self._name) + sized(4, self._peer)
+        return b"".join(
+            (
+                integer(1, self._topic), sized(2, self._name), text(3, secret), integer(4, self._index),
+                sized(5, self._datacenter), sized(8, self._peer), sized(10, subject),
+            )
+        )  # fmt: skip
+
+    async def _events(self) -> AsyncIterator[bytes]:
+        if self._index:
             yield integer(3, 1)  # what the client agent knows from before does not count
+        self._basis = await self._basis_now()
         response, index = await self._read(0)
-        self._basis = self._basis_now()
         async for changes in self._changes(response, index):
             yield _event(index, changes)
         yield integer(1, index) + integer(2, 1)
@@ -118,42 +146,33 @@ class Subscription:
 
     async def _read(self, index: int) -> tuple[Response, int]:
         """Waits for a newer state than that of ``index``. Returns its index, too."""
-        asked = Asked(self._endpoint, self._name, self._query, options=ReadOptions(ReadMode.STALE, index))
-        answer = self._endpoints.ask(self._turns, asked, self._secret, self._datacenter)
-        response = await (response_of(answer) if isinstance(answer, Response) else self._while_valid(answer))
-        if self._is_outdated:
-            raise EndedError(ABORTED, "the rights of the token have changed, or the state was replaced")
+        query = (("peer", to_text(self._peer)),) if self._peer else ()
+        options = ReadOptions(ReadMode.STALE, index, self._wait_ns)
+        asked = Asked(TOPICS[self._topic], self._name, query, options=options)
+        reading = asyncio.ensure_future(
+            response_of(self._endpoints.ask(self._turns, asked, self._secret, self._datacenter))
+        )
+        try:
+            while True:
+                await asyncio.wait([reading], timeout=LOOK_SECONDS)
+                if await self._basis_now() != self._basis:
+                    raise EndedError(ABORTED, "the rights of the token have changed, or the state was replaced")
+                if reading.done():
+                    break
+        finally:
+            reading.cancel()
+        response = reading.result()
         if not has_value(response):
             raise EndedError(UNKNOWN, error_of(response))
         return response, max(1, told_by(response.head)["Index"])
 
-    async def _while_valid(self, answer: Deferred) -> Response:
-        """Waits for it, but no longer than what was told holds."""
-        if self._basis is None:
-            return await response_of(answer)
-        loop = asyncio.get_running_loop()
-        timer: asyncio.TimerHandle
-
-        def look() -> None:
-            nonlocal timer
-            if self._basis_now() == self._basis:
-                timer = loop.call_later(LOOK_SECONDS, look)
-            else:
-                self._is_outdated = True
-                answer.hurry()
-
-        timer = loop.call_later(LOOK_SECONDS, look)
-        try:
-            return await response_of(answer)
-        finally:
-            timer.cancel()
-
-    def _basis_now(self) -> tuple[object, Authorizer | None]:
-        """The epoch of the state, and the rights of the token if it needs some and is known here."""
+    async def _basis_now(self) -> object:
+        """The epoch of the state, and the rights of the token if it needs some and holds here."""
         api, rights = self._endpoints.api(self._turns), None
         if api.resolver is not None:
             with suppress(CallerError):
-                rights = api.resolver.resolve(to_text(self._secret)).authorizer
+                access = await judged(api.resolver, to_text(self._secret))
+                rights = access.accessor_id, access.authorizer is MANAGE_ALL, access.authorizer.rules
         return api.consensus.store.epoch, rights
 
     async def _changes(self, response: Response, index: int) -> AsyncIterator[bytes]:

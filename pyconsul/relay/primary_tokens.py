@@ -6,8 +6,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from pyconsul.acl.builtin import MANAGEMENT_ID
-from pyconsul.acl.resolver import ANONYMOUS_SECRET, Resolved, Resolver
+from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, Resolved, Resolver
 from pyconsul.acl.rules import rules_of
 from pyconsul.archive.acl_records import policy_from, token_from
 from pyconsul.codec.duration import SECOND
@@ -15,7 +14,7 @@ from pyconsul.errors import CallerError, DecodeError, RpcError
 from pyconsul.log import pairs
 from pyconsul.relay.tokens import RemoteTokens, TokenRules
 from pyconsul.server.secondary.primary import Primary, as_fields
-from pyconsul.server.tokens import in_force
+from pyconsul.server.tokens import policies_in
 
 ASK_SECONDS = 4.0
 """A request of this datacenter waits for the answer."""
@@ -45,14 +44,19 @@ class SecondaryResolver:
 
 
 async def ask_primary(primary: Primary, datacenter: str, secret: str) -> TokenRules:
-    """What a token may do in this ``datacenter``. Raises RpcError if the primary does not say."""
+    """What a token may do in this ``datacenter``.
+
+    Raises LocalTokenError for a local token of the primary, RpcError if the primary does not say.
+    """
     secret = secret or ANONYMOUS_SECRET
     try:
         found = await primary.ask(
             "ACL.TokenRead", seconds_max=ASK_SECONDS, Token=secret, TokenID=secret, TokenIDType="secret",
             Expanded=True, AllowStale=True,
         )  # fmt: skip
-        return _rules(found, datacenter)
+        return _rules(found, datacenter, primary.datacenter)
+    except LocalTokenError:
+        raise
     except CallerError as error:
         if _NOT_FOUND in str(error):
             return _UNKNOWN
@@ -63,11 +67,10 @@ async def ask_primary(primary: Primary, datacenter: str, secret: str) -> TokenRu
     raise RpcError(str(failure), sent=True) from failure
 
 
-def _rules(found: Any, datacenter: str) -> TokenRules:
+def _rules(found: Any, datacenter: str, source: str) -> TokenRules:
     if found["Token"] is None:
         return _UNKNOWN
     token = token_from(as_fields(found["Token"]))
-    policies = in_force(map(policy_from, as_fields(found["ExpandedPolicies"] or [])), datacenter)
-    manages_all = [policy.id for policy in policies] == [MANAGEMENT_ID]
-    rules = None if manages_all else [rule for policy in policies for rule in rules_of(policy)]
+    policies = policies_in(datacenter, token, source, map(policy_from, as_fields(found["ExpandedPolicies"] or [])))
+    rules = None if policies is None else [rule for policy in policies for rule in rules_of(policy)]
     return TokenRules(token.accessor, rules, token.expires_ns / SECOND)

@@ -77,11 +77,13 @@ class TokenAnswers:
 
 
 class _Known(msgspec.Struct):
-    """``resolved`` None: no server knows the token. ``spared_until``: requests need not wait for another answer."""
+    """``resolved`` None: no server knows the token, or they refuse it with the words in ``refusal``. ``spared_until``:
+    requests need not wait for another answer."""
 
     resolved: Resolved | None
     until: float
     spared_until: float = 0.0
+    refusal: str = ""
 
     @property
     def has_rights(self) -> bool:
@@ -120,6 +122,8 @@ class RemoteTokens:
 
     def resolve(self, secret: str) -> Resolved:
         known = self._known.get(secret)
+        if known is not None and known.refusal:
+            raise CallerError(known.refusal, 403)
         resolved = None if known is None else known.resolved
         if resolved is None or (resolved.expires and self._clock.wall() >= resolved.expires):
             raise UnknownTokenError
@@ -155,20 +159,24 @@ class RemoteTokens:
             resolved = Resolved(found.accessor, authorizer, found.expires) if found.accessor else None
             self._keep(secret, resolved, self._ttl_seconds)
         except PyconsulError as failure:
-            if isinstance(failure, CallerError) and str(failure) != NO_SERVERS:
-                error = failure
+            if not isinstance(failure, CallerError) or str(failure) == NO_SERVERS:
+                self._keep_without_servers(secret)
+            elif failure.status == 403:
+                self._keep(secret, None, self._ttl_seconds, refusal=str(failure))
             else:
-                self._keep(secret, self._without_servers(secret), AGAIN_SECONDS, SPARED_SECONDS)
+                error = failure
         waiting = self._asking.pop(secret)
         self._times.add((self._clock.monotonic() - began) * 1000, len(waiting))
         for done in waiting:
             done(error)
 
-    def _keep(self, secret: str, resolved: Resolved | None, seconds: float, spared_seconds: float = 0.0) -> None:
+    def _keep(
+        self, secret: str, resolved: Resolved | None, seconds: float, spared_seconds: float = 0.0, refusal: str = ""
+    ) -> None:
         if len(self._known) >= KEPT_MAX and secret not in self._known:
             self._make_room()
         until = self._clock.monotonic() + seconds
-        known = _Known(resolved, until)
+        known = _Known(resolved, until, refusal=refusal)
         if known.has_rights:
             known.spared_until = until + spared_seconds
         self._known[secret] = known
@@ -179,11 +187,13 @@ class RemoteTokens:
         for secret in strange or list(self._known)[: KEPT_MAX // 4]:
             del self._known[secret]
 
-    def _without_servers(self, secret: str) -> Resolved | None:
+    def _keep_without_servers(self, secret: str) -> None:
         known = self._known.get(secret)
-        if known is not None and self._down_policy in ("extend-cache", "async-cache"):
-            return known.resolved
-        return Resolved(UNASKED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
+        if known is not None and (known.refusal or self._down_policy in ("extend-cache", "async-cache")):
+            self._keep(secret, known.resolved, AGAIN_SECONDS, SPARED_SECONDS, known.refusal)
+        else:
+            unasked = Resolved(UNASKED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
+            self._keep(secret, unasked, AGAIN_SECONDS, SPARED_SECONDS)
 
 
 async def ask_for_rules(rpc: ClientRpc, secret: str) -> TokenRules:

@@ -1,4 +1,4 @@
-"""Resolves tokens from this server's copy of the state.
+"""What a token means in a datacenter, and how a server resolves tokens from its copy of the state.
 
 Every request asks, so answers are kept until any record of access control changes. Authorizers are kept longer: tokens
 with the same policies share one, and most changes concern other policies.
@@ -10,7 +10,15 @@ from collections.abc import Callable, Iterable
 
 from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer
 from pyconsul.acl.builtin import MANAGEMENT_ID
-from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET, Learn, Resolved, Resolver, UnknownTokenError
+from pyconsul.acl.resolver import (
+    ANONYMOUS_ID,
+    ANONYMOUS_SECRET,
+    Learn,
+    LocalTokenError,
+    Resolved,
+    Resolver,
+    UnknownTokenError,
+)
 from pyconsul.acl.rules import rules_of
 from pyconsul.clock import Clock
 from pyconsul.errors import CallerError
@@ -29,10 +37,24 @@ _RESERVED = ("allow", "deny", "manage")
 """Secrets that had a meaning before there were policies."""
 
 
-def in_force(policies: Iterable[Policy], datacenter: str) -> list[Policy]:
-    """Those that hold there, in the order in which they count: of rules that give way to others, the first one does."""
+def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[Policy]) -> list[Policy] | None:
+    """Those of the token's ``policies`` that hold there; None: it may do everything. ``source``: where it is stored.
+
+    They are in the order in which they count: of rules that give way to others, the first one does.
+    Raises LocalTokenError.
+    """
+    if token.local and source != datacenter:
+        raise LocalTokenError(source)
     found = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
-    return sorted(found, key=lambda policy: policy.id)
+    return None if [policy.id for policy in found] == [MANAGEMENT_ID] else sorted(found, key=lambda policy: policy.id)
+
+
+def forwarded_secret(resolver: Resolver, secret: str) -> str:
+    """With which a request goes to another datacenter. A local token stays here, so the anonymous one counts there."""
+    try:
+        return "" if resolver.resolve(secret).local else secret
+    except CallerError:  # the other datacenter may know it
+        return secret
 
 
 async def judged(resolver: Resolver, secret: str) -> Resolved:
@@ -64,6 +86,7 @@ class TokenResolver:
         self._datacenter = datacenter
         self._default = default
         self._seen: Store | None = None
+        self._epoch: object = None
         self._kept: dict[str, Resolved] = {}
         self._authorizers: dict[tuple[tuple[str, int], ...], Authorizer] = {}
 
@@ -89,6 +112,9 @@ class TokenResolver:
         """Forgets what is kept, until the next change."""
         self._kept.clear()
         self._seen = self._store()
+        if self._epoch is not self._seen.epoch:  # in a restored state, the same index may stand for other rules
+            self._epoch = self._seen.epoch
+            self._authorizers.clear()
         self._seen.watches.table(ACL, self._changed)
 
     def _changed(self) -> None:
@@ -105,11 +131,12 @@ class TokenResolver:
             if secret:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)
             token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has made it
-        return Resolved(token.accessor, self._authorizer(token), token.expires_ns / 1e9, token.description)
+        expires = token.expires_ns / 1e9
+        return Resolved(token.accessor, self._authorizer(token), expires, token.description, local=token.local)
 
     def _authorizer(self, token: Token) -> Authorizer:
-        policies = in_force(self._store().acl.policies_of(token), self._datacenter)
-        if [policy.id for policy in policies] == [MANAGEMENT_ID]:
+        policies = policies_in(self._datacenter, token, self._datacenter, self._store().acl.policies_of(token))
+        if policies is None:
             return MANAGE_ALL
         key = tuple((policy.id, policy.modify_index) for policy in policies)
         found = self._authorizers.get(key)
