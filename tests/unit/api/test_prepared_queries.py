@@ -8,6 +8,8 @@ from test_rights import guarded_site
 
 from pyconsul.api.call import Call, Terms
 from pyconsul.api.catalog.prepared_queries import client_address
+from pyconsul.records.catalog import Health, Node, Service
+from pyconsul.server.others import FoundElsewhere
 from pyconsul.testing.local_api import LocalApi
 
 ADMIN = "managing"
@@ -95,6 +97,30 @@ async def test_kept_results_are_for_those_with_the_same_rights() -> None:
     for _ in range(2):
         assert len(await found(site, "q/execute?cached", "all")) == 3
         assert await found(site, "q/execute?cached") == []
+
+
+async def test_a_cached_result_goes_with_the_token_of_its_query() -> None:
+    site, tokens, _ = await guarded_site(all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
+    await registered(site, ADMIN)
+    await site.ask("POST", "/v1/query", {"Name": "q", "Token": "all", "Service": {"Service": "db"}}, token=ADMIN)
+    assert len(await found(site, "q/execute?cached")) == 3
+    tokens.revoke("all")
+    await site.ask("GET", "/v1/query/q/execute?cached", status=403)
+
+
+async def test_what_another_datacenter_has_found_is_not_cached() -> None:
+    class Far:
+        instances = (Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), []),)
+
+        async def fail_over(self, *arguments: Any) -> FoundElsewhere:
+            return FoundElsewhere(list(self.instances), "dc2", tried=1)
+
+    site = LocalApi()
+    site.api.others = far = Far()
+    await created(site, "q")
+    assert await found(site, "q/execute?cached") == ["far"]
+    far.instances = ()
+    assert await found(site, "q/execute?cached") == []
 
 
 async def test_who_may_not_write_the_old_name_may_not_take_the_query() -> None:

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from pyconsul.acl.resolver import Resolver
 from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
+from pyconsul.consul_rpc.elsewhere import Elsewhere
 from pyconsul.consul_rpc.endpoints import Endpoints
 from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.neighbours import Neighbours
@@ -35,6 +36,7 @@ async def served_port(
 ) -> AsyncIterator[Port]:
     backend, clock = backend or LocalBackend(), SystemClock()
     http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
+    http.elsewhere = Elsewhere(neighbours) if neighbours is not None else None
     listener = Listener(logging.getLogger("test"))
     listener.unread = HeldBytes("answers that are not read", listener.unread.drop, unread_bytes_max)
     large = LargeReplies(lambda: listener.unread.bytes, unread_bytes_max)

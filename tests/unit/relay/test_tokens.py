@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from pyconsul.acl.resolver import Resolved, UnknownTokenError
+from pyconsul.acl.resolver import LocalTokenError, Resolved, UnknownTokenError
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.records.acl import Rule
 from pyconsul.relay.tokens import AGAIN_SECONDS, SPARED_SECONDS, RemoteTokens, TokenRules
@@ -47,6 +47,25 @@ async def resolved(tokens: RemoteTokens, secret: str = "secret") -> Resolved:
         if error is not None:
             raise error
     return tokens.resolve(secret)
+
+
+@pytest.mark.parametrize("down_policy", ["allow", "extend-cache", "async-cache"])
+async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(down_policy: str) -> None:
+    server = Server()
+    tokens = server.tokens(down_policy)
+    await resolved(tokens)
+    for says in (LocalTokenError("dc1"), NoLeaderError()):
+        server.says = says
+        server.clock.now += 100
+        asked = server.asked
+        ask = tokens.learn("secret")
+        if ask is not None:
+            ask(lambda error: None)
+        while server.asked == asked:
+            await asyncio.sleep(0)
+        with pytest.raises(CallerError, match="local token in datacenter"):
+            await resolved(tokens)
+        assert server.asked == asked + 1
 
 
 async def test_a_server_is_asked_once_in_a_while() -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from steps import steps_of
 
-from pyconsul.acl.resolver import ANONYMOUS_ID, UnknownTokenError
+from pyconsul.acl.resolver import ANONYMOUS_ID, LocalTokenError, UnknownTokenError
 from pyconsul.acl.rules import parse_rules
 from pyconsul.errors import CallerError
 from pyconsul.fsm.apply import StateMachine
 from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.records.acl import Policy, Role, Rule, Token
-from pyconsul.server.tokens import TokenResolver
+from pyconsul.server.tokens import TokenResolver, forwarded_secret, policies_in
 from pyconsul.state.acl import POLICIES, TOKENS
 from pyconsul.state.store import Store
 from pyconsul.telemetry.metrics import Metrics
@@ -85,6 +85,26 @@ def test_another_state_counts_at_once(server: Server) -> None:
     server.machine = StateMachine(Store())
     server.apply(AclSet(Token("u", "secret")))
     assert server.resolver.resolve("secret").accessor_id == "u"
+
+
+def test_a_restored_policy_with_the_same_index_has_its_own_rules(server: Server) -> None:
+    other = Server()
+    other.policy('key "a" { policy = "deny" }')
+    other.apply(AclSet(Token("t", "secret", policies=["p"])))
+    assert server.may("secret", "key:read")
+    server.machine.restore(list(other.machine.snapshot()))
+    assert not server.may("secret", "key:read")
+
+
+def test_a_local_token_holds_in_its_datacenter_only(server: Server) -> None:
+    local = Token("l", "local", local=True)
+    server.apply(AclSet(local))
+    server.apply(AclSet(Token("e", "expired", local=True, expires_ns=1)))
+    secrets = ("local", "secret", "expired", "unknown")
+    assert [forwarded_secret(server.resolver, each) for each in secrets] == ["", *secrets[1:]]
+    assert policies_in("dc1", local, "dc1", []) == []
+    with pytest.raises(LocalTokenError, match='This is a local token in datacenter "dc1"'):
+        policies_in("dc2", local, "dc1", [])
 
 
 def test_an_expired_token_is_unknown(server: Server) -> None:

@@ -1,0 +1,83 @@
+"""No answer outlives the rights it was made with, also where tokens have to be asked for."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+import dns.message
+import dns.rcode
+
+from pyconsul.acl.rules import parse_rules
+from pyconsul.api.sight import seen_by
+from pyconsul.clock import seeded_random
+from pyconsul.dns.directory import OwnDirectory
+from pyconsul.dns.responder import QuestionTimes, Responder
+from pyconsul.fsm.commands import PreparedQuerySet, Register
+from pyconsul.records.catalog import Health, Node, Service
+from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.relay.tokens import RemoteTokens, TokenRules
+from pyconsul.server.others import FoundElsewhere
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.testing.clocks import SetClock
+from pyconsul.testing.local_backend import LocalBackend
+
+READS = parse_rules('node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }')
+
+
+class Secondary:
+    """A server without a copy of the tokens. ``rules``: what the primary says of each; ``far``: the address of any
+    node in another datacenter."""
+
+    def __init__(self, ttl: float) -> None:
+        self.rules, self.far, self.clock = {"default": READS, "of the query": READS}, "10.1.0.1", SetClock()
+        consensus = LocalBackend().consensus
+        consensus.apply(Register(Node("", "n", "10.0.0.1", "dc1"), Service("n", "web", "web"), [], False))
+        query = PreparedQuery("id", "q", token="of the query", service=ServiceQuery("web"))
+        consensus.apply(PreparedQuerySet(query, is_new=True))
+        tokens = RemoteTokens(self._ask, self.clock, ttl, "extend-cache", default=False, metrics=Metrics())
+        directory = OwnDirectory(
+            consensus, "dc1", self.clock, seeded_random(1), "n",
+            lambda secret: seen_by(tokens.resolve(secret), consensus.store), lambda: "default", tokens.learn, self,
+        )  # fmt: skip
+        times = QuestionTimes(Metrics(), "n", self.clock.monotonic)
+        self._responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
+
+    async def _ask(self, secret: str) -> TokenRules:
+        return TokenRules("accessor", list(self.rules[secret]))
+
+    def knows(self, datacenter: str) -> bool:
+        return True
+
+    async def node(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
+        return FoundElsewhere([Health(Node("", name, self.far, datacenter), Service(name, "", ""), [])], datacenter)
+
+    async def answer(self, name: str) -> str:
+        """The address, or the code. It is asked twice, so that a cache has it."""
+        for _ in range(2):
+            came = asyncio.get_running_loop().create_future()
+            self._responder.respond(dns.message.make_query(f"{name}.consul", "A").to_wire(), False, came.set_result)
+            found = dns.message.from_wire(await asyncio.wait_for(came, 30))
+        return str(found.answer[0][0]) if found.answer else dns.rcode.to_text(found.rcode())
+
+
+async def test_the_default_token_is_asked_for_again() -> None:
+    server = Secondary(ttl=30)
+    assert await server.answer("n.node") == "10.0.0.1"
+    server.rules["default"] = []
+    server.clock.now += 31
+    assert await server.answer("n.node") == "NXDOMAIN"
+
+
+async def test_the_token_of_a_prepared_query_is_asked_for_each_time_if_it_is_not_cached() -> None:
+    server = Secondary(ttl=0)
+    assert await server.answer("q.query") == "10.0.0.1"
+    server.rules["of the query"] = []
+    assert await server.answer("q.query") == "NXDOMAIN"
+
+
+async def test_nodes_of_other_datacenters_are_not_cached() -> None:
+    server = Secondary(ttl=30)
+    assert await server.answer("db.node.dc2") == "10.1.0.1"
+    server.far = "10.1.0.2"
+    assert await server.answer("db.node.dc2") == "10.1.0.2"
