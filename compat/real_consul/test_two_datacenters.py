@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 from cryptography import x509
+from fleet import client_agent
 
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
 
@@ -42,7 +44,7 @@ def make_files(folder: Path) -> None:
 
 @pytest.mark.parametrize("primary_is_real", [True, False], ids=["after Consul", "before Consul"])
 def test_they_share_rights_entries_and_the_root(
-    start: Callable[..., AgentProcess], tmp_path: Path, primary_is_real: bool
+    start: Callable[..., AgentProcess], consul: str, tmp_path: Path, primary_is_real: bool
 ) -> None:
     make_files(tmp_path / "tls")
 
@@ -78,12 +80,33 @@ def test_they_share_rights_entries_and_the_root(
         lambda: {each["SourceName"] for each in ask("GET", "/v1/connect/intentions")} == {"api", "early"},
     )
 
+    # an agent of Consul in our datacenter follows a service of Consul's, until its token is deleted
+    ours, theirs, there = (second, first, "dc1") if primary_is_real else (first, second, "dc2")
+    here = "dc2" if primary_is_real else "dc1"
+    files = {"ca_file": "consul-agent-ca.pem", "cert_file": f"{here}-server-consul-0.pem"}
+    files["key_file"] = f"{here}-server-consul-0-key.pem"
+    tls = {"verify_outgoing": True, **{key: str(tmp_path / "tls" / name) for key, name in files.items()}}
+    reader = ask("PUT", "/v1/acl/token", {"ServiceIdentities": [{"ServiceName": "api"}]})
+    with ExitStack() as stack:
+        agent = client_agent(
+            stack, (consul,), tmp_path, "agent", reader["SecretID"], datacenter=here, retry_join=[ours.address],
+            tls={"internal_rpc": tls},
+        )  # fmt: skip
+        followed = partial(agent.request, "GET", f"/v1/health/service/db?cached&dc={there}")
+        for count in (1, 2):
+            node = {"Node": f"n{count}", "Address": "10.0.0.1", "Service": {"Service": "db"}}
+            ask("PUT", "/v1/catalog/register", node, at=theirs)
+            wait_for("the agent is told", lambda count=count: len(followed().json()) == count)
+        assert followed().headers["x-consul-query-backend"] == "streaming"
+        ask("DELETE", f"/v1/acl/token/{reader['AccessorID']}")
+        wait_for("the agent tells no more", lambda: b"n1" not in followed().body)
+
     # a service of the secondary shows a certificate that the primary's root leads to
     leaf = wait_for("there is a certificate", lambda: ask("GET", "/v1/agent/connect/ca/leaf/web"))
     own, signer = x509.load_pem_x509_certificates(leaf["CertPEM"].encode())[:2]
     named = own.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
-    ours = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-    assert named.key_identifier == ours.digest, "by this, clients find the signer"
+    of_signer = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    assert named.key_identifier == of_signer.digest, "by this, clients find the signer"
     (root,) = (each for each in ask("GET", "/v1/connect/ca/roots", at=first)["Roots"] if each["Active"])
     own.verify_directly_issued_by(signer)
     signer.verify_directly_issued_by(x509.load_pem_x509_certificate(root["RootCert"].encode()))
