@@ -19,6 +19,8 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.turns import Turns
 
 _PEERINGS = b"/hashicorp.consul.internal.peering.PeeringService/"
+_READS = (_PEERINGS + b"PeeringList", _PEERINGS + b"PeeringRead")
+"""They need the right to read peerings."""
 _NOTHING = {
     **dict.fromkeys((_PEERINGS + name for name in (b"PeeringList", b"PeeringRead", b"PeeringDelete")), b""),
     _PEERINGS + b"TrustBundleRead": b"",
@@ -40,7 +42,9 @@ class Request(NamedTuple):
 async def single_answer(request: Request, endpoints: Endpoints, turns: Turns) -> bytes:
     """Raises EndedError."""
     if request.path in _NOTHING:
-        await _ask(of_peer(_options(request)), request, endpoints, turns)
+        options = _options(request)
+        asked = Asked("GET /v1/peerings", options=options) if request.path in _READS else of_peer(options)
+        await _ask(asked, request, endpoints, turns)
         return _NOTHING[request.path]
     if request.path.startswith(_PEERINGS):
         raise EndedError(UNIMPLEMENTED, NO_PEERINGS)

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.reads import CatalogRead, watch_tables
 from pyconsul.api.endpoint import Asker, BlockingRead, OwnRead, Read, Route, needs
+from pyconsul.api.guards import NameOf, argument
 from pyconsul.api.keys.txn import show_check, show_service
 from pyconsul.api.mesh.gateways import links_of
 from pyconsul.api.mesh.intention_rules import rules_for
@@ -312,10 +313,14 @@ def _route(
     answers: Schema = LIST,
     filters: Filters | None = None,
     others: dict[int, str] | None = None,
+    of: NameOf | None = None,
 ) -> Route:
+    """``of``: names a service that the token must be allowed to read."""
     check = needs(missing) if missing else None
-    right = "node:read service:read"
-    endpoint = BlockingRead(handler, summary, right, answers=answers, check=check, filters=filters, others=others)
+    right = "node:read service:read" if of is None else "service:read"
+    endpoint = BlockingRead(
+        handler, summary, right, answers=answers, of=of, check=check, filters=filters, others=others
+    )
     return Route(f"/v1/internal/ui/{path}", GET=endpoint)
 
 
@@ -332,12 +337,15 @@ ROUTES = (
     _route(
         "services", services, "The services with their number of instances and their health", filters=Filters(HEALTH)
     ),
-    _route("gateway-services-nodes/{gateway}", gateway_services, "The services behind a gateway", NO_GATEWAY),
+    _route(
+        "gateway-services-nodes/{gateway}", gateway_services, "The services behind a gateway", NO_GATEWAY, of=argument
+    ),
     _route(
         "gateway-intentions/{gateway}",
         gateway_intentions,
         "Who may connect to the services behind a gateway",
         NO_GATEWAY,
+        of=argument,
     ),
     Route(
         "/v1/internal/ui/catalog-overview",

@@ -17,6 +17,8 @@ def peerings(call: Call) -> CatalogRead:
 ROUTES = (
     Route(
         "/v1/peerings",
-        GET=BlockingRead(peerings, "The clusters it shares services with: none", "", answers=list_of(ANY_OBJECT)),
+        GET=BlockingRead(
+            peerings, "The clusters it shares services with: none", "peering:read", answers=list_of(ANY_OBJECT)
+        ),
     ),
 )

@@ -8,6 +8,7 @@ from typing import Any
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.reads import CatalogRead, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route, needs
+from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec import json
 from pyconsul.records.catalog import CONSUL_SERVICE
@@ -73,6 +74,7 @@ ROUTES = (
             "service:read",
             "",
             list_of(ANY_OBJECT),
+            of=argument,
             check=needs("Missing gateway name"),
         ),
     ),

@@ -110,10 +110,8 @@ TABLE: dict[str, Asked] = {
     "GET /v1/internal/ui/nodes": Asked("/v1/internal/ui/nodes", shows="n1"),
     "GET /v1/internal/ui/node/{node}": Asked("/v1/internal/ui/node/n1", shows="n1"),
     "GET /v1/internal/ui/services": Asked("/v1/internal/ui/services", shows="web"),
-    "GET /v1/internal/ui/gateway-services-nodes/{gateway}": Asked(
-        "/v1/internal/ui/gateway-services-nodes/gate", shows="web"
-    ),
-    "GET /v1/internal/ui/gateway-intentions/{gateway}": Asked("/v1/internal/ui/gateway-intentions/gate", shows="web"),
+    "GET /v1/internal/ui/gateway-services-nodes/{gateway}": Asked("/v1/internal/ui/gateway-services-nodes/gate"),
+    "GET /v1/internal/ui/gateway-intentions/{gateway}": Asked("/v1/internal/ui/gateway-intentions/gate"),
     "GET /v1/internal/ui/service-topology/{service}": Asked("/v1/internal/ui/service-topology/db?kind="),
     "GET /v1/internal/ui/catalog-overview": Asked("/v1/internal/ui/catalog-overview"),
     "GET /v1/internal/ui/metrics-proxy/{path}": Asked("/v1/internal/ui/metrics-proxy/x"),
@@ -131,7 +129,7 @@ TABLE: dict[str, Asked] = {
     "GET /v1/catalog/connect/{service}": Asked("/v1/catalog/connect/web", shows="web"),
     "GET /v1/catalog/services": Asked("/v1/catalog/services", shows="web"),
     "GET /v1/catalog/service/{service}": Asked("/v1/catalog/service/web", shows="web"),
-    "GET /v1/catalog/gateway-services/{gateway}": Asked("/v1/catalog/gateway-services/gate", shows="web"),
+    "GET /v1/catalog/gateway-services/{gateway}": Asked("/v1/catalog/gateway-services/gate"),
     "GET /v1/health/node/{node}": Asked("/v1/health/node/n1", shows="c1"),
     "GET /v1/health/checks/{service}": Asked("/v1/health/checks/web", shows="c1"),
     "GET /v1/health/service/{service}": Asked("/v1/health/service/web", shows="web"),

@@ -25,7 +25,6 @@ FOR_EVERYBODY = {
     ("GET", "/v1/coordinate/datacenters"),
     ("GET", "/v1/internal/ui/metrics-proxy/{path}"),
     ("GET", "/v1/openapi.json"),
-    ("GET", "/v1/peerings"),
     ("GET", "/v1/status/leader"),
     ("GET", "/v1/status/leaderless"),
     ("GET", "/v1/status/peers"),
