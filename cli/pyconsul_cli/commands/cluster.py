@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 
 SIZE_DEFAULT, SIZE_MAX = 3, 100
 PORTS = {"server RPC": 8300, "LAN gossip": 8301, "WAN gossip": 8302, "HTTP": 8500, "HTTPS": 8501, "DNS": 8600}
+SECURED = "secured"
+"""The folder for what ``pyconsul secure`` makes."""
+KEYRINGS = "node*/serf/local.keyring"
+"""Only agents of a secured cluster have these files."""
 POLL_S = 0.1
 STOP_S = 15.0
 """How long an agent may take to stop after SIGTERM before SIGKILL."""
@@ -132,10 +136,11 @@ def run(context: Context) -> int:
         os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as error:
         raise CommandError(f"Error creating {directory}: {errno_text(error)}") from error
-    unused = "HTTP" if context.flags.boolean("secure") else "HTTPS"
+    secure = _is_secure(context, nodes, directory)
+    unused = "HTTP" if secure else "HTTPS"
     for node in nodes:
         _check_ports(node, {purpose: port for purpose, port in PORTS.items() if purpose != unused})
-    if context.flags.boolean("secure"):
+    if secure:
         _secure(context, nodes, directory)
     stop = StopSignal()
     numbers = [signal.SIGINT, signal.SIGTERM]
@@ -154,6 +159,28 @@ def run(context: Context) -> int:
             signal.signal(number, handler)
 
 
+def _is_secure(context: Context, nodes: list[Node], directory: str) -> bool:
+    """With -secure, and ever after in the same directory. Raises CommandError rather than open a secured cluster."""
+    from pathlib import Path
+
+    from pyconsul_cli.secured import CLUSTER, SecuredFolder
+
+    if context.flags.boolean("secure"):
+        return True
+    path = Path(directory, SECURED)
+    folder = SecuredFolder.open(path) if (path / CLUSTER).exists() else None
+    is_ours = folder is not None and folder.cluster.hosts.get(nodes[0].name) == nodes[0].address
+    if not is_ours and not any(Path(directory).glob(KEYRINGS)):
+        return False
+    refusal = f"{directory} holds a secured cluster, which is not served without TLS and tokens."
+    if not is_ours:
+        raise CommandError(f"{refusal} Put {path} back, or name another -dir")
+    if "secure" in context.flags.given:
+        raise CommandError(f"{refusal} Leave out -secure=false, or name another -dir")
+    context.out("==> This cluster was started with -secure before, and stays secured")
+    return True
+
+
 def _secure(context: Context, nodes: list[Node], directory: str) -> None:
     """Makes what is not there from an earlier start. Raises CommandError."""
     from pathlib import Path
@@ -161,7 +188,7 @@ def _secure(context: Context, nodes: list[Node], directory: str) -> None:
     from pyconsul_cli.commands.secure import token_text
     from pyconsul_cli.secured import SecuredFolder
 
-    path = Path(directory, "secured")
+    path = Path(directory, SECURED)
     hosts = {node.name: node.address for node in nodes}
     there = SecuredFolder.open(path)
     folder = there or SecuredFolder.new(path, context.flags.string("datacenter"), hosts)
@@ -170,6 +197,8 @@ def _secure(context: Context, nodes: list[Node], directory: str) -> None:
     for node in nodes:
         node.secure(folder)
     if there is None:
+        if os.path.isdir(nodes[0].data_dir):
+            context.out("==> This cluster keeps its data, and is secured from now on")
         context.out(f"{token_text(folder)}\n")
 
 
@@ -261,7 +290,7 @@ def _say_hello(context: Context, nodes: list[Node]) -> None:
 
     first = nodes[0]
     if first.configuration:
-        use = os.path.join(os.path.relpath(context.flags.string("dir")), "secured", "use.sh")
+        use = os.path.join(os.path.relpath(context.flags.string("dir")), SECURED, "use.sh")
         context.out(f"==> The cluster is up. In another terminal: . {use}")
         context.out("$ pyconsul members")
     else:
@@ -304,7 +333,8 @@ COMMANDS = {
         ),
         about="Starts servers on 127.0.0.1, 127.0.0.2, 127.0.0.3 … with the usual ports, makes them one cluster and "
         "keeps them running until Ctrl-C. Data stays in the directory; started again, the cluster goes on with it.\n\n"
-        "With -secure, the folder 'secured' in the directory holds what 'pyconsul secure' makes.",
+        "With -secure, the folder 'secured' in the directory holds what 'pyconsul secure' makes. From then on the "
+        "cluster stays secured, also without the flag.",
         examples=("cluster up", "cluster up -n 5 -dir /tmp/five", "cluster up -secure"),
     )
 }

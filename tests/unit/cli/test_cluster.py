@@ -145,3 +145,46 @@ def test_a_directory_that_cannot_be_made(run: Run, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     code, _, stderr = run("cluster", "up", f"-dir={tmp_path}/file/x")
     assert (code, stderr) == (1, f"Error creating {tmp_path}/file/x: not a directory\n")
+
+
+@pytest.fixture
+def urls(monkeypatch):
+    """Those of the agents that the latest ``cluster up`` would start."""
+    found = []
+
+    def note(context, nodes, stop):
+        found[:] = [node.url for node in nodes]
+        return 0
+
+    monkeypatch.setattr(cluster, "PORTS", {"HTTP": 0})
+    monkeypatch.setattr(cluster, "_run_cluster", note)
+    return found
+
+
+def test_a_secured_cluster_stays_secured(run, urls, tmp_path):
+    run("cluster", "up", "-n=1", "-secure", f"-dir={tmp_path}")
+    code, stdout, _ = run("cluster", "up", "-n=2", f"-dir={tmp_path}")
+    assert code == 0 and "stays secured" in stdout
+    assert urls == ["https://127.0.0.1:8501", "https://127.0.0.2:8501"]
+    code, _, stderr = run("cluster", "up", "-secure=false", f"-dir={tmp_path}")
+    assert code == 1 and "holds a secured cluster" in stderr
+
+
+def test_secured_data_without_their_secrets_are_not_served_in_the_open(run, urls, tmp_path):
+    (tmp_path / "node2/serf").mkdir(parents=True)
+    (tmp_path / "node2/serf/local.keyring").write_text("[]")
+    code, _, stderr = run("cluster", "up", f"-dir={tmp_path}")
+    assert (code, urls) == (1, []) and f"Put {tmp_path}/secured back" in stderr
+
+
+def test_an_open_cluster_can_be_secured(run, urls, tmp_path):
+    (tmp_path / "node1").mkdir()
+    assert "is secured from now on" in run("cluster", "up", "-n=1", "-secure", f"-dir={tmp_path}")[1]
+    assert urls == ["https://127.0.0.1:8501"]
+
+
+def test_the_secrets_of_another_cluster_are_left_alone(run, urls, tmp_path):
+    assert run("secure", f"{tmp_path}/secured", "-host=node1=10.0.0.1")[0] == 0
+    before = (tmp_path / "secured/cluster.json").read_text()
+    assert run("cluster", "up", "-n=1", f"-dir={tmp_path}")[0] == 0
+    assert urls == ["http://127.0.0.1:0"] and (tmp_path / "secured/cluster.json").read_text() == before
