@@ -208,7 +208,7 @@ class Context:
 
     def client(self) -> Client:
         """A new client by flags and environment. Raises CommandError for settings that cannot be used."""
-        from pyconsul.http_client.environment import resolve
+        from pyconsul.http_client.environment import LEFT_OVERS, resolve
         from pyconsul_cli.asking import AskingClient
 
         texts = {flag.name: self.flags.string(flag.name) for flag in CLIENT_FLAGS}
@@ -220,6 +220,9 @@ class Context:
             # Consul reads its settings twice and complains each time.
             self.log("WARN", warning)
             self.log("WARN", warning)
+        lost = self.environ.get("CONSUL_HTTP_TOKEN", "").strip(LEFT_OVERS) not in ("", settings.token)
+        if lost and not (texts["token"] or texts["token-file"] or self._clients):
+            self.hint("CONSUL_HTTP_TOKEN is not used: CONSUL_HTTP_TOKEN_FILE wins over it. Unset that, or use -token.")
         client = AskingClient(settings, *self._common_query())
         self._clients.append(client)
         return client

@@ -100,13 +100,9 @@ def leaderless(client: Client) -> str:
 
 
 def _token_source(context: Context) -> str:
-    for flag in ("token-file", "token"):
-        variable = f"CONSUL_HTTP_{flag.upper().replace('-', '_')}"
-        if context.flags.string(flag):
-            return f"-{flag}"
-        if context.environ.get(variable):
-            return variable
-    return "the agent's configuration"
+    given = [f"-{flag}" for flag in ("token-file", "token") if context.flags.string(flag)]
+    given += [name for name in ("CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN") if context.environ.get(name)]
+    return given[0] if given else "the agent's configuration"
 
 
 def of_emptiness(context: Context) -> str:

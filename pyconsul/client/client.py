@@ -32,10 +32,7 @@ def settings_of(
     """What is not given comes from ``CONSUL_HTTP_ADDR``, ``CONSUL_HTTP_TOKEN`` and so on. Raises SettingsError."""
     files = {"ca-file": ca_file, "client-cert": client_cert, "client-key": client_key or client_cert}
     flags = {"http-addr": address, "token": token, **{flag: str(name) for flag, name in files.items()}}
-    settings = resolve(os.environ, flags)
-    if token:  # goes before CONSUL_HTTP_TOKEN_FILE here
-        settings.token = token
-    return settings
+    return resolve(os.environ, flags)
 
 
 class AsyncClient:

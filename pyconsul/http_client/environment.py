@@ -25,8 +25,10 @@ def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
     certificate files that cannot be used (also where they would not be needed).
     """
 
-    def value(flag: str, variable: str) -> str:
-        return (flags.get(flag, "") or environ.get(variable, "")).strip(LEFT_OVERS)
+    def value(flag: str, variable: str, unless: str = "") -> str:
+        """``unless``: another flag for the same purpose, which also wins over the variable."""
+        fallback = "" if flags.get(unless) else environ.get(variable, "")
+        return (flags.get(flag, "") or fallback).strip(LEFT_OVERS)
 
     warnings: list[str] = []
 
@@ -44,10 +46,10 @@ def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
     settings = Settings(value("http-addr", "CONSUL_HTTP_ADDR") or DEFAULT_ADDRESS, tls=tls)
     settings.verify = switch("CONSUL_HTTP_SSL_VERIFY", default=True)
     settings.token = value("token", "CONSUL_HTTP_TOKEN")
-    token_file = value("token-file", "CONSUL_HTTP_TOKEN_FILE")
+    token_file = value("token-file", "CONSUL_HTTP_TOKEN_FILE", unless="token")
     if token_file:
         settings.token = _read_token(token_file) or settings.token
-    settings.ca_file = value("ca-file", "CONSUL_CACERT")
+    settings.ca_file = value("ca-file", "CONSUL_CACERT", unless="ca-path")
     settings.ca_path = value("ca-path", "CONSUL_CAPATH")
     settings.client_cert = value("client-cert", "CONSUL_CLIENT_CERT")
     settings.client_key = value("client-key", "CONSUL_CLIENT_KEY")

@@ -7,8 +7,6 @@ import time
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_bool
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.environment import resolve
 from pyconsul.http_client.errors import ClientError, SettingsError
 from pyconsul.http_client.watch import NO_NEWS, Watch
 from pyconsul.oserrors import ending
@@ -21,6 +19,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import FrameType
     from typing import Any
+
+    from pyconsul.http_client.client import Client
 
 SECOND_NS = 1_000_000_000
 
@@ -85,46 +85,30 @@ def run(context: Context) -> int:
     client = context.client()
     with failing("Error querying Consul agent"):
         client.get("/v1/status/leader")
-    client.close()
     signals = _Signals()
     try:
         with on_end_signals(signals.on):
-            return _watch(context, watch, signals)
+            return _watch(context, client, watch, signals)
     except _Interrupted:
         return 0
 
 
-def _watch_client(context: Context) -> Client:
-    """Only the flags for address, token, datacenter and stale count here; the rest comes from the environment."""
-    flags = {name: context.flags.string(name) for name in ("http-addr", "token")}
-    query = [("dc", context.flags.string("datacenter"))] if context.flags.string("datacenter") else []
-    read_query = [("stale", "")] if context.flags.boolean("stale") else []
-    try:
-        return Client(resolve(context.environ, flags), query, read_query)
-    except ClientError as error:
-        raise CommandError(f"Error connecting to Consul agent: {error}") from error
-
-
-def _watch(context: Context, watch: Watch, signals: _Signals) -> int:
-    client = _watch_client(context)
-    try:
-        while True:
-            try:
-                answer = client.request("GET", watch.path, watch.query)
-                result = watch.news(answer) if context.args else watch.result(answer)
-            except ClientError as error:
-                pause_s = watch.failed()
-                retry = format_duration(pause_s * SECOND_NS)
-                context.log("ERROR", f'watch.watch: Watch errored: type={watch.type} error="{error}" retry={retry}')
-                time.sleep(pause_s)
-                continue
-            if not context.args:
-                context.out(to_json(result))
-                return 0
-            if result is not NO_NEWS:
-                _run_handler(context, result, answer.index, signals)
-    finally:
-        client.close()
+def _watch(context: Context, client: Client, watch: Watch, signals: _Signals) -> int:
+    while True:
+        try:
+            answer = client.request("GET", watch.path, watch.query)
+            result = watch.news(answer) if context.args else watch.result(answer)
+        except ClientError as error:
+            pause_s = watch.failed()
+            retry = format_duration(pause_s * SECOND_NS)
+            context.log("ERROR", f'watch.watch: Watch errored: type={watch.type} error="{error}" retry={retry}')
+            time.sleep(pause_s)
+            continue
+        if not context.args:
+            context.out(to_json(result))
+            return 0
+        if result is not NO_NEWS:
+            _run_handler(context, result, answer.index, signals)
 
 
 def _run_handler(context: Context, result: Any, index: int, signals: _Signals) -> None:

@@ -1,0 +1,54 @@
+"""Flags win over the variables that stand for them."""
+
+from pathlib import Path
+
+import pytest
+
+from pyconsul.client.client import settings_of
+from pyconsul.http_client.environment import resolve
+from pyconsul_cli.certificates import create_authority
+
+SOURCES = ["-token-file", "-token", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN"]
+
+
+@pytest.fixture
+def tokens(tmp_path, monkeypatch):
+    """Each source gives its own name as the token, directly or as the name of a file that holds it."""
+    monkeypatch.chdir(tmp_path)
+    for source in SOURCES:
+        Path(source).write_text(f"{source}\n")
+
+
+def given(sources):
+    flags = [f"{source}={source}" for source in sources if source.startswith("-")]
+    return flags, {source: source for source in sources if not source.startswith("-")}
+
+
+@pytest.mark.parametrize("first", range(len(SOURCES)))
+@pytest.mark.parametrize("command", [("kv", "get", "-keys"), ("watch", "-type=nodes")])
+def test_the_order_of_tokens(run, agent, tokens, command, first):
+    agent.says("GET /v1/status/leader", "a")
+    agent.says("GET /v1/catalog/nodes", [])
+    flags, environ = given(SOURCES[first:])
+    assert run(*command, *flags, environ=agent.environ | environ)[0] == 0
+    assert {headers["x-consul-token"] for headers in agent.headers} == {SOURCES[first]}
+
+
+@pytest.mark.parametrize("first", range(len(SOURCES)))
+def test_a_person_is_told_which_token_was_refused(at_terminal, agent, tokens, first):
+    agent.says("GET /v1/kv/a", b"ACL not found", 403)
+    flags, environ = given(SOURCES[first:])
+    shown = at_terminal("kv", "get", *flags, "a", environ=agent.environ | environ)[1]
+    assert f"does not know the token in {SOURCES[first]}." in shown
+    assert ("CONSUL_HTTP_TOKEN is not used" in shown) is (SOURCES[first] == "CONSUL_HTTP_TOKEN_FILE")
+
+
+def test_a_token_file_that_loses_is_not_opened(monkeypatch):
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", "/nosuch/x")
+    assert settings_of("", "mine").token == "mine"
+
+
+def test_a_folder_of_authorities_wins_over_the_file_of_the_environment(tmp_path):
+    (tmp_path / "ca.pem").write_bytes(create_authority(1, "consul", "", "", []).certificate_pem)
+    settings = resolve({"CONSUL_CACERT": "/nosuch/x"}, {"ca-path": str(tmp_path)})
+    assert len(settings.tls_context.get_ca_certs()) == 1
