@@ -23,6 +23,11 @@ def visible(text: str) -> str:
     return text if plain else quote(text)
 
 
+def escaped(text: str) -> str:
+    """The text with escapes for all that is unprintable, and without quotes around it."""
+    return text if text.isprintable() else "".join(char if char.isprintable() else _escaped(char) for char in text)
+
+
 def _escaped(char: str) -> str:
     short = _SHORT.get(char)
     if short is not None:

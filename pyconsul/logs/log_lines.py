@@ -1,6 +1,7 @@
 """Formats log records as text, like Consul, or as JSON.
 
-Key-value pairs are passed as ``logger.info("Join completed", extra={"pairs": {"count": 1}})``.
+Key-value pairs are passed as ``logger.info("Join completed", extra={"pairs": {"count": 1}})``. Any text may come from
+a user, so what is unprintable is escaped, and further lines of a record are indented.
 """
 
 from __future__ import annotations
@@ -9,6 +10,9 @@ import json
 import logging
 from collections.abc import Mapping
 from datetime import datetime
+
+from pyconsul.codec.quote import escaped
+from pyconsul.codec.utf8 import valid_text
 
 TRACE = 5
 logging.addLevelName(TRACE, "TRACE")
@@ -23,8 +27,8 @@ LEVELS = {
 }
 """By name, in the order of Consul's messages."""
 
-_BLANKS = " \t\r\n"
-_HTML = str.maketrans({"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"})
+_CONTINUED = "\n  | "
+_HTML = str.maketrans({"<": "\\u003c", ">": "\\u003e", "&": "\\u0026"})
 _traceback = logging.Formatter().formatException
 
 
@@ -50,9 +54,11 @@ def text_line(record: logging.LogRecord) -> str:
     zone = when.strftime("%z")
     stamp = f"{when:%Y-%m-%dT%H:%M:%S}.{when.microsecond // 1000:03d}{'Z' if zone == '+0000' else zone}"
     level = f"[{level_name(record.levelno)}]"
-    pairs = "".join(f" {name}={_shown(value)}" for name, value in _pairs(record).items())
-    line = f"{stamp} {level:<7} {record.name}: {record.getMessage()}{':' if pairs else ''}{pairs}"
-    return f"{line}\n{_traceback(record.exc_info)}" if record.exc_info and record.exc_info[0] else line
+    pairs = "".join(_pair(name, _text(value)) for name, value in _pairs(record).items())
+    line = f"{stamp} {level:<7} {record.name}: {_indented(record.getMessage())}{':' if pairs else ''}{pairs}"
+    if record.exc_info and record.exc_info[0]:
+        return f"{line}{_CONTINUED}{_indented(_traceback(record.exc_info))}"
+    return line
 
 
 def json_line(record: logging.LogRecord) -> str:
@@ -69,7 +75,10 @@ def json_line(record: logging.LogRecord) -> str:
     }
     if record.exc_info and record.exc_info[0]:
         fields["stacktrace"] = _traceback(record.exc_info)
-    return json.dumps(fields, sort_keys=True, ensure_ascii=False, separators=(",", ":")).translate(_HTML)
+    line = json.dumps(fields, sort_keys=True, ensure_ascii=False, separators=(",", ":")).translate(_HTML)
+    if line.isprintable():
+        return line
+    return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in valid_text(line))
 
 
 def _pairs(record: logging.LogRecord) -> Mapping[str, object]:
@@ -77,20 +86,28 @@ def _pairs(record: logging.LogRecord) -> Mapping[str, object]:
     return pairs if isinstance(pairs, Mapping) else {}
 
 
-def _shown(value: object) -> str:
-    """A value as Consul writes it: in quotes if it contains spaces or quotes, which are escaped."""
+def _indented(text: str) -> str:
+    return _CONTINUED.join(map(escaped, text.removesuffix("\n").split("\n")))
+
+
+def _pair(name: str, text: str) -> str:
+    """As Consul writes it: several lines below the name; one line in quotes if it has spaces, quotes or escapes."""
+    if "\n" in text:
+        return f"\n  {name}={_CONTINUED}{_indented(text)}\n  "
+    if text.isprintable() and " " not in text and '"' not in text:
+        return f" {name}={text}"
+    inner = escaped(text).replace('"', '\\"')
+    return f' {name}="{inner}"'
+
+
+def _text(value: object) -> str:
     if value is None:
-        text = "<nil>"
-    elif isinstance(value, bool):
-        text = "true" if value else "false"
-    elif isinstance(value, list | tuple):
-        text = "[" + " ".join(str(item) for item in value) + "]"
-    else:
-        text = str(value)
-    if not any(char in text for char in (*_BLANKS, '"')):
-        return text
-    escaped = text.replace('"', '\\"')
-    return f'"{escaped}"'
+        return "<nil>"
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, list | tuple):
+        return "[" + " ".join(str(item) for item in value) + "]"
+    return str(value)
 
 
 def _plain(value: object) -> object:

@@ -90,9 +90,26 @@ def test_levels_are_padded_to_seven() -> None:
     ]
 
 
-def test_line_breaks_and_quotes_stay_as_they_are() -> None:
-    line = text_line(record("no", pairs={"error": '1 error:\n\t* "x"'}))
-    assert line.endswith('agent.server: no: error="1 error:\n\t* \\"x\\""')
+@pytest.mark.parametrize(
+    ("value", "shown"),
+    [
+        ('a "x"', r' error="a \"x\"" next=1'),
+        ("a\x1b[2K\r\0\x85\u2028\u202eü", r' error="a\x1b[2K\r\x00\u0085\u2028\u202eü" next=1'),
+        ('1 error:\n\t* "x"\n', '\n  error=\n  | 1 error:\n  | \\t* "x"\n   next=1'),
+    ],
+)
+def test_values_are_escaped_as_by_consul(value, shown):
+    assert text_line(record("no", pairs={"error": value, "next": 1})).endswith(f"agent.server: no:{shown}")
+
+
+def test_no_text_makes_a_line_of_its_own():
+    text = "a\nforged\rforged\x1b[2K\x7f\x85forged\u2028forged\u202e\U000e0001"
+    made = record(text, pairs={"one": text, "list": [text]})
+    made.exc_info = (ValueError, ValueError(text), None)
+    first, *more = text_line(made).split("\n")
+    assert first.isprintable() and all(line.isprintable() and line.startswith("  ") for line in more)
+    assert json_line(made).isprintable()
+    assert json.loads(json_line(made))["one"] == text
 
 
 def test_a_traceback_follows_its_line() -> None:
