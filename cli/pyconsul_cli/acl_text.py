@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyconsul_cli.output import to_json
+from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ class Kind:
         blocks = []
         for record in records:
             lines = self._lines(record, meta=meta, in_list=True)
-            blocks.append("\n".join([f"{record[self._head]}:", *(INDENT + line for line in lines), ""]))
+            blocks.append("\n".join([f"{one_line(record[self._head])}:", *(INDENT + line for line in lines), ""]))
         context.out("".join(blocks))
 
     def text(self, record: dict[str, Any], *, meta: bool = False) -> str:
@@ -89,7 +90,7 @@ class Kind:
             shown = [("Hash:", _hex(record["Hash"]))] if "Hash" in record else []
             shown += [("Create Index:", record["CreateIndex"]), ("Modify Index:", record["ModifyIndex"])]
             lines += [f"{label:<{width}}{value}" for label, value in shown]
-        return [*lines, *_grants(record)]
+        return [one_line(line) for line in (*lines, *_grants(record))]
 
     def _ordered(self, record: dict[str, Any]) -> dict[str, Any]:
         return {

@@ -11,10 +11,11 @@ import sys
 from pyconsul.codec.go_flags import BOOL, STRING, Flag, FlagSet
 from pyconsul.errors import PyconsulError
 from pyconsul.http_client.errors import SettingsError
+from pyconsul_cli.terminal import fit, one_line, visible, width_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from types import TracebackType
     from typing import BinaryIO
 
@@ -159,9 +160,13 @@ class Context:
         self.write(to_bytes(text) + b"\n")
         self.io.stdout.flush()
 
+    def lines(self, lines: Iterable[str]) -> None:
+        """A list on stdout. Each item stays one line, whatever names are in it."""
+        self.out("\n".join(map(one_line, lines)))
+
     def write(self, data: bytes) -> None:
         """Writes to stdout as it is; on a terminal, control characters are shown instead of sent."""
-        self.io.stdout.write(_harmless(data) if self.io.stdout.isatty() else data)
+        self.io.stdout.write(visible(data) if self.io.stdout.isatty() else data)
 
     def table(self, rows: Sequence[Sequence[str]]) -> None:
         """Aligned columns, the header first; in colours on a terminal unless NO_COLOR is set or it is a dumb one."""
@@ -171,13 +176,13 @@ class Context:
         if self.environ.get("NO_COLOR") or self.environ.get("TERM", "dumb") == "dumb" or not stdout.isatty():
             self.out(columns(rows))
             return
-        stdout.write(to_bytes(painted(_harmless(to_bytes(columns(rows))).decode())) + b"\n")
+        stdout.write(to_bytes(painted(visible(to_bytes(columns(rows))).decode())) + b"\n")
         stdout.flush()
 
     def err(self, text: str) -> None:
         """A message and a newline on stderr."""
         data = to_bytes(text) + b"\n"
-        self.io.stderr.write(_harmless(data) if self.io.stderr.isatty() else data)
+        self.io.stderr.write(visible(data) if self.io.stderr.isatty() else data)
         self.io.stderr.flush()
 
     def hint(self, text: str) -> None:
@@ -190,14 +195,12 @@ class Context:
         self.out(self._fitted(text, self.io.stdout) if self.io.stdout.isatty() else text)
 
     def _fitted(self, text: str, stream: BinaryIO) -> str:
-        from pyconsul_cli.terminal import fit, width_of
-
         return fit(text, width_of(stream, self.environ))
 
     def warn(self, answer: Answer) -> Answer:
         """Shows what the agent has to say of a request that it carried out."""
         for warning in answer.warnings:
-            self.err(f"Warning: {warning}")
+            self.err(f"Warning: {one_line(warning)}")
         return answer
 
     def log(self, level: str, text: str) -> None:
@@ -244,7 +247,7 @@ class Context:
 
     def agreed(self, question: str = "\nMake these changes?") -> bool:
         """Whether the user wants the changes that were shown, or what the question tells."""
-        self.io.stdout.write(to_bytes(f"{question} [y/N] "))
+        self.write(to_bytes(f"{question} [y/N] "))
         self.io.stdout.flush()
         return self.io.stdin.readline().strip().lower() in (b"y", b"yes")
 
@@ -285,12 +288,6 @@ class failing:
     ) -> None:
         if isinstance(error, PyconsulError):
             raise CommandError(f"{self.prefix}{error}") from error
-
-
-def _harmless(data: bytes) -> bytes:
-    from pyconsul_cli.terminal import visible
-
-    return visible(data)
 
 
 def to_bytes(text: str | bytes) -> bytes:

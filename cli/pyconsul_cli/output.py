@@ -1,6 +1,12 @@
-"""How results are laid out: columns, tabs, JSON, log lines. Widths are counted in bytes, as Consul does."""
+"""How results are laid out: columns, tabs, JSON, log lines. Widths are counted in bytes, as Consul does.
+
+A cell may come from anybody, and never makes a row of its own.
+"""
 
 from __future__ import annotations
+
+from pyconsul.codec.quote import escaped
+from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -9,7 +15,7 @@ if TYPE_CHECKING:
 
 def columns(rows: Sequence[Sequence[str]]) -> str:
     """Cells trimmed, every column but the last padded to its widest cell, joined by two blanks."""
-    table = [[cell.strip() for cell in row] for row in rows]
+    table = [[one_line(cell).strip() for cell in row] for row in rows]
     widths = [0] * max((len(row) for row in table), default=0)
     for row in table:
         for at, cell in enumerate(row):
@@ -22,7 +28,8 @@ def columns(rows: Sequence[Sequence[str]]) -> str:
 
 
 def tabs(rows: Sequence[Sequence[str]]) -> str:
-    """All cells but the last are as wide as the widest of their column plus 6; the last is left as it is."""
+    """All cells but the last are as wide as the widest of their column plus 6; the last is not padded."""
+    rows = [[one_line(cell) for cell in row] for row in rows]
     widths = [0] * max((len(row) - 1 for row in rows), default=0)
     for row in rows:
         for at, cell in enumerate(row[:-1]):
@@ -82,4 +89,4 @@ def log_line(level: str, text: str) -> str:
     local = localtime(now)
     zone = strftime("%z", local)
     stamp = f"{strftime('%Y-%m-%dT%H:%M:%S', local)}.{int(now * 1000) % 1000:03d}{'Z' if zone == '+0000' else zone}"
-    return f"{stamp} {f'[{level}]':<7} {text}"
+    return f"{stamp} {f'[{level}]':<7} {escaped(text)}"

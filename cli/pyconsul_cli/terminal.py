@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 
+from pyconsul.codec.quote import escaped
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -16,6 +18,9 @@ INDENT = "    "
 """Commands to copy begin with this: such lines are never broken."""
 
 _SHOWN = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n"}
+_SHOWN |= {code: f"\\u{code:04x}" for code in (*range(0x2028, 0x202F), *range(0x2066, 0x206A))}
+"""Control characters, Unicode's line separators, and those that change the direction of text."""
+_IN_ONE_LINE = {code: escaped(chr(code)) for code in (*_SHOWN, *b"\t\n")}
 
 
 def width_of(stream: BinaryIO, environ: Mapping[str, str]) -> int:
@@ -63,6 +68,11 @@ def visible(data: bytes) -> bytes:
     """The same with control characters, and what is no UTF-8, as ``\\x1b``: such text may come from anybody."""
     text = data.decode("utf-8", "backslashreplace").replace("\r\n", "\n")
     return text.translate(_SHOWN).encode()
+
+
+def one_line(text: str) -> str:
+    """The same for a name or a row, also in a pipe: with escapes for tabs and line breaks, too."""
+    return text if text.isprintable() else text.translate(_IN_ONE_LINE)
 
 
 def is_binary(data: bytes) -> bool:

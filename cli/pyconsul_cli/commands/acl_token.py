@@ -18,6 +18,7 @@ from pyconsul_cli.acl_flags import (
 )
 from pyconsul_cli.acl_text import TOKENS
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
+from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -159,7 +160,8 @@ def _expanded(token: dict[str, Any]) -> str:
     lines += _policies(token, policies, "")
     lines += ["Roles:\n"] if token.get("Roles") else []
     for role in (roles[link["ID"]] for link in token.get("Roles") or () if link["ID"] in roles):
-        lines.append(f"\tRole Name: {role['Name']}\n\t\tID: {role['ID']}\n\t\tDescription: {role['Description']}\n")
+        description = one_line(role["Description"])
+        lines.append(f"\tRole Name: {role['Name']}\n\t\tID: {role['ID']}\n\t\tDescription: {description}\n")
         lines += _policies(role, policies, "\t\t")
     lines.append(f"Where no rule says anything: {token.get('AgentACLDefaultPolicy', '')}\n")
     lines.append(f"While no server can be asked: {token.get('AgentACLDownPolicy', '')}\n")
@@ -175,7 +177,7 @@ def _policy(policy: dict[str, Any], indent: str) -> str:
     rules = "\n".join(f"{indent}\t\t{line}" for line in policy["Rules"].split("\n"))
     return (
         f"{indent}Policy Name: {policy['Name']}\n{indent}\tID: {policy['ID']}\n"
-        f"{indent}\tDescription: {policy['Description']}\n{indent}\tRules:\n{rules}\n\n"
+        f"{indent}\tDescription: {one_line(policy['Description'])}\n{indent}\tRules:\n{rules}\n\n"
     )
 
 

@@ -88,11 +88,14 @@ def state(context: Context) -> int:
     client = context.client()
     with failing("Error querying Autopilot state"):
         found = client.get("/v1/operator/autopilot/state").json_object()
-    context.out(to_json(found) if as_json else _state_text(found))
+    if as_json:
+        context.out(to_json(found))
+    else:
+        context.lines(_state_lines(found))
     return 0
 
 
-def _state_text(found: dict[str, Any]) -> str:
+def _state_lines(found: dict[str, Any]) -> list[str]:
     lines = [
         f"{'Healthy:':<30}{_bool(found.get('Healthy'))}",
         f"{'Failure Tolerance:':<30}{found.get('FailureTolerance', 0)}",
@@ -124,7 +127,7 @@ def _state_text(found: dict[str, Any]) -> str:
         if meta:
             lines.append("      Meta")
             lines += [f'         "{name}": "{value}"' for name, value in sorted(meta.items())]
-    return "\n".join([*lines, ""])
+    return [*lines, ""]
 
 
 COMMANDS = {

@@ -21,7 +21,10 @@ def datacenters(context: Context) -> int:
     client = context.client()
     with failing("Error listing datacenters"):
         names = client.get("/v1/catalog/datacenters").json_strings()
-    context.out(to_json(names) if as_json else "\n".join(names))
+    if as_json:
+        context.out(to_json(names))
+    else:
+        context.lines(names)
     return 0
 
 
@@ -88,7 +91,7 @@ def services(context: Context) -> int:
         table = tabs([(name, ",".join(sorted(tags))) for name, tags in sorted(found.items())])
         context.out(to_bytes(table).rstrip())
     else:
-        context.out("\n".join(sorted(found)))
+        context.lines(sorted(found))
     return 0
 
 

@@ -50,7 +50,7 @@ def list_names(context: Context) -> int:
         query = [("filter", expression)] if expression else []
         entries = context.client().get(f"{PATH}/{kind}", query).json_objects()
     for entry in entries:
-        context.out(str(entry.get("Name") or ONLY_NAMES.get(kind, "")))
+        context.lines([str(entry.get("Name") or ONLY_NAMES.get(kind, ""))])
     return 0
 
 

@@ -90,9 +90,9 @@ def _cure(client: Client, root: str, damages: list[Damage]) -> int:
 
 def _show(context: Context, damages: list[Damage]) -> None:
     for number, damage in enumerate(damages, 1):
-        context.out(f"\n{number}. {damage.what}\n   {damage.harm}")
+        context.lines(["", f"{number}. {damage.what}", f"   {damage.harm}"])
         for change in damage.changes:
-            context.out("\n".join(f"     {line}" for line in _lines(change)))
+            context.lines(f"     {line}" for line in _lines(change))
 
 
 def _lines(change: Change) -> list[str]:

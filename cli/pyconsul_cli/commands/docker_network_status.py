@@ -36,7 +36,7 @@ def status(context: Context) -> int:
         context.out("")
         context.table(networks)
     problems = [*_problems_here(context), *find_problems(view)]
-    context.out("\nAll is well" if not problems else "".join(f"\n- {problem}." for problem in problems))
+    context.lines(["", *([f"- {problem}." for problem in problems] or ["All is well"])])
     return PROBLEMS if problems else 0
 
 

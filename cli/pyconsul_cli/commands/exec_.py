@@ -9,6 +9,7 @@ from pyconsul.http_client.errors import ClientError
 from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.event import FILTER_FLAGS, read_filters
 from pyconsul_cli.output import to_json
+from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ class Job:
             self._renewed_at = time.monotonic()
 
     def _show(self, key: str) -> None:
-        node, _, kind = key.removeprefix(self.folder).partition("/")
+        node, _, kind = one_line(key.removeprefix(self.folder)).partition("/")
         if kind == "ack":
             self.acknowledged += 1
             if self.verbose:
@@ -78,7 +79,7 @@ class Job:
             code = value.decode("ascii", "replace").strip()
             self.exited += 1
             self.failed = self.failed or code != "0"
-            self.context.out(f"==> {node}: finished with exit code {code}")
+            self.context.out(f"==> {node}: finished with exit code {one_line(code)}")
 
 
 def run(context: Context) -> int:

@@ -84,7 +84,7 @@ def match(context: Context) -> int:
     with failing("Error matching the connection"):
         found = context.client().get(f"{PATH}/match", [("by", by), ("name", name)]).json_object()
     for rule in found.get(name) or []:
-        context.out(f"{rule['SourceName']} => {rule['DestinationName']} ({_action(rule)})")
+        context.lines([f"{rule['SourceName']} => {rule['DestinationName']} ({_action(rule)})"])
     return 0
 
 
@@ -99,7 +99,7 @@ def get(context: Context) -> int:
     rows += [(f"{field}:", rule[field]) for field in ("ID", "Description") if rule.get(field)]
     rows += [(f"Meta[{name}]:", value) for name, value in sorted((rule.get("Meta") or {}).items())]
     rows.append(("Created At:", _local_time(rule["CreatedAt"])))
-    context.out("\n".join(f"{label:<14}{value}" for label, value in rows))
+    context.lines(f"{label:<14}{value}" for label, value in rows)
     return 0
 
 

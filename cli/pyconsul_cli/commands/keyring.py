@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -97,7 +98,7 @@ def _pool_lines(pool: dict[str, Any], field: str) -> str:
         name += f" [{pool['Segment']}]"
     keys = pool.get(field) or {}
     lines = [f"  {key} [{count}/{pool.get('NumNodes', 0)}]" for key, count in keys.items()]
-    return "\n".join(["", f"{name}:", *lines])
+    return "\n".join(map(one_line, ["", f"{name}:", *lines]))
 
 
 COMMANDS = {

@@ -6,6 +6,7 @@ from base64 import b64decode
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.terminal import is_binary, one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def run(context: Context) -> int:
         context.write(b"\n".join(_detailed(context, entry) for entry in entries))
     elif recurse:
         for entry in entries:
-            context.write(to_bytes(f"{entry.get('Key', '')}:") + _shown(context, entry) + b"\n")
+            context.write(to_bytes(f"{_name(context, entry.get('Key', ''))}:") + _shown(context, entry) + b"\n")
     else:
         shown = _shown(context, entries[0])
         context.out(shown)
@@ -91,8 +92,13 @@ def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) ->
 
         context.out(to_json(names))
         return 0
-    context.write(to_bytes("".join(f"{name}\n" for name in names)))
+    context.write(to_bytes("".join(f"{_name(context, name)}\n" for name in names)))
     return 0
+
+
+def _name(context: Context, key: str) -> str:
+    """Scripts get it as it is."""
+    return one_line(key) if not key.isprintable() and context.io.stdout.isatty() else key
 
 
 def _shown(context: Context, entry: dict[str, Any]) -> bytes:
@@ -100,11 +106,8 @@ def _shown(context: Context, entry: dict[str, Any]) -> bytes:
     if context.flags.boolean("base64"):
         return to_bytes(entry.get("Value") or "")
     value = value_of(entry)
-    if context.io.stdout.isatty():
-        from pyconsul_cli.terminal import is_binary
-
-        if is_binary(value):
-            return to_bytes(f"(binary, {len(value):,} bytes)")
+    if context.io.stdout.isatty() and is_binary(value):
+        return to_bytes(f"(binary, {len(value):,} bytes)")
     return value
 
 
@@ -112,7 +115,7 @@ def _detailed(context: Context, entry: dict[str, Any]) -> bytes:
     lines = [
         ("CreateIndex", entry.get("CreateIndex", 0)),
         ("Flags", entry.get("Flags", 0)),
-        ("Key", entry.get("Key", "")),
+        ("Key", _name(context, entry.get("Key", ""))),
         ("LockIndex", entry.get("LockIndex", 0)),
         ("ModifyIndex", entry.get("ModifyIndex", 0)),
         ("Session", entry.get("Session") or "-"),

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from base64 import b64decode
+from contextlib import contextmanager
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
+from pyconsul.http_client.errors import StatusError
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.kv_get import one_key_argument
+from pyconsul_cli.terminal import is_binary, one_line, visible
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,6 +34,24 @@ def _key_and_query(context: Context) -> tuple[str, list[tuple[str, str]]]:
     return key, [("recurse", "")] if recurse or key.endswith("/") else []
 
 
+@contextmanager
+def _failing(prefix: str, key: str) -> Iterator[None]:
+    """As ``failing``, with the cause of a refusal that agents do not explain."""
+    with failing(prefix):
+        try:
+            yield
+        except StatusError as error:
+            if error.code != 400 or error.body or key.isprintable():
+                raise
+            from shlex import quote
+
+            start = key[: next(at for at, char in enumerate(key) if not char.isprintable())]
+            raise CommandError(
+                f"{prefix}: {one_line(key)} has an unprintable character, which agents refuse in a URL. To name all "
+                f"keys that begin like it: -recurse {quote(start)}"
+            ) from error
+
+
 # What happened
 
 
@@ -46,7 +67,7 @@ def history(context: Context) -> int:
 
         context.out(to_json(found))
     elif not found:
-        context.out(f"No changes of {key or 'any key'} are known")
+        context.out(f"No changes of {one_line(key) or 'any key'} are known")
     elif flags.boolean("diff"):
         context.write(b"\n".join(map(_with_difference, found)))
     else:
@@ -70,7 +91,7 @@ def _changes(context: Context, key: str, query: list[tuple[str, str]]) -> list[d
         part = [("limit", str(min(wanted - len(found), 1000) if wanted else 0))]
         if following:
             part.append(("before", following))
-        with failing(FAILED):
+        with _failing(FAILED, key):
             answer = client.get(f"/v1/history/{key}", [*query, *part]).json_object()
         found += answer["Changes"]
         following = answer["Next"]
@@ -80,10 +101,10 @@ def _changes(context: Context, key: str, query: list[tuple[str, str]]) -> list[d
 
 
 def _forget(context: Context, key: str, query: list[tuple[str, str]]) -> int:
-    what = f"all keys below {key}" if query and key else "all keys" if query else key
+    what = one_line(f"all keys below {key}" if query and key else "all keys" if query else key)
     if not context.flags.boolean("yes") and not context.agreed(f"This forgets all former values of {what}."):
         raise CommandError("Nothing was forgotten.")
-    with failing(f"Error! Did not forget {what}"):
+    with _failing(f"Error! Did not forget {what}", key):
         context.client().delete(f"/v1/history/{key}", query)
     context.out(f"Forgotten: the former values of {what}")
     context.hint(STILL_ON_DISK)
@@ -123,15 +144,13 @@ def _bytes(known: dict[str, Any]) -> str:
 
 
 def _with_difference(change: dict[str, Any]) -> bytes:
-    head = f"{change['Key']}  {_time(change)}  index {change['Index']}  by {_by(change)}: {_what(change)}\n"
-    return to_bytes(head) + b"".join(_difference(change["Before"], change["After"]))
+    head = f"{change['Key']}  {_time(change)}  index {change['Index']}  by {_by(change)}: {_what(change)}"
+    return to_bytes(f"{one_line(head)}\n") + visible(b"".join(_difference(change["Before"], change["After"])))
 
 
 def _difference(before: dict[str, Any] | None, after: dict[str, Any] | None) -> Iterator[bytes]:
     """The lines that differ, with three lines around them."""
     from difflib import unified_diff
-
-    from pyconsul_cli.terminal import is_binary
 
     values = []
     for known in (before, after):
@@ -155,13 +174,13 @@ def undo(context: Context) -> int:
     if to := context.flags.string("to"):
         query = [*query, ("to", to)]
     client = context.client()
-    with failing(FAILED):
+    with _failing(FAILED, key):
         plan = client.get(f"/v1/undo/{key}", [*query, ("facts", "")]).json_object()
     changes, left = plan["Changes"], plan["Left"]
     for each in changes:
-        context.out(f"{_undone(each)}  {each['Key']}")
+        context.lines([f"{_undone(each)}  {each['Key']}"])
     for each in left:
-        context.err(f"Left as it is: {each['Key']}: {each['Why']}")
+        context.err(f"Left as it is: {one_line(each['Key'])}: {each['Why']}")
     if left and not changes:
         raise CommandError("Error! Nothing can be brought back")
     if not changes:

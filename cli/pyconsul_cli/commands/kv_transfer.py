@@ -80,7 +80,7 @@ def import_(context: Context) -> int:
         for done, (key, entry) in enumerate(written, 1):
             with failing(f"Error! Failed writing data for key {key}"):
                 client.put(path_to_write(key), entry.query, entry.value)
-            context.out(f"Imported: {key}")
+            context.lines([f"Imported: {key}"])
             if not context.io.stdout.isatty():  # there the list of keys shows it
                 progress(f"{done} of {len(entries)} keys")
     return 0

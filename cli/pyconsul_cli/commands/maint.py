@@ -47,9 +47,9 @@ def _show(context: Context, client: Client) -> int:
     for check in checks.values():
         identity, reason = str(check.get("CheckID", "")), check.get("Notes", "")
         if identity == NODE_CHECK:
-            context.out(f"Node:\n  Name:   {config.get('NodeName', '')}\n  Reason: {reason}\n")
+            context.lines(["Node:", f"  Name:   {config.get('NodeName', '')}", f"  Reason: {reason}", ""])
         elif identity.startswith(SERVICE_CHECK):
-            context.out(f"Service:\n  ID:     {check.get('ServiceID', '')}\n  Reason: {reason}\n")
+            context.lines(["Service:", f"  ID:     {check.get('ServiceID', '')}", f"  Reason: {reason}", ""])
     return 0
 
 

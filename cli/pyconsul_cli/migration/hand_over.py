@@ -29,6 +29,7 @@ from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.migration.beforehand import LEFT, Cluster, demand, look, what_would_stop
 from pyconsul_cli.progress import Progress
 from pyconsul_cli.scratch import scratch_file
+from pyconsul_cli.terminal import one_line
 
 EVERY_S = 0.05
 NOTICE_S = 30.0
@@ -69,8 +70,7 @@ def _tell(context: Context, old: Cluster, new: Cluster, stops: Sequence[str]) ->
         context.out(f"{word}: {cluster.url}, {len(cluster.servers):,} servers, {len(cluster.agents):,} client agents")
     if stops:
         context.out("This will not work afterwards:")
-        for line in stops[:NAMED_MAX]:
-            context.out(f"  {line}")
+        context.lines(f"  {line}" for line in stops[:NAMED_MAX])
         if len(stops) > NAMED_MAX:
             context.out(f"  and {len(stops) - NAMED_MAX:,} more")
 
@@ -93,7 +93,7 @@ class _Move:
             self._rehearse()
             for other in others:
                 self._dismiss(other)
-            self._context.out(f"{name} leaves. Nobody can write until the agents have moved.")
+            self._context.out(f"{one_line(name)} leaves. Nobody can write until the agents have moved.")
             leaving = _Leaving(self._old.settings)
             begun = self._copy(leaving)
         except (ClientError, CommandError, KeyboardInterrupt):
@@ -148,7 +148,7 @@ class _Move:
     def _dismiss(self, name: str) -> None:
         """Lets a server leave. Returns when the others go on without it."""
         self._left.append(name)
-        self._context.out(f"{name} leaves. The others go on.")
+        self._context.out(f"{one_line(name)} leaves. The others go on.")
         leaving = _Leaving(_at(self._old.settings, self._cluster.servers[name][0]))
         asked = False
 
@@ -314,4 +314,5 @@ def _until(condition: Callable[[], bool]) -> None:
 
 
 def _names(names: Sequence[str]) -> str:
-    return ", ".join(names[:NAMED_MAX]) + (f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else "")
+    more = f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
+    return one_line(", ".join(names[:NAMED_MAX])) + more

@@ -57,7 +57,7 @@ def _tell(context: Context, plan: Plan, source_url: str, target_url: str, sessio
 
 def _name(context: Context, keys: list[str]) -> None:
     for key in keys[:NAMED_MAX]:
-        context.out(f"  {key}")
+        context.lines([f"  {key}"])
     if len(keys) > NAMED_MAX:
         context.out(f"  and {len(keys) - NAMED_MAX:,} more")
 
