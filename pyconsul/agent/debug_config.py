@@ -6,9 +6,8 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.agent.debug_definitions import shown_check, shown_service, shown_watch, without_secrets
+from pyconsul.agent.debug_definitions import shown_check, shown_service, shown_watch
 from pyconsul.agent.debug_unserved import (
-    HIDDEN,
     UNLIMITED,
     UNSERVED,
     UNSERVED_CLOUD,
@@ -20,6 +19,7 @@ from pyconsul.agent.settings import first_entries
 from pyconsul.api.mesh.config_kinds import shown as shown_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
+from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets
 from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.authority import normal_names
 from pyconsul.config.introductions import method_config
@@ -32,19 +32,21 @@ from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 def debug_config(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
     """The configuration as a JSON object."""
     shown: dict[str, Any] = free(
-        {
-            **UNSERVED,
-            **_agent(config, node_id),
-            **_access(config),
-            **_addresses(config),
-            **_definitions(config),
-            **_dns(config),
-            **_gossip(config),
-            **_http(config),
-            **_servers(config),
-            "Telemetry": _telemetry(config),
-            "TLS": _tls(config),
-        }
+        redact_all(
+            {
+                **UNSERVED,
+                **_agent(config, node_id),
+                **_access(config),
+                **_addresses(config),
+                **_definitions(config),
+                **_dns(config),
+                **_gossip(config),
+                **_http(config),
+                **_servers(config),
+                "Telemetry": _telemetry(config),
+                "TLS": _tls(config),
+            }
+        )
     )
     return shown
 

@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 from pyconsul.agent.configured import given_check, given_service
-from pyconsul.agent.debug_unserved import HIDDEN
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.fields import Field, Kind
 from pyconsul.codec.record_fields import AGENT_CHECK, AGENT_SERVICE
-
-_WORDS = "key|token|secret|passw"
-_SECRET = re.compile(rf"{_WORDS}|^(?:headers?|body)$", re.IGNORECASE)
-"""Names of secrets, and what requests have them in."""
-_ASSIGNED = re.compile(rf"((?:{_WORDS})[^\s=:]*(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*\"|\S)*", re.IGNORECASE)
-"""``secret_access_key=…`` in a text, as cloud providers, commands and URLs have it, or ``X-Consul-Token: …``."""
-_LOGIN = re.compile(r"(?<=://)[^\s/@]+(?=@)")
+from pyconsul.codec.redact import HIDDEN, without_secrets
 
 _EMPTY: Mapping[str, Any] = {"string": "", "boolean": False, "integer": 0, "array": [], "object": {}}
 _ALWAYS: Mapping[str, Any] = {"EnterpriseMeta": {}, "Token": HIDDEN}
@@ -25,18 +17,6 @@ _NULL = ("Connect", "Locality", "Proxy")
 """Shown as null where they are not given."""
 _NOT_SHOWN = (("Args", "script_args"), ("Namespace", ""), ("ServiceID", ""))
 """Names and attributes of fields that are only read."""
-
-
-def without_secrets(value: Any, name: str = "") -> Any:
-    """The same with "hidden" in place of all below a name that tells of secrets, and of passwords within texts."""
-    is_secret = _SECRET.search(name)
-    if isinstance(value, Mapping):
-        return {each: without_secrets(item, name if is_secret else each) for each, item in value.items()}
-    if isinstance(value, (list, tuple)):
-        return [without_secrets(item, name) for item in value]
-    if is_secret and value:
-        return HIDDEN
-    return _LOGIN.sub(HIDDEN, _ASSIGNED.sub(rf"\1{HIDDEN}", value)) if value and isinstance(value, str) else value
 
 
 def shown_watch(watch: Mapping[str, Any]) -> dict[str, Any]:

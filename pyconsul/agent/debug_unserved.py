@@ -6,8 +6,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-HIDDEN = "hidden"
-"""In place of a secret, whether there is one or not."""
+from pyconsul.codec.redact import HIDDEN
 
 UNLIMITED = sys.float_info.max
 """JSON has no infinity."""

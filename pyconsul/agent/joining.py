@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any
 
@@ -43,11 +44,12 @@ async def join_once(pool: GossipPool, address: str) -> list[str]:
     return name_taken(pool)
 
 
-def check_retry_addresses(addresses: Sequence[str]) -> None:
-    """Raises ConfigError for ``provider=…`` addresses: cloud discovery is not supported."""
-    for address in addresses:
-        if "provider=" in address:
-            raise ConfigError(f"-retry-join: {address!r}: cloud auto-join is not supported; use addresses")
+def check_retry_addresses(config: JoinConfig) -> None:
+    """Raises ConfigError for ``provider=…`` addresses. It names the provider alone: the rest may hold credentials."""
+    for flag, addresses in (("-retry-join", config.retry), ("-retry-join-wan", config.retry_wan)):
+        for address in addresses:
+            if provider := re.search(r"provider=\"?[\w-]*\"?", address):
+                raise ConfigError(f"{flag}: {provider[0]!r}: cloud auto-join is not supported; use addresses")
 
 
 def has_company(pool: GossipPool) -> bool:

@@ -18,6 +18,7 @@ from pyconsul.agent.listening import socket_owner
 from pyconsul.agent.node_id import check_node_id
 from pyconsul.agent.settings import first_entries
 from pyconsul.agent.watch_plans import plans_of
+from pyconsul.codec.redact import redacted_errors
 from pyconsul.config.checks import check_protection, check_setup, check_start
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, StorageError
@@ -32,14 +33,16 @@ NEEDS_FLAG = (
 )
 
 
+@redacted_errors()
 def check_before_banner(config: RuntimeConfig) -> None:
     """What an agent says in one line, and nothing else. Raises ConfigError."""
     for _ in first_entries(config):
         pass
     refuse_wrong_definitions(config)
-    check_retry_addresses([*config.join.retry, *config.join.retry_wan])
+    check_retry_addresses(config.join)
 
 
+@redacted_errors()
 def check_after_banner(config: RuntimeConfig) -> None:
     """What an agent logs as ``Error starting agent``. Raises ConfigError."""
     check_start(config)

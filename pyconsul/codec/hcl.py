@@ -16,6 +16,7 @@ import msgspec
 
 from pyconsul.codec.hcl_json import parse_hcl_json
 from pyconsul.codec.hcl_values import Blocks, put_item
+from pyconsul.codec.redact import HIDDEN, is_secret
 from pyconsul.codec.text import MARK, describe
 from pyconsul.errors import ConfigError
 
@@ -237,6 +238,10 @@ class _Parser:
         self._scanner = scanner
         self._token = scanner.next()
         self._depth = 0
+        self._path: list[str] = []  # the keys around the token, without labels
+
+    def _is_secret(self, *keys: str) -> bool:
+        return is_secret(".".join([*self._path, *keys]))
 
     def _advance(self) -> _Token:
         """Moves on to the next token and returns the current one."""
@@ -254,7 +259,9 @@ class _Parser:
             if self._token.kind == "EOF":
                 _fail(self._token.line, self._token.column + 1, "object expected closing RBRACE got: EOF")
             keys = self._keys()
+            self._path.append(keys[0])
             value = self._value()
+            self._path.pop()
             for key in reversed(keys[1:]):  # labels of a block are objects around it
                 value = Blocks([{key: value}])
             put_item(items, keys[0], value)
@@ -286,6 +293,8 @@ class _Parser:
             elif token.kind == "LBRACE":
                 return keys
             else:
+                if self._is_secret(keys[0]):
+                    written = [written[0], HIDDEN] if len(keys) > 1 else [HIDDEN] if self._is_secret() else written
                 expected = f"key '{' '.join(written)}' expected start of object ('{{') or assignment ('=')"
                 _fail(token.line, token.column, expected)
 
@@ -298,7 +307,8 @@ class _Parser:
             raise ConfigError("EOF token found")
         if token.kind not in ("LBRACE", "LBRACK"):
             remedy = _IN_QUOTES if token.kind == "IDENT" else ""
-            _fail(token.line, token.column, f"Unknown token: {token.position} {token.kind} {token.text}{remedy}")
+            text = HIDDEN if token.kind == "IDENT" and self._is_secret() else token.text
+            _fail(token.line, token.column, f"Unknown token: {token.position} {token.kind} {text}{remedy}")
         self._depth += 1
         if self._depth > DEPTH_MAX:
             _fail(token.line, token.column, f"more than {DEPTH_MAX} objects and lists inside one another")

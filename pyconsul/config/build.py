@@ -15,6 +15,7 @@ import msgspec
 from pyconsul.codec.config_fields import without_unit
 from pyconsul.codec.dns_label import undiscoverable
 from pyconsul.codec.quote import quote
+from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config import checks as checks
 from pyconsul.config.addresses import ListenAddress, Network, is_any
 from pyconsul.config.authority import check_config
@@ -96,6 +97,7 @@ class _Builder:
         self._warnings = list(sources.warnings)
         self._values = Values(sources.tree, network)
 
+    @redacted_errors()
     def build(self) -> RuntimeConfig:
         values, dev = self._values, self._sources.dev
         ports = self._ports()
@@ -204,7 +206,8 @@ class _Builder:
             )
         limits, warnings = checks.fitting(config.limits)
         self._warnings += warnings
-        return msgspec.structs.replace(config, limits=limits, encrypt_key=key, warnings=tuple(self._warnings))
+        told = tuple(map(redact, self._warnings))
+        return msgspec.structs.replace(config, limits=limits, encrypt_key=key, warnings=told)
 
     def _node_name(self) -> str:
         return (self._values.text("node_name") or self._hostname()).strip()

@@ -13,6 +13,7 @@ import msgspec
 
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.quote import quote
+from pyconsul.codec.redact import redacted_errors
 from pyconsul.config.addresses import ListenAddress, is_any
 from pyconsul.config.runtime_config import Limits, Ports, RuntimeConfig
 from pyconsul.config.sources import is_there
@@ -181,6 +182,7 @@ def check_ui(config: RuntimeConfig) -> None:
         )
 
 
+@redacted_errors()
 def check_setup(config: RuntimeConfig) -> None:
     """Checks log level, TLS and what is in the data directory."""
     if config.log.level.upper() not in LOG_LEVELS:

@@ -12,6 +12,7 @@ import msgspec
 
 from pyconsul.codec.go_numbers import WHOLE_MAX
 from pyconsul.codec.hcl_values import Blocks, Repeated, opened
+from pyconsul.codec.redact import HIDDEN, is_secret, without_secrets
 from pyconsul.errors import ConfigError
 
 STRING = "string"
@@ -257,7 +258,8 @@ def _scalar(kind: str, value: object, name: str) -> str | bool | int | float:
         if kind == FLOAT:
             return float(value)
     expected = STRING if kind == DURATION else kind
-    told = f"'{name}' expected type '{expected}', got unconvertible type '{_go_type(value)}', value: '{go_text(value)}'"
+    shown = HIDDEN if is_secret(name) else go_text(without_secrets(value))
+    told = f"'{name}' expected type '{expected}', got unconvertible type '{_go_type(value)}', value: '{shown}'"
     remedy = _remedy(kind, value)
     raise _WrongType(told + (f"\n\t{remedy}" if remedy else ""))
 

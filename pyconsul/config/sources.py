@@ -11,6 +11,7 @@ import msgspec
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.json_text import parse_json_object
 from pyconsul.codec.quote import visible
+from pyconsul.codec.redact import redact_all, redacted_errors
 from pyconsul.config.deprecated import modernize
 from pyconsul.config.flags import AGENT_FLAGS, OLD_FLAGS, config_of_flags
 from pyconsul.config.keys import CONFIG, ENTERPRISE_KEYS, TLS_PARTS
@@ -89,13 +90,14 @@ def _single_definitions(tree: Tree) -> Tree:
     return result
 
 
+@redacted_errors()
 def from_command_line(argv: Sequence[str]) -> Sources:
     """All sources named by the arguments of ``agent``. Raises FlagError, or ConfigError for the first invalid
     source.
     """
     parsed = AGENT_FLAGS.parse(argv)
     if parsed.args:
-        raise ConfigError(f"Unexpected extra arguments: [{' '.join(parsed.args)}]")
+        raise ConfigError(f"Unexpected extra arguments: [{' '.join(redact_all(parsed.args))}]")
     sources = Sources(dev=parsed.boolean("dev"))
     sources.warnings += [
         f"The flag '-{old}' is deprecated. Use the '-{new}' flag instead."
@@ -122,6 +124,7 @@ def files_of(argv: Sequence[str]) -> list[str]:
     return [name for path in paths for name in (_in_folder(path, []) if Path(path).is_dir() else [path])]
 
 
+@redacted_errors()
 def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
     """The sources for ``pyconsul validate``. Raises ConfigError."""
     sources = Sources()

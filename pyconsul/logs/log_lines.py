@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from pyconsul.codec.quote import escaped
+from pyconsul.codec.redact import redact, redact_all
 from pyconsul.codec.utf8 import valid_text
 
 TRACE = 5
@@ -55,9 +56,9 @@ def text_line(record: logging.LogRecord) -> str:
     stamp = f"{when:%Y-%m-%dT%H:%M:%S}.{when.microsecond // 1000:03d}{'Z' if zone == '+0000' else zone}"
     level = f"[{level_name(record.levelno)}]"
     pairs = "".join(_pair(name, _text(value)) for name, value in _pairs(record).items())
-    line = f"{stamp} {level:<7} {record.name}: {_indented(record.getMessage())}{':' if pairs else ''}{pairs}"
+    line = f"{stamp} {level:<7} {record.name}: {_indented(_message(record))}{':' if pairs else ''}{pairs}"
     if record.exc_info and record.exc_info[0]:
-        return f"{line}{_CONTINUED}{_indented(_traceback(record.exc_info))}"
+        return f"{line}{_CONTINUED}{_indented(redact(_traceback(record.exc_info)))}"
     return line
 
 
@@ -66,24 +67,29 @@ def json_line(record: logging.LogRecord) -> str:
     when = datetime.fromtimestamp(record.created).astimezone()
     zone = when.strftime("%z")
     zone = "Z" if zone == "+0000" else f"{zone[:3]}:{zone[3:]}"
-    fields: dict[str, object] = {name: _plain(value) for name, value in _pairs(record).items()}
+    fields = dict(_pairs(record))
     fields |= {
         "@level": level_name(record.levelno).lower(),
-        "@message": record.getMessage(),
+        "@message": _message(record),
         "@module": record.name,
         "@timestamp": f"{when:%Y-%m-%dT%H:%M:%S}.{when.microsecond:06d}{zone}",
     }
     if record.exc_info and record.exc_info[0]:
-        fields["stacktrace"] = _traceback(record.exc_info)
+        fields["stacktrace"] = redact(_traceback(record.exc_info))
     line = json.dumps(fields, sort_keys=True, ensure_ascii=False, separators=(",", ":")).translate(_HTML)
     if line.isprintable():
         return line
     return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in valid_text(line))
 
 
+def _message(record: logging.LogRecord) -> str:
+    return redact(record.getMessage())
+
+
 def _pairs(record: logging.LogRecord) -> Mapping[str, object]:
+    """With values as JSON has them, and without secrets."""
     pairs = getattr(record, "pairs", None)
-    return pairs if isinstance(pairs, Mapping) else {}
+    return {name: redact_all(_plain(value)) for name, value in pairs.items()} if isinstance(pairs, Mapping) else {}
 
 
 def _indented(text: str) -> str:

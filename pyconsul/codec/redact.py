@@ -1,0 +1,85 @@
+"""Hides the secrets of a configuration wherever it is repeated: in errors, in the log, in ``agent/self``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from pyconsul.errors import ConfigError
+
+HIDDEN = "hidden"
+
+_SECRET_PATH = re.compile(r"(?:^encrypt|tokens?|secret(?:_?id)?|password|private_?key|headers?|body)(?:$|[.\[])", re.I)
+_SECRET_FLAG = re.compile(r"--?(?:encrypt|hcl|[\w-]*(?:token|secret|password))", re.I)
+
+_WORDS = "key|token|secret|passw"
+_SECRET_NAME = re.compile(rf"{_WORDS}|^(?:encrypt|headers?|body)$", re.I)
+"""Names of secrets, and what requests have them in."""
+_AFTER_NAME = re.compile(rf"((?:{_WORDS})[^\s=:]*(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*\"|\S)*", re.I)
+"""As ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for sentences."""
+
+# Users' texts come here through the log: all repetitions that may fail are bounded, to keep the time linear.
+_NAME = r"(?:(?:token|secret|passw|[_-]key|apikey)[\w.-]{0,40}(?<!file)|\bencrypt|(?<=[?&])key)=(?!<hidden>|true|false)"
+_QUOTED = r"""\\".{0,500}?(?<!\\)\\"|"(?:\\.|[^"\\]){0,500}"|'[^']{0,500}'"""
+_IN_TEXTS = tuple(
+    re.compile(pattern, re.I | re.S)
+    for pattern in (
+        r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----).*?(?=-----END|\Z)",
+        r"(://)(?:[^\s/@:]{0,100}:(?!\d+(?:/|\s))[^\s]{0,200}|[^\s/]{1,500})(?=@)",  # the login of a URL
+        r"(\w:)[^\s/@:]{1,200}(?=@\w)",  # the same without a scheme
+        rf"([?&][\w.-]{{0,40}}?{_NAME})[^\s&\"']+",  # in a query
+        rf"({_NAME})(?!{HIDDEN}&)(?:{_QUOTED}|\S+?(?=[\"':,\])]{{0,4}}(?:\s|\Z)))",  # as in a join string
+        r"((?<![\w+/]))(?:[a-z0-9+/]{22}==|[a-z0-9+/]{43}=)(?![\w=])",  # a gossip key
+    )
+)
+
+
+def redact(text: str) -> str:
+    """The text with "hidden" for logins in URLs, private keys, gossip keys and values as in ``api_token=…``."""
+    if "=" in text or "@" in text or "-----" in text:
+        for pattern in _IN_TEXTS:
+            text = pattern.sub(rf"\1{HIDDEN}", text)
+    return text
+
+
+def redact_all(value: Any) -> Any:
+    """The same for all texts in a value. A list may be a command line: what follows ``-token`` is hidden, too."""
+    if isinstance(value, Mapping):
+        return {name: redact_all(item) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [HIDDEN if _follows_flag(value, at) else redact_all(item) for at, item in enumerate(value)]
+    return redact(value) if isinstance(value, str) else value
+
+
+def _follows_flag(words: Sequence[object], at: int) -> bool:
+    before = words[at - 1] if at else None
+    return isinstance(before, str) and _SECRET_FLAG.fullmatch(before) is not None
+
+
+@contextmanager
+def redacted_errors() -> Iterator[None]:
+    """Takes the secrets out of the text of a ConfigError on its way out."""
+    try:
+        yield
+    except ConfigError as error:
+        error.args = (redact(str(error)),)
+        raise
+
+
+def is_secret(path: str) -> bool:
+    """Whether a configuration holds a secret at such a place as ``acl.tokens.agent``."""
+    return _SECRET_PATH.search(path) is not None
+
+
+def without_secrets(value: Any, name: str = "") -> Any:
+    """For free-form values, where too much is better than too little: hides all below a name that tells of secrets."""
+    is_below = _SECRET_NAME.search(name)
+    if isinstance(value, Mapping):
+        return {each: without_secrets(item, name if is_below else each) for each, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [without_secrets(item, name) for item in value]
+    if is_below and value:
+        return HIDDEN
+    return redact(_AFTER_NAME.sub(rf"\1{HIDDEN}", value)) if isinstance(value, str) else value

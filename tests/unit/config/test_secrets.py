@@ -1,0 +1,125 @@
+"""What is said about a configuration does not repeat its secrets."""
+
+import json
+import logging
+from pathlib import Path
+
+import pytest
+
+from pyconsul.agent.debug_config import debug_config
+from pyconsul.agent.start_rules import check_all
+from pyconsul.codec.redact import redact
+from pyconsul.config.build import load
+from pyconsul.errors import ConfigError
+from pyconsul.logs.log_lines import json_line, text_line
+
+SECRET = "s3cr3t"
+GOSSIP_KEY = f"{SECRET}{'A' * 37}="
+PEM = f"-----BEGIN EC PRIVATE KEY-----\\nAAAA\\n{SECRET}\\n-----END EC PRIVATE KEY-----"
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def configuration(*words):
+    return load(["-data-dir=d", "-bind=127.0.0.1", *words])
+
+
+def refusal(*words):
+    with pytest.raises(ConfigError) as caught:
+        check_all(configuration(*words))
+    return str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ('retry_join = ["provider=aws secret_access_key=SECRET"]', "-retry-join: 'provider=aws': cloud auto-join"),
+        ('retry_join_wan = ["anything=SECRET provider=os"]', "-retry-join-wan: 'provider=os': cloud auto-join"),
+        (r'retry_join = ["provider=os password=\"a SECRET\" a={{ b }}"]', "retry_join: error parsing"),
+        ('retry_join = [["provider=linode api_token=SECRET", "a"]]', "'retry_join[0]' expected type"),
+        ('retry_join "provider=aws secret_access_key=SECRET"', "expected start of object"),
+        ('encrypt = ["SECRET", "SECRET"]', "'encrypt' expected type 'string'"),
+        ("encrypt = SECRET", "At 1:11: Unknown token"),
+        ('encrypt "SECRET"', "key 'encrypt hidden' expected"),
+        ('encrypt = "SECRET"', "illegal base64"),
+        ("acl { tokens { agent = SECRET } }", "texts stand in double quotes"),
+        ('acl { tokens { agent "SECRET" } }', "key 'agent hidden' expected"),
+        ('acl { tokens { "SECRET" } }', "key 'hidden' expected"),
+        ('acl { tokens { default { a = "SECRET" } } }', "'acl.tokens.default' expected type"),
+        ('acl { enabled { tokens { agent = "SECRET" } } }', "'acl.enabled' expected type"),
+        ('acl_master_token = ["SECRET", "a"]', "'acl_master_token' expected type"),
+        ('service { name = "a" token = ["SECRET", "a"] }', "'service.token' expected type"),
+        ('check { header { Authorization = [["SECRET"]] } }', "'check.header[Authorization][0]' expected"),
+        ('client_addr = "me:SECRET@a"', "invalid ip address: me:hidden@a"),
+        (f'tls {{ defaults {{ cert_file = "a.hcl" key_file = "{PEM}" }} }}', "Failed to load cert/key pair"),
+    ],
+)
+def test_refused_values(text, said):
+    Path("a.hcl").write_text(text.replace("SECRET", SECRET))
+    found = refusal("-config-file=a.hcl")
+    assert said in found and SECRET not in found
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["-retry-join", "provider=aws", f"secret_access_key={SECRET}"],
+        ["oops", "-encrypt", SECRET],
+        ["oops", f"-encrypt={SECRET}"],
+        ["oops", "-hcl", f'acl {{ tokens {{ agent = "{SECRET}" }} }}'],
+        ["-encrypt=", GOSSIP_KEY],
+        [f"---encrypt={SECRET}"],
+    ],
+)
+def test_refused_command_lines(words):
+    found = refusal(*words)
+    assert "hidden" in found and SECRET not in found
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("http://me:p@s/s@host/a", "http://hidden@host/a"),
+        ("https://bearer@host", "https://hidden@host"),
+        ("http://host/?a=b&api_key=c&d=e", "http://host/?a=b&api_key=hidden&d=e"),
+        ("lookup 'a=b access_key_id=c&d': no such host", "lookup 'a=b access_key_id=hidden': no such host"),
+        ('password="a \\" b" c=d', "password=hidden c=d"),
+    ],
+)
+def test_what_is_hidden(text, shown):
+    assert redact(text) == shown
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Invalid key: key size must be 16, 24 or 32 bytes",
+        "http://host:8500/v1/kv/me@home?keys=&token=<hidden>",
+        "-token-file=a enable_token_replication=true",
+    ],
+)
+def test_what_is_not(text):
+    assert redact(text) == text
+
+
+@pytest.mark.parametrize("line_of", [text_line, json_line])
+def test_the_log(line_of):
+    url = f"http://me:{SECRET}@a/?token={SECRET}"
+    record = logging.makeLogRecord({"msg": url, "levelno": 20, "pairs": {"a": url, "b": ["run", "-token", SECRET]}})
+    assert "hidden" in line_of(record) and SECRET not in line_of(record)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'auto_config { authorization { static { jwks_url = "https://me:SECRET@a/" } } }',
+        'telemetry { statsd_address = "me:SECRET@a:1" }',
+        'watches { type = "nodes" args = ["run", "-token", "SECRET"] }',
+    ],
+)
+def test_agent_self(text):
+    shown = debug_config(configuration("-hcl", text.replace("SECRET", SECRET)), "id")
+    assert SECRET not in json.dumps(shown)
