@@ -7,6 +7,7 @@ from pyconsul.errors import ConfigError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from os import PathLike
 
 
@@ -19,10 +20,13 @@ def read_data(path: str | PathLike[str], limit: int = -1) -> bytes:
     return data
 
 
-def read_text(path: str | PathLike[str], limit: int = -1) -> str:
-    """The text of a file. Raises OSError, and ConfigError that names file, line and column of what is no text."""
+def read_text(path: str | PathLike[str], limit: int = -1, mend: Callable[[str], str] | None = None) -> str:
+    """The text of a file. Raises OSError, and ConfigError that names file, line and column of what is no text.
+
+    ``mend``: see ``text_of``.
+    """
     data = read_data(path, limit)
     try:
-        return text_of(data)
+        return text_of(data, mend)
     except ConfigError as error:
         raise ConfigError(f"failed to parse {path}: {error}") from error

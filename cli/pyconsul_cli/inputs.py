@@ -8,6 +8,7 @@ from pyconsul_cli.command import CommandError, Context, failing, to_bytes
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
 
 
@@ -25,17 +26,17 @@ def read_data(context: Context, argument: str, prefix: str) -> bytes:
     return to_bytes(argument)
 
 
-def read_text(context: Context, argument: str, prefix: str) -> str:
+def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str], str] | None = None) -> str:
     """The same for what must be a text: in any encoding that ``codec.text`` knows, with plain line ends.
 
-    Raises CommandError, for what is no text with file, line and column.
+    Raises CommandError, for what is no text with file, line and column. ``mend``: see ``text_of``.
     """
     from pyconsul.codec.text import text_of
     from pyconsul.errors import ConfigError
 
     data = read_data(context, argument, prefix)
     try:
-        return text_of(data)
+        return text_of(data, mend)
     except ConfigError as error:
         source = "failed to parse standard input: " if argument == "-" else ""
         if argument.startswith("@"):

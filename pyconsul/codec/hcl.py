@@ -10,6 +10,8 @@ The result consists of str, int, float, bool, list, dict and ``Blocks``. The val
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import NoReturn
 
 import msgspec
@@ -18,6 +20,7 @@ from pyconsul.codec.hcl_json import parse_hcl_json
 from pyconsul.codec.hcl_values import Blocks, put_item
 from pyconsul.codec.redact import HIDDEN, is_secret
 from pyconsul.codec.text import MARK, describe
+from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import ConfigError
 
 DEPTH_MAX = 100
@@ -55,6 +58,17 @@ def parse_hcl(text: str, *, drops: bool = False) -> dict[str, object]:
     return _Parser(_Scanner(text)).document()
 
 
+def mend_comments(text: str) -> str:
+    """For ``text_of``: a comment may be in any encoding. What is no UTF-8 in it becomes U+FFFD."""
+    parts: list[str] = []
+    done = 0
+    with suppress(ConfigError):  # the rest stays as it is, for the reader or the parser to refuse
+        for begin, end in _Scanner(text).gaps():
+            parts += text[done:begin], valid_text(text[begin:end])
+            done = end
+    return "".join(parts) + text[done:]
+
+
 def _fail(line: int, column: int, reason: str) -> NoReturn:
     raise ConfigError(f"At {line}:{column}: {reason}")
 
@@ -70,6 +84,14 @@ class _Scanner:
 
     def _position(self, at: int) -> tuple[int, int]:
         return self._line, at - self._line_start + 1
+
+    def gaps(self) -> Iterator[tuple[int, int]]:
+        """Where the whitespace and the comments between the tokens begin and end."""
+        while self._at < len(self._text):
+            begin = self._at
+            self._skip()
+            yield begin, self._at
+            self.next()
 
     def next(self) -> _Token:
         self._skip()

@@ -15,6 +15,10 @@ from __future__ import annotations
 
 from pyconsul.errors import ConfigError
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 MARK = "\ufeff"
 """The byte order mark. Files that were joined have it in their middle, too."""
 _ENCODINGS = (
@@ -27,15 +31,18 @@ _ENCODINGS = (
 """By their byte order marks."""
 
 
-def text_of(data: bytes) -> str:
+def text_of(data: bytes, mend: Callable[[str], str] | None = None) -> str:
     """The text, without byte order marks at the beginning of lines. All lines end with ``\\n``.
 
     Raises ConfigError for what is neither UTF-8 nor marked as UTF-16 or UTF-32: ``At 2:12: illegal UTF-8 encoding …``.
+    ``mend`` gets such a text first, with surrogates for the bad bytes, and replaces those that do not matter.
     """
     encoding = _encoding(data)
     try:
         text = _plain(data.decode(encoding))
     except UnicodeDecodeError as error:
+        if mend is not None and encoding == "utf-8":
+            return text_of(mend(_plain(data.decode(encoding, "surrogateescape"))).encode(encoding, "surrogateescape"))
         before = _plain(data[: error.start].decode(encoding))
         name = encoding[:6].rstrip("-").upper()
         bad = f"illegal {name} encoding (byte 0x{data[error.start]:02x})"

@@ -6,7 +6,7 @@ only what was set. ``merge`` combines two of them. The keys themselves are decla
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sized
 
 import msgspec
 
@@ -220,6 +220,37 @@ def _add(schema: Schema, tree: Tree, name: str, value: Value) -> None:
         tree |= merge(schema, {name: tree[name]}, {name: value})
 
 
+def repeated_keys(schema: Schema, value: object, path: str = "") -> Iterator[str]:
+    """A warning for each key that an object of JSON has several times, unless only the last counts, as for Consul."""
+    if isinstance(value, list):
+        for at, item in enumerate(value):
+            yield from repeated_keys(schema, item, path if isinstance(value, Repeated) else f"{path}[{at}]")
+    for written, item in value.items() if isinstance(value, dict) else ():
+        name = f"{path}.{written}" if path else written
+        key = schema.find(written)
+        if key is None:
+            continue
+        if isinstance(item, Repeated) and (meaning := _meaning(key, item)):
+            yield f"'{name}' is there {_times(item)}: {meaning} (for Consul, only the last counts)"
+        if key.kind in (OBJECT, OBJECTS, SERVICE):
+            yield from repeated_keys(schema.child(key.name), item, name)
+
+
+def _meaning(key: Key, values: Repeated) -> str:
+    """What ``_add`` makes of them; empty if it is the last one."""
+    if values[-1] is None:
+        return "null is skipped"
+    if key.name in DEFINITIONS:
+        return "each of them counts"
+    if key.kind in (OBJECT, MAP, DURATIONS, LISTS):
+        return "the objects are merged"
+    return "the lists are appended" if key.kind in (STRINGS, OBJECTS, MAPS) else ""
+
+
+def _times(values: Sized) -> str:
+    return "twice" if len(values) == 2 else f"{len(values)} times"
+
+
 def _mapping(value: object, name: str) -> dict[str, object]:
     if isinstance(value, list) and len(value) == 1:
         value = value[0]
@@ -228,7 +259,7 @@ def _mapping(value: object, name: str) -> dict[str, object]:
     told = ""
     if isinstance(value, Blocks) and value:
         several = DEFINITIONS.get(name.rpartition(".")[2].lower(), "")
-        told = f"\n\t'{name}' is there {'twice' if len(value) == 2 else f'{len(value)} times'}; "
+        told = f"\n\t'{name}' is there {_times(value)}; "
         told += f"write '{several}' for several" if several else "put them together"
     raise _WrongType(f"'{name}' expected a map, got '{_go_kind(value)}'{told}")
 

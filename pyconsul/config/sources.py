@@ -8,14 +8,14 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.codec.hcl import parse_hcl
+from pyconsul.codec.hcl import mend_comments, parse_hcl
 from pyconsul.codec.json_text import parse_json_object
 from pyconsul.codec.quote import visible
 from pyconsul.codec.redact import redact_all, redacted_errors
 from pyconsul.config.deprecated import modernize
 from pyconsul.config.flags import AGENT_FLAGS, OLD_FLAGS, config_of_flags
 from pyconsul.config.keys import CONFIG, ENTERPRISE_KEYS, TLS_PARTS
-from pyconsul.config.schema import Tree, decode, look_up, merge, put
+from pyconsul.config.schema import Tree, decode, look_up, merge, put, repeated_keys
 from pyconsul.errors import ConfigError
 from pyconsul.oserrors import go_error
 from pyconsul.text_files import read_text
@@ -111,10 +111,10 @@ def from_command_line(argv: Sequence[str]) -> Sources:
     if sources.dev:
         sources.add(DEV)
     for name, text, kind in texts:
-        sources.add(_decoded(name, text, kind), name)
+        sources.add(_decoded(name, text, kind, sources.warnings), name)
     sources.add(others)
     for at, fragment in enumerate(parsed.strings("hcl")):
-        sources.add(_decoded(HCL_FLAG.format(at), fragment, "hcl"))
+        sources.add(_decoded(HCL_FLAG.format(at), fragment, "hcl", sources.warnings))
     return sources
 
 
@@ -129,7 +129,7 @@ def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
     """The sources for ``pyconsul validate``. Raises ConfigError."""
     sources = Sources()
     for name, text, kind in _files(paths, config_format, sources, ""):
-        sources.add(_decoded(name, text, kind), name)
+        sources.add(_decoded(name, text, kind, sources.warnings), name)
     return sources
 
 
@@ -148,7 +148,7 @@ def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: s
         for name in names:
             kind = config_format or _format(name, in_folder)
             if kind:
-                found.append((name, _read(name), kind))
+                found.append((name, _read(name, kind), kind))
                 sources.files.append(name)
             elif in_folder:
                 sources.warnings.append(
@@ -161,9 +161,9 @@ def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: s
     return found
 
 
-def _read(name: str) -> str:
+def _read(name: str, kind: str) -> str:
     try:
-        return read_text(name, FILE_BYTES_MAX)
+        return read_text(name, FILE_BYTES_MAX, mend_comments if kind == "hcl" else None)
     except OSError as error:
         raise ConfigError(f"config: failed to read {name}: {go_error('open', name, error)}") from error
 
@@ -189,15 +189,17 @@ def _format(name: str, in_folder: bool) -> str:
     return next((kind for each in names for kind in ("hcl", "json") if each.endswith(f".{kind}")), "")
 
 
-def _decoded(name: str, text: str, kind: str) -> Tree:
+def _decoded(name: str, text: str, kind: str, warnings: list[str]) -> Tree:
     if not text.strip():
         return {}
     try:
-        document = decode(CONFIG, parse_json_object(text) if kind == "json" else parse_hcl(text))
+        given = parse_json_object(text) if kind == "json" else parse_hcl(text)
+        document = decode(CONFIG, given)
         if document.unknown:
             raise ConfigError(error_list([f"invalid config key {visible(path)}" for path in document.unknown]))
     except ConfigError as error:
         raise ConfigError(f"failed to parse {name}: {error}") from error
+    warnings += (f"{name}: {each}" for each in repeated_keys(CONFIG, given))
     return document.tree
 
 

@@ -82,7 +82,9 @@ def _given(context: Context) -> dict[str, Any]:
     if datacenters := flags.strings("valid-datacenter"):
         found["Datacenters"] = datacenters
     if rules := flags.string("rules"):
-        found["Rules"] = read_text(context, rules, "Error loading rules: Failed to read file")
+        from pyconsul.codec.hcl import mend_comments
+
+        found["Rules"] = read_text(context, rules, "Error loading rules: Failed to read file", mend_comments)
     return found
 
 

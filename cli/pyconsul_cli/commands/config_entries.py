@@ -82,11 +82,13 @@ def _entry(context: Context, file: str) -> tuple[dict[str, Any], str]:
     """The entry in a file of HCL or JSON, or on the standard input, and its kind and name. Raises CommandError."""
     from pyconsul.api.mesh.config_kinds import decode
     from pyconsul.codec.config_fields import ONLY_NAMES
-    from pyconsul.codec.hcl import parse_hcl
+    from pyconsul.codec.hcl import mend_comments, parse_hcl
     from pyconsul.codec.json_text import parse_json, the_object
     from pyconsul.config.schema import plain
 
-    text = read_text(context, file if file == "-" else f"@{file}", "Failed to load data: Failed to read file")
+    text = read_text(
+        context, file if file == "-" else f"@{file}", "Failed to load data: Failed to read file", mend_comments
+    )
     with failing("Failed to decode config entry input"):
         given: Any = the_object(parse_json(text)) if text.lstrip().startswith("{") else plain(parse_hcl(text))
         entry = {"Kind" if name.lower() == "kind" else name: value for name, value in given.items()}

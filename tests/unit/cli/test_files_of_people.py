@@ -21,11 +21,11 @@ def environ() -> Iterator[dict[str, str]]:
         yield {"CONSUL_HTTP_ADDR": address}
 
 
-def registered(run: Run, agent: CannedAgent, file: Path) -> list[dict[str, Any]]:
+def registered(run: Run, agent: CannedAgent, file: Path, warning: str = "") -> list[dict[str, Any]]:
     """What ``services register`` sends."""
     agent.says("PUT /v1/agent/service/register", b"")
     code, _, stderr = run("services", "register", str(file), environ=agent.environ)
-    assert (code, stderr) == (0, "")
+    assert (code, stderr) == (0, warning)
     return [json.loads(body) for body in agent.bodies]
 
 
@@ -80,7 +80,8 @@ def test_the_weight_that_is_not_given_is_1(
 def test_both_services_of_a_json_file(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     file = tmp_path / "two.json"
     file.write_text('{"service": {"name": "shop"}, "service": {"name": "mail"}}')
-    assert {service["Name"] for service in registered(run, agent, file)} == {"shop", "mail"}
+    warning = f"{file}: 'service' is there twice: each of them counts (for Consul, only the last counts)\n"
+    assert {service["Name"] for service in registered(run, agent, file, warning)} == {"shop", "mail"}
 
 
 def test_the_single_check_comes_after_the_others(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
@@ -246,3 +247,15 @@ def test_a_filter_from_windows(run: Run, agent: CannedAgent, tmp_path: Path) -> 
     file.write_bytes("Node == büro\r\n".encode("utf-16"))
     run("catalog", "nodes", "-filter", f"@{file}", environ=agent.environ)
     assert agent.requests == ["GET /v1/catalog/nodes?filter=Node+%3D%3D+b%C3%BCro%0A"]
+
+
+@pytest.mark.parametrize(
+    ("command", "path", "text"),
+    [
+        ("config write -", "config", b'Kind = "service-defaults"\nName = "web"'),
+        ("acl policy create -name=a -rules=-", "acl/policy", b'key "web" { policy = "read" }'),
+    ],
+)
+def test_a_comment_of_hcl_may_be_in_latin_1(run, agent, command, path, text):
+    run(*command.split(), stdin=b"# Gr\xfc\xdfe\n" + text, environ=agent.environ)
+    assert agent.requests == [f"PUT /v1/{path}"] and b"web" in agent.bodies[0]

@@ -77,6 +77,20 @@ def test_mistakes_are_named_with_file_and_place(name: str, text: str, error: str
     assert refused(name, text, "latin-1" if "ü" in text else "utf-8") == f"failed to parse {name}: {error}"
 
 
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("comment", ["# Grüße €", '// "ü', "/* ü\nß */"])
+def test_a_comment_may_be_in_any_encoding(comment, line_end):
+    text = f'{comment}\nnode_name = "a" {comment}\nserver = true {comment}'.replace("\n", line_end)
+    assert read("a.hcl", text, "cp1252").tree == {"node_name": "a", "server": True}
+
+
+@pytest.mark.parametrize(
+    ("value", "place"), [('"# ü"', "2:16"), ("<<EOF\n# ü\nEOF", "3:3"), ("ü", "2:13"), ('"ü', "2:14")]
+)
+def test_a_value_behind_such_a_comment_may_not(value, place):
+    assert f"At {place}: illegal UTF-8" in refused("a.hcl", f"# ü\nnode_name = {value}\n", "latin-1")
+
+
 def test_json_as_hcl_may_end_with_commas() -> None:
     assert read("a.hcl", '{"acl": {"enabled": true,}, "retry_join": ["a", "b",],}').tree == {
         "acl": {"enabled": True},
@@ -109,6 +123,23 @@ def test_json_as_hcl_may_end_with_commas() -> None:
 )
 def test_what_a_json_file_has_twice_counts_as_in_two_files(text: str, tree: dict[str, Any]) -> None:
     assert read("a.json", f"{{{text}}}").tree == tree
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ('"acl": {}, "acl": {}', "'acl' is there twice: the objects are merged (for Consul, only the last counts)"),
+        ('"node_meta": {}, "node_meta": {}', "'node_meta' is there twice: the objects are merged"),
+        ('"retry_join": [], "retry_join": []', "'retry_join' is there twice: the lists are appended"),
+        ('"service": {}, "service": {}', "'service' is there twice: each of them counts"),
+        ('"server": true, "server": true, "server": null', "'server' is there 3 times: null is skipped"),
+        ('"services": [{"tags": [], "tags": []}]', "'services[0].tags' is there twice: the lists are appended"),
+        ('"acl": {"tokens": {}, "tokens": {}}', "'acl.tokens' is there twice: the objects are merged"),
+    ],
+)
+def test_what_a_json_file_has_twice_is_told(text, warning):
+    (told,) = read("a.json", f"{{{text}}}").warnings
+    assert told.startswith(f"a.json: {warning}")
 
 
 @pytest.mark.parametrize(
