@@ -78,7 +78,7 @@ class App:
             self._rate = RateLimit(limits.rpc_rate, limits.rpc_max_burst, self.api.clock.monotonic())
         self._is_restricted = bool(self._blocked or self._networks or self._rate)
         self.head_bytes_max = self.settings.head_bytes_max
-        self.body_max = body_max(limits)
+        self.body_max = body_max(limits, self.api.other_body_max)
         always = header_lines(http.response_headers)
         policy = settings.acl.policy_in_force.encode()
         of_api = always + b"Vary: Accept-Encoding\r\nX-Consul-Default-Acl-Policy: %b\r\n" % policy

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.codec import json
 from pyconsul.codec.fields import Reader, Schema, properties
 from pyconsul.errors import CallerError, DecodeError
@@ -13,9 +12,9 @@ from pyconsul.errors import CallerError, DecodeError
 
 def read_body(call: Call) -> bytes:
     """The request body, for endpoints without a size limit of their own. Raises CallerError (413)."""
-    if call.body is None or len(call.body) > OTHER_BODY_MAX:
+    if call.body is None or len(call.body) > call.api.other_body_max:
         size = f"({call.announced} bytes)" if call.announced is not None else ""
-        raise CallerError(f"Request body{size} too large, max size: {OTHER_BODY_MAX} bytes.", 413)
+        raise CallerError(f"Request body{size} too large, max size: {call.api.other_body_max} bytes.", 413)
     return call.body
 
 

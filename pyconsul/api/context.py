@@ -11,6 +11,7 @@ import msgspec
 from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, Resolved, Resolver
 from pyconsul.api.cached import AskedBefore, KeptAnswers
+from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.clock import Clock, Random
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, PyconsulError
@@ -79,6 +80,7 @@ class Api:
         self.consensus = backend.consensus
         self.local = backend.local
         self.config = config
+        self.other_body_max = OTHER_BODY_MAX
         self.events = events
         self.clock = clock
         self.random = random

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+import math
 from collections.abc import Iterable, Sequence
 from typing import Union
 
-from pyconsul.codec.duration import HOUR
+import msgspec
+
+from pyconsul.codec.duration import HOUR, SECOND
 from pyconsul.config.runtime_config import Limits
 
 OTHER_BODY_MAX = 2_097_152
@@ -25,9 +28,46 @@ BLOCKING_JITTER_FRACTION = 16
 Network = Union[ipaddress.IPv4Network, ipaddress.IPv6Network]  # noqa: UP007
 
 
-def body_max(limits: Limits) -> int:
+class HttpSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings that the servers of ``pyconsul.testing`` took in pyconsul 0.1.0, and still take.
+
+    Sizes are in bytes. ``chunked_body_max`` and ``pipelined_max`` have no effect.
+    """
+
+    response_headers: dict[str, str] = {}
+    block_endpoints: list[str] = []
+    allow_write_http_from: list[str] = []
+    allow_pages_from: list[str] = []
+    max_header_bytes: int = 1_048_576
+    use_cache: bool = True
+    kv_max_value_size: int = 524_288
+    txn_max_req_len: int = 524_288
+    http_max_conns_per_client: int = 200
+    disable_http_unprintable_char_filter: bool = False
+    ui_enabled: bool = False
+    dev_mode: bool = False
+    enable_debug: bool = False
+    session_ttl_min_ns: int = 10 * SECOND
+    default_query_time_ns: int = 300 * SECOND
+    max_query_time_ns: int = 600 * SECOND
+    rpc_rate: float = math.inf
+    rpc_max_burst: int = 1000
+    connect_enabled: bool = True
+    acl_default_policy: str = "allow"
+    acl_down_policy: str = "extend-cache"
+    acl_key_list_policy: bool = False
+    other_body_max: int = OTHER_BODY_MAX
+    chunked_body_max: int = 8_388_608
+    header_timeout_s: float = 10.0
+    body_idle_timeout_s: float = 30.0
+    body_timeout_s: float = 300.0
+    write_idle_timeout_s: float = 60.0
+    pipelined_max: int = 64
+
+
+def body_max(limits: Limits, other_body_max: int) -> int:
     """The largest request body that is read into memory."""
-    return max(txn_body_max(limits), OTHER_BODY_MAX, UNREAD_BODY_MAX)
+    return max(txn_body_max(limits), other_body_max, UNREAD_BODY_MAX)
 
 
 def txn_body_max(limits: Limits) -> int:

@@ -4,10 +4,58 @@ from __future__ import annotations
 
 import json
 
+from msgspec.structs import replace
+
+from pyconsul.api.app import App
+from pyconsul.api.limits import HttpSettings
+from pyconsul.codec.duration import SECOND
 from pyconsul.config.build import read
-from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.runtime_config import HttpConfig, Limits, RuntimeConfig, passed_on
+from pyconsul.http.settings import ServerSettings
+
+Settings = RuntimeConfig | HttpSettings
 
 
 def agent_config(**keys: object) -> RuntimeConfig:
     """What an agent runs with whose configuration file has these keys."""
     return read(["-bind=127.0.0.1", "-data-dir=unused", "-node=local", "-hcl", json.dumps(keys)])
+
+
+def config_of(settings: Settings | None) -> RuntimeConfig:
+    """The configuration that stands for ``settings``; None: the default one."""
+    if isinstance(settings, RuntimeConfig):
+        return settings
+    config = agent_config()
+    if settings is None:
+        return config
+    http = {
+        name: tuple(each) if isinstance(each, list) else each for name, each in passed_on(HttpConfig, settings).items()
+    }
+    return replace(
+        config,
+        **passed_on(RuntimeConfig, settings),
+        http=replace(config.http, **http),
+        limits=replace(config.limits, **passed_on(Limits, settings)),
+        ui=replace(config.ui, enabled=settings.ui_enabled),
+        connect=replace(config.connect, enabled=settings.connect_enabled),
+        acl=replace(
+            config.acl,
+            enabled=settings.acl_default_policy != "allow",
+            default_policy=settings.acl_default_policy,
+            down_policy=settings.acl_down_policy,
+            enable_key_list_policy=settings.acl_key_list_policy,
+        ),
+        dev=settings.dev_mode,
+        session_ttl_min_seconds=settings.session_ttl_min_ns / SECOND,
+        default_query_seconds=settings.default_query_time_ns / SECOND,
+        max_query_seconds=settings.max_query_time_ns / SECOND,
+    )
+
+
+def apply_settings(app: App, settings: Settings) -> None:
+    """As ``App.configure``, and also sets those limits of HttpSettings that no configuration key stands for."""
+    if isinstance(settings, HttpSettings):
+        app.api.other_body_max = settings.other_body_max
+    App.configure(app, config_of(settings))
+    if isinstance(settings, HttpSettings):
+        app.settings = ServerSettings(**passed_on(ServerSettings, settings))

@@ -2,30 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Coroutine
 from typing import Any
 
+from pyconsul.api import own_requests
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.api.own_requests import response_of
 from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec import json
-from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.http.request import Request
-from pyconsul.http.response import Response
+from pyconsul.http.response import Answer, Response
 from pyconsul.local.events import EventBuffer
-from pyconsul.testing.config import agent_config
+from pyconsul.testing.config import Settings, apply_settings, config_of
 from pyconsul.testing.local_backend import LocalBackend
 
-__all__ = ["LocalApi", "response_of"]
+
+async def response_of(answer: Answer | Coroutine[Any, Any, Answer]) -> Response:
+    """Waits for it if necessary."""
+    return await own_requests.response_of(await answer if isinstance(answer, Coroutine) else answer)
 
 
 class LocalApi:
     """Needs a running event loop."""
 
-    def __init__(self, settings: RuntimeConfig | None = None) -> None:
+    def __init__(self, settings: Settings | None = None) -> None:
         self.backend = LocalBackend()
-        self.api = Api(self.backend, settings or agent_config(), EventBuffer(), SystemClock(), seeded_random(1))
+        self.api = Api(self.backend, config_of(settings), EventBuffer(), SystemClock(), seeded_random(1))
         self.app = App(self.api)
+        if settings is not None:
+            apply_settings(self.app, settings)
 
     async def respond(self, method: str, target: str, body: bytes = b"", token: str = "") -> Response:
         headers = {b"x-consul-token": token.encode("utf-8", "surrogateescape")} if token else {}

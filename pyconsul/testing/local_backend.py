@@ -20,8 +20,9 @@ import msgspec
 from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
+from pyconsul.api.limits import HttpSettings
 from pyconsul.clock import Clock, SystemClock, random_uuid, system_random
-from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ApplyError, CallerError, NoLeaderError, PyconsulError
 from pyconsul.formats import FORMAT
 from pyconsul.fsm.apply import StateMachine
@@ -35,7 +36,6 @@ from pyconsul.fsm.commands import (
     SessionDestroy,
 )
 from pyconsul.fsm.signature import signed
-from pyconsul.gossip_pool.keys import KeyOperation
 from pyconsul.http.server import HttpServer
 from pyconsul.local.certificates import ServiceCertificates
 from pyconsul.local.events import EventBuffer
@@ -66,7 +66,7 @@ from pyconsul.server.leadership.session_timers import SessionTimers
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.effects import SessionCreated, SessionEnded
 from pyconsul.state.store import Store
-from pyconsul.testing.config import agent_config
+from pyconsul.testing.config import Settings, agent_config, apply_settings, config_of
 from pyconsul.version import CONSUL_API_VERSION
 
 COORDINATE_SECONDS = 1.0
@@ -280,9 +280,7 @@ class LocalAgent:
         self._lamport_time += 1
         self._loop.call_soon(self.deliver, name, payload, self._lamport_time)
 
-    async def keyring(
-        self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
-    ) -> list[KeyringAnswer]:
+    async def keyring(self, operation: str, key: str, relay_factor: int, local_only: bool) -> list[KeyringAnswer]:
         """Nothing is encrypted here."""
         if operation == "list":
             why = "Keyring is empty (encryption not enabled)"
@@ -394,12 +392,31 @@ async def tokens_of(backend: LocalBackend, management_secret: str, *, default: b
     return TokenResolver(lambda: backend.consensus.store, clock, backend.datacenter, default=default)
 
 
+class LocalServer(HttpServer):
+    """An HTTP server that gives tests access to the API behind it."""
+
+    app: App
+
+    @property
+    def api(self) -> Api:
+        return self.app.api
+
+    @property
+    def events(self) -> EventBuffer:
+        return self.api.events
+
+    def configure(self, settings: Settings) -> None:
+        """Applies other settings, also to open connections."""
+        apply_settings(self.app, settings)
+        self.configured()
+
+
 async def local_server(
-    settings: RuntimeConfig | None = None, backend: LocalBackend | None = None, serve: Callable[[Api], App] = App
-) -> HttpServer:
+    settings: Settings | None = None, backend: LocalBackend | None = None, serve: Callable[[Api], App] = App
+) -> LocalServer:
     """An HTTP server over a local backend, not listening yet; ``close`` ends it."""
     backend = backend or LocalBackend()
-    api = Api(backend, settings or agent_config(), EventBuffer(), SystemClock(), system_random())
+    api = Api(backend, config_of(settings), EventBuffer(), SystemClock(), system_random())
     if backend.management_secret is not None:
         allowed = api.config.acl.policy_in_force == "allow"
         known = await tokens_of(backend, backend.management_secret, default=allowed)
@@ -408,10 +425,21 @@ async def local_server(
     backend.agent.deliver = lambda name, payload, time: api.events.receive(
         name, payload, time, backend.node_name, backend.local.state.tags_by_service()
     )
-    return HttpServer(serve(api))
+    server = LocalServer(serve(api))
+    if isinstance(settings, HttpSettings):
+        server.configure(settings)
+    return server
 
 
-async def _serve(port: int, settings: RuntimeConfig) -> None:
+def _settings_of(text: str) -> Settings:
+    """Keys of a configuration file, unless one is there that only HttpSettings has."""
+    keys = json.loads(text)
+    if any(name in HttpSettings.__struct_fields__ and CONFIG.find(name) is None for name in keys):
+        return msgspec.convert(keys, HttpSettings)
+    return agent_config(**keys)
+
+
+async def _serve(port: int, settings: Settings) -> None:
     backend = LocalBackend()
     server = await local_server(settings, backend)
     backend.local.start()
@@ -423,10 +451,10 @@ async def _serve(port: int, settings: RuntimeConfig) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description="The HTTP API over a store in memory")
     parser.add_argument("--port", type=int, default=8500)
-    parser.add_argument("--settings", default="{}", help="keys of a configuration file, as JSON")
+    parser.add_argument("--settings", default="{}", help="keys of a configuration file, or HttpSettings, as JSON")
     args = parser.parse_args()
     logging.basicConfig(level=logging.INFO)
-    settings = agent_config(**json.loads(args.settings))
+    settings = _settings_of(args.settings)
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(_serve(args.port, settings))
 

@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.http.server import HttpServer
 from pyconsul.net.loop import loop_factory
-from pyconsul.testing.local_backend import LocalBackend, local_server
+from pyconsul.testing.config import Settings
+from pyconsul.testing.local_backend import LocalBackend, LocalServer, local_server
 
 DEADLINE_S = 30.0
 
@@ -30,9 +30,9 @@ class Running(NamedTuple):
 
 @contextmanager
 def running_in_thread(
-    settings: RuntimeConfig | None = None,
+    settings: Settings | None = None,
     make: Callable[[], LocalBackend] = LocalBackend,
-    prepare: Callable[[HttpServer], None] = lambda http: None,
+    prepare: Callable[[LocalServer], None] = lambda http: None,
     serve: Callable[[Api], App] = App,
 ) -> Iterator[Running]:
     """A server that ends with the block. ``make``, ``serve`` and ``prepare`` are called on its event loop before it
@@ -76,7 +76,7 @@ def running_in_thread(
 
 @contextmanager
 def running_local_server(
-    settings: RuntimeConfig | None = None, make: Callable[[], LocalBackend] = LocalBackend
+    settings: Settings | None = None, make: Callable[[], LocalBackend] = LocalBackend
 ) -> Iterator[str]:
     """``host:port`` of a server that ends with the block."""
     with running_in_thread(settings, make) as running:

@@ -23,6 +23,7 @@ from pyconsul.client.blocking import Client
 from pyconsul.clock import SystemClock
 from pyconsul.http.request import Request
 from pyconsul.http.response import Answer, Response, text_response
+from pyconsul.testing.config import Settings, apply_settings
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import Running, running_in_thread
 
@@ -54,6 +55,9 @@ class FaultyApp(App):
         self.asked: list[Asked] = []
         self.delay_s = 0.0
         self.failures: list[Response] = []
+
+    def configure(self, settings: Settings) -> None:
+        apply_settings(self, settings)
 
     def handle(self, request: Request) -> Answer:
         self.asked.append(Asked(request.method.decode(), request.target.decode("latin-1"), request.body or b""))

@@ -1,0 +1,81 @@
+"""The servers in memory take a configuration, or the HttpSettings of 0.1.0."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+
+import msgspec
+import pytest
+
+import pyconsul
+from pyconsul.api.limits import HttpSettings
+from pyconsul.testing.config import agent_config, apply_settings
+from pyconsul.testing.local_api import LocalApi, response_of
+from pyconsul.testing.local_thread import running_in_thread, running_local_server
+
+WITHOUT_EFFECT = {"chunked_body_max", "pipelined_max"}
+
+
+def assert_limit_of_ten_bytes(address):
+    with pyconsul.Client(address) as client:
+        client.kv["a"] = "x" * 10
+        with pytest.raises(pyconsul.StatusError) as refused:
+            client.kv["a"] = "x" * 11
+    assert refused.value.code == 413
+
+
+@pytest.mark.parametrize(
+    "settings", [HttpSettings(kv_max_value_size=10), agent_config(limits={"kv_max_value_size": 10})]
+)
+def test_a_server_in_a_thread(settings):
+    with running_local_server(settings) as address:
+        assert_limit_of_ten_bytes(address)
+
+
+@pytest.mark.parametrize("settings", ['{"kv_max_value_size": 10}', '{"limits": {"kv_max_value_size": 10}}'])
+def test_the_command(settings):
+    command = [sys.executable, "-m", "pyconsul.testing.local_backend", "--port", "0", "--settings", settings]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
+        try:
+            said = server.stderr.readline()
+            port = re.search(r"port=(\d+)", said)
+            assert port, said
+            assert_limit_of_ten_bytes(f"127.0.0.1:{port[1]}")
+        finally:
+            server.kill()
+
+
+def test_prepare_reaches_the_api_and_may_change_the_settings():
+    def prepare(http):
+        assert http.events is http.api.events
+        http.configure(HttpSettings(kv_max_value_size=10))
+
+    with running_in_thread(prepare=prepare) as running:
+        assert_limit_of_ten_bytes(running.address)
+
+
+async def test_limits_that_no_configuration_key_stands_for():
+    local = LocalApi(HttpSettings(other_body_max=30))
+    await local.ask("PUT", "/v1/session/create", {"Name": "short"})
+    assert "max size: 30 bytes" in await local.ask("PUT", "/v1/session/create", {"Name": "x" * 30}, status=413)
+
+
+async def test_each_field_has_an_effect():
+    local, usual = LocalApi(), HttpSettings()
+
+    def in_effect(settings):
+        apply_settings(local.app, settings)
+        return local.api.config, local.api.other_body_max, local.app.settings
+
+    def other(value):
+        others = {bool: not value, str: "deny", list: ["10.0.0.0/8"], dict: {"a": "b"}}
+        return others.get(type(value), 7)
+
+    changed = {name: HttpSettings(**{name: other(value)}) for name, value in msgspec.structs.asdict(usual).items()}
+    assert {name for name, each in changed.items() if in_effect(each) == in_effect(usual)} == WITHOUT_EFFECT
+
+
+async def test_the_response_of_a_coroutine():
+    assert (await response_of(LocalApi().respond("GET", "/v1/kv/none"))).status == 404
