@@ -1,7 +1,8 @@
 """Offers: what released versions have for scripts and programs, which go on working with later versions.
 
-``offers/KIND.txt`` has a line for each command and flag, each request and parameter of the HTTP API, each setting, and
-each Python name. Lines are added, never changed. ``dev.py release`` adds those of a release:
+``offers/KIND.txt`` has a line for each command and flag, each request and parameter of the HTTP API, each setting, each
+Python name, each type of an argument, and each exception with its base classes. Lines are added, never changed.
+``dev.py release`` adds those of a release:
 
     python tests/releases/offers.py
 """
@@ -9,13 +10,14 @@ each Python name. Lines are added, never changed. ``dev.py release`` adds those 
 from __future__ import annotations
 
 import inspect
-import pkgutil
 import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
-from importlib import import_module
 from pathlib import Path
 from typing import Any
+
+import python_types
+from python_types import offered, signature_of, value_of
 
 from pyconsul.api import openapi
 from pyconsul.api.routes import GROUPS
@@ -87,39 +89,11 @@ def is_setting(line: str) -> bool:
 
 
 def names() -> Iterator[str]:
-    """Of the packages for other programs: the client, and the servers for tests."""
-    for module in _modules("pyconsul", "pyconsul.client", "pyconsul.testing"):
-        offered = getattr(module, "__all__", ())
-        for name in sorted({*vars(module), *offered}):
-            value = getattr(module, name)
-            own = getattr(value, "__module__", "") == module.__name__ and not name.startswith("_")
-            if own or name in offered:
-                yield f"{module.__name__} {name}{_arguments(value)}"
-                if inspect.isclass(value):
-                    members = (each for each in dir(value) if not each.startswith("_") and each not in dir(Exception))
-                    yield from (
-                        f"{module.__name__} {name}.{each}{_arguments(getattr(value, each))}" for each in members
-                    )
-
-
-def _modules(package: str, *packages: str) -> Iterator[Any]:
-    """The first package, and all modules of the others."""
-    yield import_module(package)
-    for name in packages:
-        found = import_module(name)
-        yield found
-        yield from (import_module(each.name) for each in pkgutil.iter_modules(found.__path__, f"{name}."))
-
-
-def _signature(value: object) -> inspect.Signature | None:
-    try:
-        return inspect.signature(value) if callable(value) else None
-    except ValueError:  # written in C
-        return None
+    return (f"{name}{_arguments(value)}" for name, value in offered())
 
 
 def _arguments(value: object) -> str:
-    signature = _signature(value)
+    signature = signature_of(value)
     if signature is None:
         return ""
     bare = [
@@ -131,14 +105,11 @@ def _arguments(value: object) -> str:
 
 def is_name(line: str) -> bool:
     """Whether it can be imported, and takes every call that fitted the line."""
-    module, name = line.split(" ", 1)
-    path, parenthesis, arguments = name.partition("(")
-    value: Any = import_module(module)
-    for each in path.split("."):
-        value = getattr(value, each, None)
-        if value is None:
-            return False
-    now = _signature(value)
+    name, parenthesis, arguments = line.partition("(")
+    value = value_of(name)
+    if value is None:
+        return False
+    now = signature_of(value)
     if not parenthesis or now is None:
         return not parenthesis
     return fits(inspect.signature(eval(f"lambda {arguments.removesuffix(')')}: None")), now)
@@ -169,6 +140,8 @@ KINDS: dict[str, Callable[[], Iterator[str]]] = {
     "requests": requests,
     "settings": settings,
     "python": names,
+    "arguments": python_types.arguments,
+    "exceptions": python_types.exceptions,
 }
 
 
@@ -179,7 +152,12 @@ def _today(kind: str) -> frozenset[str]:
 
 def has(kind: str, line: str) -> bool:
     """Whether this version still has what a line stands for."""
-    checks = {"settings": is_setting, "python": is_name}
+    checks: dict[str, Callable[[str], bool]] = {
+        "settings": is_setting,
+        "python": is_name,
+        "arguments": python_types.is_argument,
+        "exceptions": lambda line: python_types.is_exception(line, read("exceptions")),
+    }
     return checks[kind](line) if kind in checks else line in _today(kind)
 
 
@@ -196,5 +174,5 @@ def add(kind: str, lines: Iterable[str]) -> None:
 
 
 if __name__ == "__main__":
-    for each, offered in KINDS.items():
-        add(each, offered())
+    for each, lines in KINDS.items():
+        add(each, lines())

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
+from typing import Any, Literal
 
 import offers
 import pytest
+import python_types
+
+import pyconsul
 
 
 @pytest.mark.parametrize("kind", offers.KINDS)
@@ -37,6 +41,11 @@ def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pyte
         ("python", "pyconsul NoClient"),
         ("python", "pyconsul Client.kv.sort(self)"),
         ("python", "pyconsul Client(address=..., token=..., sort=...)"),
+        ("arguments", "pyconsul Client(token: builtins.bytes)"),
+        ("arguments", "pyconsul Client(sort: builtins.str)"),
+        ("arguments", "pyconsul Client(token: pyconsul.tokens.Token)"),
+        ("exceptions", "pyconsul InUseError(builtins.KeyError, builtins.Exception)"),
+        ("exceptions", "pyconsul NoError(builtins.Exception)"),
     ],
 )
 def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
@@ -58,3 +67,33 @@ def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
 )
 def test_whether_calls_still_fit(now: Callable[..., int], fit: bool) -> None:
     assert offers.fits(inspect.signature(lambda a, b=1, *, c=1: 0), inspect.signature(now)) is fit
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "accepted"),
+    [
+        (str, str | bytes | None, True),
+        (int, float, True),
+        (list[bool], Sequence[int], True),
+        (Literal["a"], str, True),
+        (Callable[[Iterable[str]], bool], Callable[[list[str]], Any], True),
+        (str | None, str, False),
+        (float, int, False),
+        (Iterable[str], list[str], False),
+        (list[str], list[bytes], False),
+        (str, Literal["a"], False),
+        (Literal["a", "b"], Literal["a"], False),
+        (Callable[[list[str]], None], Callable[[Iterable[str]], None], False),
+        (Callable[[], None], Callable[[str], None], False),
+    ],
+)
+def test_whether_a_type_takes_the_values_of_another(before: Any, now: Any, accepted: bool) -> None:
+    assert python_types.accepts(now, before) is accepted
+
+
+@pytest.mark.parametrize("base", [OSError, pyconsul.RequestError])
+def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pytest.MonkeyPatch) -> None:
+    """An ``except`` clause that stands earlier in a program would catch the exception now."""
+    [line] = [each for each in offers.read("exceptions") if each.startswith("pyconsul InUseError(")]
+    monkeypatch.setattr(pyconsul, "InUseError", type("InUseError", (base, pyconsul.ClientError), {}), raising=False)
+    assert not offers.has("exceptions", line)

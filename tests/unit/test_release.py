@@ -15,7 +15,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 COPIED = (
     "dev.py", ".gitignore", "packaging/release.py", "pyconsul/formats.py", "pyconsul/version.py",
-    "tests/releases/logs.py", "tests/releases/offers.py",
+    "tests/releases/logs.py", "tests/releases/offers.py", "tests/releases/python_types.py",
 )  # fmt: skip
 CHANGELOG = """\
 # Changelog
