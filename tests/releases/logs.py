@@ -7,7 +7,7 @@ once, with the sources of the release NAME:
     python tests/releases/logs.py NAME
 
 A log is a walk at random through everything that commands can do to each other: names in other capitals, sessions that
-end with their node or check, transactions that fail half way.
+end with their node or check, transactions that fail half way, a history of keys that is cut and forgotten.
 """
 
 from __future__ import annotations
@@ -22,13 +22,16 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from pyconsul.formats import FORMAT, RELEASES
 from pyconsul.fsm import commands as c
 from pyconsul.fsm.apply import StateMachine
+from pyconsul.fsm.signature import signed
 from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Configuration, Entry, HardState, Server, SnapshotMeta
-from pyconsul.records.acl import AuthMethod, BindingRule, Policy, Role, Token
+from pyconsul.records.acl import WEAK, AuthMethod, BindingRule, Policy, Role, Rule, Token
 from pyconsul.records.authority import Authority, Root
 from pyconsul.records.catalog import Check, Node, Service
 from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.records.history import Author
 from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery, Template
 from pyconsul.records.session import ServiceCheckRef, Session
 from pyconsul.state.store import Store
@@ -38,6 +41,7 @@ LOGS_OF, DIRECTORY_OF = Path(__file__).parent / "logs", Path(__file__).parent / 
 FIRST_INDEX = 3
 """Before it are the cluster's configuration and the first leader's entry."""
 LOGS, ENTRIES = 100, 40
+BEGIN_MS = 1_800_000_000_000
 SERVERS = Configuration((Server("a", "10.0.0.1:8300", True),))
 
 
@@ -53,14 +57,17 @@ class Walk:
     def _choose(self, options: Sequence[T]) -> T:
         return self._random.choice(options)
 
-    def entries(self) -> Iterator[c.Command[Any]]:
-        yield c.Register(Node("", "server", "10.0.0.1", "dc1"))
+    def entries(self) -> Iterator[bytes]:
+        yield c.encode(c.Register(Node("", "server", "10.0.0.1", "dc1")))
+        yield c.encode(c.FormatSet(FORMAT, RELEASES[FORMAT]))
+        yield c.encode(c.HistoryKeep(True, at=BEGIN_MS))
         makers = [
             *[self._register] * 5, *[self._transaction] * 5, *[self._key] * 4, *[self._session] * 3, self._deregister,
-            self._operator, self._access, self._mesh,
+            self._operator, self._access, self._mesh, self._history,
         ]  # fmt: skip
-        for _ in range(ENTRIES):
-            yield self._choose(makers)()
+        for number in range(ENTRIES):
+            author = msgspec.msgpack.encode(Author(self._id("d"), self._choose(["", "deploy"]), "10.0.0.9"))
+            yield signed(c.encode(self._choose(makers)()), self._choose([author, b""]), BEGIN_MS + number)
 
     def _spelled(self, *names: str) -> str:
         name = self._choose(names)
@@ -147,6 +154,10 @@ class Walk:
         options: list[c.TxnOp] = [key, key, key, *catalog]
         return self._choose(options)
 
+    def _history(self) -> c.Command[Any]:
+        keep = c.HistoryKeep(self._random.random() < 0.8, self._index(), BEGIN_MS + ENTRIES)
+        return self._choose([keep, c.HistoryForget(self._name(), self._choose([True, False]))])
+
     # The rest
 
     def _operator(self) -> c.Command[Any]:
@@ -157,8 +168,9 @@ class Walk:
 
     def _access(self) -> c.Command[Any]:
         number = self._choose("123")
+        rules = [Rule("key", "a", True, "read", self._choose(["", WEAK]))]
         return self._choose([
-            c.AclSet(Policy(f"p{number}", self._spelled("read", "write"))),
+            c.AclSet(Policy(f"p{number}", self._spelled("read", "write"), rules=rules)),
             c.AclSet(Role(f"r{number}", self._spelled("one", "two"), policies=["p1"])),
             c.AclSet(Token(f"t{number}", f"s{number}", policies=["p1"], roles=["r1"], auth_method="ci")),
             c.AclSet(AuthMethod("ci", "jwt", ttl_ns=5)), c.AclSet(BindingRule(f"b{number}", "ci")),
@@ -170,7 +182,7 @@ class Walk:
         name, session = self._spelled("web", "db"), self._choose(["", self._id("b")])
         template = Template(self._choose(["", "", "name_prefix_match"]))
         query = PreparedQuery(self._id("c"), name, session, template=template, service=ServiceQuery("web"))
-        root = Root("0a", 1, "2b", 1, 2, "certificate", "key", "ec", 256)
+        root = Root("0a", 1, "2b", 1, 2, "certificate", "key", "ec", 256, signer=self._choose(["", "signer"]))
         return self._choose([
             c.ConfigEntrySet(ConfigEntry("service-defaults", name, {"Protocol": "http"}), self._choose([-1, 0])),
             c.ConfigEntryDelete("service-defaults", name, self._choose([-1, self._index()])),
@@ -198,7 +210,7 @@ def replay(name: str) -> Iterator[tuple[Store, Store]]:
 def write(name: str) -> None:
     lines = []
     for number in range(LOGS):
-        entries = [c.encode(command) for command in Walk(Random(f"{name} {number}")).entries()]
+        entries = list(Walk(Random(f"{name} {number}")).entries())
         state = b"".join(state_after(entries).snapshot())
         lines.append(b" ".join(map(hexlify, (*entries, state))) + b"\n")
     LOGS_OF.mkdir(exist_ok=True)
