@@ -51,7 +51,7 @@ async def running(
             raise StartError(words[0], error) from error
         finally:
             os.close(writing)
-        if process.stdin is not None:
+        if process.stdin is not None and not process.stdin.is_closing():  # it may have ended already
             process.stdin.write(given)
             process.stdin.close()  # once all is written; whoever does not read it need not
         try:

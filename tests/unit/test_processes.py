@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pyconsul.net.loop import loop_factory
 from pyconsul.processes import running
 
 LIMIT_S = 30.0
@@ -67,3 +68,20 @@ async def test_a_program_that_ends_just_before_it_is_killed_is_waited_for(monkey
         async with running(["sleep", "600"], asyncio.Protocol()) as process:
             raise TimeoutError
     assert process.returncode is not None
+
+
+def test_a_program_may_end_before_it_is_given_its_input(monkeypatch: pytest.MonkeyPatch) -> None:
+    start = asyncio.create_subprocess_exec
+
+    async def slow_start(*words: str, **options: Any) -> asyncio.subprocess.Process:
+        process = await start(*words, **options)
+        await until(process.stdin.is_closing)
+        return process
+
+    async def exit_code() -> int:
+        async with running(["true"], asyncio.Protocol(), b"news") as process:
+            return await process.wait()
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", slow_start)
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        assert runner.run(exit_code()) == 0
