@@ -6,12 +6,16 @@ the tests. What only an earlier release needs is therefore among the packages of
 
 from __future__ import annotations
 
+import atexit
 import os
+import shutil
 import subprocess
 import sys
 import tarfile
+import tempfile
 import tomllib
 from dataclasses import dataclass
+from functools import cached_property
 from io import BytesIO
 from pathlib import Path
 
@@ -32,15 +36,24 @@ class Release:
     format: int
 
     def program(self, folder: Path) -> tuple[str, ...]:
-        """The command that runs this release, whose sources are written to ``folder``. Skips the test without them."""
+        """The command that runs this release; ``folder`` becomes a link to its sources. Skips the test without them."""
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        folder.symlink_to(self._sources)
+        return sys.executable, "-I", str(folder)
+
+    @cached_property
+    def _sources(self) -> Path:
+        """Shared by the tests of a process, so that they are compiled once."""
         archive = self._git("archive", f"{self.name}^{{commit}}", "pyconsul", "cli/pyconsul_cli")
+        folder = Path(tempfile.mkdtemp(prefix=f"pyconsul-{self.name}-"))
+        atexit.register(shutil.rmtree, folder)
         with tarfile.open(fileobj=BytesIO(archive)) as tar:
             if hasattr(tarfile, "data_filter"):  # from 3.11.4 on
                 tar.extraction_filter = tarfile.data_filter
             tar.extractall(folder)
         (folder / "cli" / "pyconsul_cli").rename(folder / "pyconsul_cli")
         (folder / "__main__.py").write_text(START)
-        return sys.executable, "-I", str(folder)
+        return folder
 
     def text(self, path: str) -> str:
         """Of a file that the release had. Skips the test without it."""

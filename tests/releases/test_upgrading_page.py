@@ -64,7 +64,7 @@ def reference_of(release: Release, folder: Path) -> str:
 
 @each_release
 def test_settings_that_have_an_effect_now(release: Release, tmp_path: Path) -> None:
-    before, now = settings(reference_of(release, tmp_path)), settings(reference())
+    before, now = settings(reference_of(release, tmp_path / "release")), settings(reference())
     assert before
     obeyed = {name for name in now if has_effect(name, now) and not has_effect(name, before)}
     patterns = warned_of(release)
