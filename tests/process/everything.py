@@ -8,6 +8,7 @@ from typing import Any
 
 import dns.message
 import dns.query
+from cryptography.x509 import load_pem_x509_certificate
 
 from pyconsul.testing.processes import AgentProcess, Response, wait_for
 
@@ -125,6 +126,9 @@ class Everything:
         wait_for("a name is found", lambda: dns.query.udp(question, self.agent.address, 20, port=8600).answer)
         leaf = self.ask("GET", f"/v1/agent/connect/ca/leaf/{self.prefix}").json()
         assert leaf["Service"] == self.prefix
+        [root] = self.ask("GET", "/v1/connect/ca/roots").json()["Roots"]
+        signed, signer = (load_pem_x509_certificate(pem.encode()) for pem in (leaf["CertPEM"], root["RootCert"]))
+        signed.verify_directly_issued_by(signer)
         entry = {"Kind": "service-defaults", "Name": self.prefix, "Protocol": "http"}
         self.says_true("PUT", "/v1/config", entry)
         assert self.ask("GET", f"/v1/config/service-defaults/{self.prefix}").json()["Protocol"] == "http"
