@@ -26,7 +26,7 @@ NEVER_RETRIED = {
     """,
     "storage": """
         tests/releases/ tests/unit/archive/ tests/unit/state/ tests/unit/test_formats.py tests/process/test_history.py
-        tests/process/test_upgrade.py compat/real_consul/test_takeover.py
+        tests/process/test_upgrade.py tests/process/test_released_settings.py compat/real_consul/test_takeover.py
         backup backups disk fsm migrate restore snapshot snapshots storage
     """,
     "access control": """
