@@ -175,6 +175,10 @@ class _Builder:
         self._warnings += checks.check_bootstrap(config)
         for at, entry in enumerate(config.config_entries):
             self._warnings += (f"config_entries.bootstrap[{at}]: {each}" for each in without_unit(dict(entry)))
+        if config.introductions.enabled and not config.server:  # Consul refuses it, but pyconsul 0.1.0 ran with it
+            self._warnings.append("auto_config.authorization.enabled has no effect on a client agent")
+            off = msgspec.structs.replace(config.introductions, enabled=False)
+            config = msgspec.structs.replace(config, introductions=off)
         checks.check_ui(config)
         if self._values.text("segment"):
             raise ConfigError("Network segments are not supported in this version of Consul")

@@ -53,8 +53,6 @@ def broken_assertion(settings: Introductions, facts: Facts, node: str) -> str:
 def check_introductions(config: RuntimeConfig) -> None:
     """Whether the servers of this configuration could judge them. Raises ConfigError."""
     settings = config.introductions
-    if not config.server:
-        raise ConfigError(f"{_PLACE}.enabled cannot be set to true for client agents")
     if not config.tls.internal_rpc.cert_file:
         raise ConfigError(f"{_PLACE}.enabled cannot be set without providing a TLS certificate for the server")
     try:

@@ -43,10 +43,10 @@ STATIC = {
 }
 
 
-def config_of(*, certificate: str = "a.pem", server: bool = True, **changed: Any) -> RuntimeConfig:
+def config_of(*, certificate: str = "a.pem", **changed: Any) -> RuntimeConfig:
     """A server that introduces agents."""
     return agent_config(
-        server=server,
+        server=True,
         acl={"enabled": True, "default_policy": "deny", "policy_ttl": "5s"},
         tls={"internal_rpc": {"cert_file": certificate, "key_file": certificate}},
         auto_config={"authorization": {"enabled": True, "static": {**STATIC, **changed}}},
@@ -125,7 +125,6 @@ async def test_others_get_nothing(ask: Ask) -> None:
     ("given", "why"),
     [
         ({"certificate": ""}, "cannot be set without providing a TLS certificate"),
-        ({"server": False}, "cannot be set to true for client agents"),
         ({"claim_assertions": ["other.host == x"]}, 'Selector "other" is not valid'),
         ({"jwks_url": "https://a"}, "exactly one of"),
     ],
@@ -133,3 +132,9 @@ async def test_others_get_nothing(ask: Ask) -> None:
 def test_what_cannot_work_is_no_configuration(given: dict[str, Any], why: str) -> None:
     with pytest.raises(ConfigError, match=why):
         check_introductions(config_of(**given))
+
+
+def test_a_client_agent_ignores_it_and_says_so() -> None:
+    config = agent_config(auto_config={"authorization": {"enabled": True}})
+    assert not config.certifies_agents
+    assert "auto_config.authorization.enabled has no effect on a client agent" in config.warnings
