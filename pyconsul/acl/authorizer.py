@@ -18,7 +18,7 @@ from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.merging import merged
 from pyconsul.acl.rules import UNNAMED
 from pyconsul.codec.utf8 import to_text
-from pyconsul.records.acl import Rule
+from pyconsul.records.acl import WEAK, Rule
 
 _DENY, _READ, _LIST, _WRITE = range(4)
 _LEVELS = {"deny": _DENY, "read": _READ, "list": _LIST, "write": _WRITE}
@@ -109,13 +109,36 @@ def _by_kind(rules: Iterable[Rule]) -> dict[str, _Rules]:
     return {kind: _Rules(of) for kind, of in kinds.items()}
 
 
+def _without_weak_levels(rules: list[Rule], default: bool) -> list[Rule]:
+    """For kinds without names, ``operator = "Read"`` gives nothing, but takes what ``"read"`` would take."""
+    weak = [rule for rule in rules if rule.claim == WEAK and rule.kind in UNNAMED]
+    if not weak:
+        return rules
+    others = [rule for rule in rules if rule.claim != WEAK or rule.kind not in UNNAMED]
+    given = _unnamed_levels(others, default)
+    meant = _unnamed_levels([*others, *(replace(rule, claim="") for rule in weak)], default)
+    lower = [kind for kind in UNNAMED if _LEVELS[meant[kind]] < _LEVELS[given[kind]]]
+    return [*others, *(Rule(kind, "", False, meant[kind]) for kind in lower)]
+
+
+def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
+    """What holds for each kind without names, by a rule or without one."""
+    ruled = {rule.kind: rule.level for rule in merged(rule for rule in rules if rule.kind in UNNAMED)}
+    return {
+        kind: ruled.get(kind)
+        or ruled.get(_FALLBACK.get(kind, kind))
+        or ("write" if default and kind != _NEVER_BY_DEFAULT else "deny")
+        for kind in UNNAMED
+    }
+
+
 class Authorizer:
     """``default``: what holds without a rule."""
 
     __slots__ = ("_decided", "_default", "_in_small", "_kinds", "rules")
 
     def __init__(self, rules: Iterable[Rule], *, default: bool) -> None:
-        self.rules = merged(rules)
+        self.rules = merged(_without_weak_levels(list(rules), default))
         self._decided: dict[tuple[str, str | bytes], bool] = {}
         """Clients ask for the same things again and again."""
         self._default = default

@@ -36,7 +36,8 @@ def _all(document: Document, mistake: str) -> Iterator[str]:
             yield f"There is no resource {_shown(word)}, so its rules have no effect{_meant(word, _RESOURCES)}"
     for resource, level in levels_in(document).items():
         if level not in LEVELS:
-            yield f"{resource} = {quote(level)} has no effect: write {quote(level.lower())}"
+            effect = "has no effect" if level.lower() == "write" else "can only restrict, and Consul ignores it"
+            yield f"{resource} = {quote(level)} {effect}: write {quote(level.lower())}"
     for block in blocks_in(document):
         yield from _in_block(block)
 
@@ -52,7 +53,9 @@ def _in_block(block: Block) -> Iterator[str]:
         if word not in known:
             yield f"In {rule}, {_shown(word)} has no effect{_meant(word, known)}"
         elif value and value != value.lower():
-            yield f"{rule} with {quote(value)} gives way to any other rule for this name: write {quote(value.lower())}"
+            where = "in Consul " if value.lower() == "deny" else ""
+            effect = f"gives way {where}to any other rule for this name"
+            yield f"{rule} with {quote(value)} {effect}: write {quote(value.lower())}"
 
 
 def _shown(word: str) -> str:

@@ -2,7 +2,8 @@
 
 The strictest counts: deny, then write, list, read. Two kinds of rules give way to any other:
 
-- one whose level is written with capital letters, such as ``"Write"``. Of several such rules the first one counts;
+- one whose level is written with capital letters, such as ``"Write"``. Of several such rules the first one counts.
+  (For ``"Deny"``, ``rules_of`` adds a rule that counts fully.)
 - one for intentions that only follows from the right to the service. It follows from what that right is in the end.
 
 A policy that cannot be read may forbid what others allow. So whoever has one may do nothing.

@@ -3,9 +3,10 @@
 They mean what they mean in Consul, also where that is odd:
 
 - Unknown kinds of resources are accepted and ignored.
-- ``acl = "Write"`` gives nothing: for kinds without names, levels with capital letters do not count.
+- ``acl = "Write"`` gives nothing: for kinds without names, levels with capital letters give no rights.
 - ``node { policy = "read" }`` is a rule for the node that is called ``policy``.
 
+But what a level with capital letters forbids is forbidden (``rules_of``).
 ``pyconsul.acl.doubts`` tells the writer of such a text.
 """
 
@@ -14,14 +15,17 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
+from itertools import zip_longest
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from pyconsul.acl.merging import following
 from pyconsul.codec import json
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.records.acl import UNREADABLE, WEAK, Policy, Rule
+from pyconsul.records.acl import FOLLOWS, UNREADABLE, WEAK, Policy, Rule
 
 NAMED = ("agent", "event", "key", "node", "query", "service", "session")
 UNNAMED = ("acl", "keyring", "mesh", "operator", "peering")
@@ -75,11 +79,34 @@ def rules_of(policy: Policy) -> list[Rule]:
     """What a stored policy gives: what its text meant when it was written.
 
     But pyconsul once gave all rights for ``acl = "Write"``, and this version may be able to read what another could
-    not. Such texts are read again.
+    not. Such texts are read again. What they forbade stays forbidden.
     """
-    if policy.rules in (NOTHING, _NOTHING_WITHOUT_CLAIMS) or _has_capitals(policy.text):
-        return readable_rules(policy.text)
-    return policy.rules
+    unread = policy.rules in (NOTHING, _NOTHING_WITHOUT_CLAIMS)
+    if not _has_capitals(policy.text):
+        return readable_rules(policy.text) if unread else policy.rules
+    denials = [] if unread else [rule for rule in policy.rules if rule.level == "deny" and not rule.claim]
+    return [*readable_rules(policy.text), *_limits(policy.text), *denials]
+
+
+def has_capital_levels(policy: Policy) -> bool:
+    """Whether a level is written like ``"Deny"``, so that it may mean something else than in Consul."""
+    return _has_capitals(policy.text) and any(rule.claim == WEAK for rule in rules_of(policy))
+
+
+@lru_cache(256)
+def _limits(text: str) -> list[Rule]:
+    """The rules by which levels with capital letters restrict, and which Consul does not have."""
+    rules = readable_rules(text)
+    if rules is NOTHING:
+        return []
+    levels = levels_in(parse_document(text)[0])
+    found = [Rule(kind, "", False, level.lower(), WEAK) for kind, level in levels.items() if level not in LEVELS]
+    for rule, behind in zip_longest(rules, rules[1:]):
+        if rule.claim == WEAK and rule.level == "deny":
+            found.append(replace(rule, claim=""))
+            if behind is not None and behind.claim == FOLLOWS:
+                found.append(replace(behind, claim=""))
+    return found
 
 
 def why_unreadable(policy: Policy) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.acl.rules import NOTHING, RulesError, parse_rules
+from pyconsul.acl.rules import NOTHING, RulesError, has_capital_levels, parse_rules
 from pyconsul.records.acl import Policy
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
@@ -41,19 +41,21 @@ async def allowed(site: LocalApi, secret: str) -> list[bool]:
 
 @pytest.mark.parametrize("default", [False, True])
 async def test_every_token_may_do_what_it_may_do_in_consul(default: bool) -> None:
+    """Levels with capital letters may forbid more (test_capitals.py)."""
     site = await restored(default=default)
     acl = site.backend.consensus.store.acl
     wrong = []
     for secret, answers in RECORDED["answers"].items():
         wanted = [bit == "1" for bit in f"{int(answers[default], 16):b}"[1:]]
+        token = acl.tokens.get(secret)
+        assert token is not None
+        may_give_less = any(map(has_capital_levels, acl.policies_of(token)))
         different = [
             f"{question}: {want}"
             for question, want, got in zip(RECORDED["questions"], wanted, await allowed(site, secret), strict=True)
-            if want != got
+            if want != got and (got or not may_give_less)
         ]
         if different:
-            token = acl.tokens.get(secret)
-            assert token is not None
             wrong.append(([policy.text for policy in acl.policies_of(token)], different[:5]))
     assert not wrong, "\n".join(map(str, wrong))
     assert len(RECORDED["answers"]) > 100

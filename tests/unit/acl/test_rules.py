@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.rules import NOTHING, RulesError, parse_rules, rules_of
 from pyconsul.records.acl import FOLLOWS, WEAK, Policy, Rule
 
@@ -94,7 +95,8 @@ def test_refused(text: str, error: str) -> None:
     ],
 )
 def test_a_stored_policy_does_not_keep_rights_that_earlier_versions_gave_by_mistake(text: str) -> None:
-    assert rules_of(Policy("p", "p", text=text, rules=[Rule("acl", "", False, "write")])) == []
+    stored = Policy("p", "p", text=text, rules=[Rule("acl", "", False, "write")])
+    assert Authorizer(rules_of(stored), default=False).rules == []
 
 
 def test_a_stored_policy_keeps_its_meaning() -> None:
