@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import datetime
+import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
+
+from pyconsul_cli.commands.secure import is_host_name
 
 EVERYTHING = ("everything",)
 """What strangers may do where there is no access control."""
@@ -55,8 +58,13 @@ def find(
     anonymous: Sequence[str],
     now: datetime.datetime,
     datacenters: Datacenters = MappingProxyType({}),
+    warnings: Iterable[str] = (),
 ) -> Iterator[Finding]:
-    """``pools``: as ``/v1/operator/keyring`` lists them. ``anonymous``: policies and roles of the anonymous token."""
+    """``pools``: as ``/v1/operator/keyring`` lists them. ``anonymous``: policies and roles of the anonymous token.
+    ``warnings``: of the servers, each a sentence followed by its remedy."""
+    for warning in warnings:
+        what, _, remedy = warning.partition(". ")
+        yield Finding(f"{what}.", f"{remedy}.")
     yield from _http(agents)
     yield from _rights_of_everybody(agents, anonymous)
     yield from _between_agents(agents)
@@ -69,7 +77,7 @@ def find(
 
 
 def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], datacenter: str) -> str:
-    """How ``pyconsul secure`` mends several of them at once. Empty if it does not.
+    """How ``pyconsul secure`` mends several of them at once. Empty if it does not, or would refuse a name.
 
     ``members``: as ``/v1/agent/members`` lists them.
     """
@@ -77,15 +85,22 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
     hosts: dict[str, list[str]] = {"-host": [], "-client": []}
     for member in members:
         flag = "-host" if (member.get("Tags") or {}).get("role") == "consul" else "-client"
-        hosts[flag].append(f" {flag} {member['Name']}={member['Addr']}")
+        hosts[flag].append(f" {flag} {member['Name']}={shlex.quote(member['Addr'])}")
     if len(numbers) < 2 or not hosts["-host"] or len({member["Addr"] for member in members}) < len(members):
         return ""
-    where = "" if datacenter in ("", "dc1") else f" -datacenter {datacenter}"
+    if not all(is_host_name(member["Name"]) for member in members):
+        return ""
+    where = "" if datacenter in ("", "dc1") else f" -datacenter {shlex.quote(datacenter)}"
     text = f"{', '.join(numbers[:-1])} and {numbers[-1]} are mended at once by files for each host, which this makes:\n"
     text += f"    pyconsul secure secured{where}{''.join(hosts['-host'])}"
     if hosts["-client"]:
         text += f"\nand when the servers run with them:\n    pyconsul secure secured{''.join(hosts['-client'])}"
     return text
+
+
+def one_line(text: str) -> str:
+    """With escapes for line breaks and other control characters: anybody may have chosen the names in it."""
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
 
 
 def _http(agents: Sequence[Seen]) -> Iterator[Finding]:

@@ -31,7 +31,7 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
-    from pyconsul_cli.checkup import find, secured
+    from pyconsul_cli.checkup import find, one_line, secured
     from pyconsul_cli.hints import leaderless
 
     context.no_arguments()
@@ -44,6 +44,7 @@ def run(context: Context) -> int:
         members = client.get("/v1/agent/members").json_objects()
         anonymous = _anonymous(client) if told["DebugConfig"].get("ACLsEnabled") and not why else []
         pools, notes = _gossip_keys(client, told)
+        warnings = client.request("GET", "/v1/operator/raft/configuration").warnings if not why else []
     except StatusError as error:
         hint = "\nThis needs a token that may do everything (-token, CONSUL_HTTP_TOKEN)." if error.code == 403 else ""
         raise CommandError(f"Error querying agent: {error}{hint}") from error
@@ -61,12 +62,13 @@ def run(context: Context) -> int:
     datacenters = _datacenters(client, own) if not why else {}
     if others := [name for name in datacenters if name != own]:
         notes.append(f"Not checked, as that works only there: agents in {', '.join(others)}.")
-    findings = list(find(agents, pools, anonymous, datetime.datetime.now(datetime.UTC), datacenters))
+    now = datetime.datetime.now(datetime.UTC)
+    findings = list(find(agents, pools, anonymous, now, datacenters, warnings))
     for number, finding in enumerate(findings, 1):
-        context.explain(f"{number}. {finding.what}\n   {finding.remedy}\n")
+        context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
         context.explain(f"{together}\n")
-    context.explain("\n".join([f"Checked {', '.join(agent.name for agent in agents)}.", *notes]))
+    context.explain("\n".join(map(one_line, [f"Checked {', '.join(agent.name for agent in agents)}.", *notes])))
     context.explain(
         "See above for what is open." if findings else "Nothing is open." if not notes else "All else is closed."
     )
@@ -210,8 +212,8 @@ COMMANDS = {
         sets="C",
         about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "
         "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
-        "keys, rights of everybody, different versions. If there is no leader, it first says why, and what helps. It "
-        "changes nothing.\n\n"
+        "keys, rights of everybody, different versions, a primary_datacenter that is not in force. If there is no "
+        "leader, it first says why, and what helps. It changes nothing.\n\n"
         "It exits with 0 when nothing is open, with 2 when something is or there is no leader, and with 1 when the "
         "agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),

@@ -113,6 +113,12 @@ def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> di
         }
 
 
+def is_host_name(name: str) -> bool:
+    """Whether ``-host`` and ``-client`` take it. A shell takes such a name for one word."""
+    letters = name.replace("-", "")
+    return letters.isascii() and letters.isalnum() and len(name) <= NAME_MAX and name[0] != "-"
+
+
 def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
     """Addresses by name. Raises CommandError for those that cannot be used."""
     from ipaddress import ip_address
@@ -120,8 +126,7 @@ def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
     hosts: dict[str, str] = {}
     for text in flags.strings(flag):
         name, _, address = text.partition("=")
-        letters = name.replace("-", "")
-        if not (letters.isascii() and letters.isalnum() and len(name) <= NAME_MAX) or name[0] == "-":
+        if not is_host_name(name):
             raise CommandError(f"-{flag} {text}: a name has letters, digits and dashes, {NAME_MAX} at most")
         try:
             ip_address(address)

@@ -101,6 +101,25 @@ def test_several_findings_are_mended_at_once() -> None:
     assert secured(findings, [members[0], {**members[1], "Addr": "10.0.0.97"}], "dc1") == ""
 
 
+@pytest.mark.parametrize("name", ["web1.example.com", "web;date", "a b", "$(date)", "-renew", "a=b", "a\nb"])
+def test_no_command_that_would_refuse_a_name(name: str) -> None:
+    findings = list(find([agent(encrypted="false", certificates=False)], [], [], NOW))
+    server = {"Name": "a", "Addr": "10.0.0.1", "Tags": {"role": "consul"}}
+    assert secured(findings, [server], "dc1")
+    assert secured(findings, [{**server, "Name": name}], "dc1") == ""
+    assert secured(findings, [server, {"Name": name, "Addr": "10.0.0.2"}], "dc1") == ""
+
+
+def test_names_forge_no_lines(run: Run, agent: CannedAgent) -> None:
+    name = "a\n    pyconsul leave\x1b[2J\u2028"
+    own = {"Member": {"Name": name}, "DebugConfig": {"HTTPPort": agent.server.server_port}}
+    agent.says("GET /v1/agent/self", {**own, "Stats": {"serf_lan": {"encrypted": "false"}}})
+    member = {"Name": name, "Addr": "127.0.0.1", "Status": 1}
+    agent.says("GET /v1/agent/members", [member, {**member, "Name": name + "b", "Status": 4}])
+    stdout = run("doctor", environ=agent.environ)[1]
+    assert stdout.count(r"a\n    pyconsul leave\x1b[2J\u2028") == stdout.count("pyconsul leave") >= 3
+
+
 def test_why_there_is_no_leader_comes_first(run: Run, agent: CannedAgent) -> None:
     told = {"Cause": "1 of 3 servers is alive, 2 are needed.", "Remedy": "Start 10.0.0.2 again.", "Command": ""}
     agent.says("GET /v1/status/leaderless", told)
