@@ -45,6 +45,8 @@ from pyconsul.server.leaderless import Leaderless, explain
 from pyconsul.server.membership import Membership, view_of
 from pyconsul.server.operators import Operators
 from pyconsul.server.secondary.primary import Primary
+from pyconsul.server.secondary.resolver import StandingResolver
+from pyconsul.server.secondary.standing import keeps_own_data
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.store import Store
 
@@ -102,9 +104,10 @@ class Agent(MemberAgent):
             default=default, metrics=self.metrics,
         )  # fmt: skip
         self._started.append(asked.stop)
-        return SecondaryResolver(
+        secondary = SecondaryResolver(
             here, asked, lambda: acl.enable_token_replication and len(self.consensus.store.acl.tokens) > 0
         )
+        return StandingResolver(here, secondary, lambda: keeps_own_data(self.config, self.consensus.store))
 
     def _resolver(self) -> Resolver:
         return self._all_tokens
@@ -157,8 +160,8 @@ class Agent(MemberAgent):
 
     @cached_property
     def _primary(self) -> Primary | None:
-        """The datacenter that this one follows; None: this one is it."""
-        if not self._server.config.is_secondary:
+        """The datacenter that the configuration names as the primary; None: this one."""
+        if not self._server.config.names_primary:
             return None
         name = self.config.primary_datacenter
         primary = Primary(name, self.neighbours, lambda: self.tokens.now.replication)

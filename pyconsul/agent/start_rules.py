@@ -26,6 +26,7 @@ from pyconsul.local.check_runner import PROBES
 from pyconsul.local.files import LocalFiles
 from pyconsul.local.services import refuse_strays
 from pyconsul.logs.agent_log import facility_of
+from pyconsul.server.secondary.standing import is_unconfirmed, what_is_at_stake
 
 NEEDS_FLAG = (
     "These files have script checks and do not allow them: the agent starts only with -enable-local-script-checks or "
@@ -71,4 +72,12 @@ def check_all(config: RuntimeConfig) -> list[str]:
         raise ConfigError(str(error)) from error
     kinds = {check.kind for check in chain(checks, *(own for _, own in services))}
     has_scripts = any(PROBES[kind].is_script for kind in kinds & PROBES.keys())
-    return [*config.warnings, *([NEEDS_FLAG] if has_scripts and not config.enable_local_script_checks else [])]
+    warnings = list(config.warnings)
+    if has_scripts and not config.enable_local_script_checks:
+        warnings.append(NEEDS_FLAG)
+    if config.server and is_unconfirmed(config):
+        warnings.append(
+            f'primary_datacenter = "{config.primary_datacenter}" is not in force on data of a version before 0.2.0, '
+            f"which ignored it. {what_is_at_stake(config)}"
+        )
+    return warnings

@@ -25,6 +25,7 @@ from pyconsul.logs.agent_log import AgentLog
 from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import Backend, ReadMode
 from pyconsul.server.others import Others
+from pyconsul.server.secondary.standing import is_blank, is_unconfirmed, primary_of
 from pyconsul.state.kept import Kept
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.turns import Turns
@@ -130,6 +131,8 @@ class Api:
 
     def ahead_of_judging(self, token: str, mode: ReadMode | None) -> Ask | None:
         """What has to be waited for before a token is looked up: a state as new as ``mode`` wants. None: nothing."""
+        if mode is not None and self.is_primary_unknown:
+            return partial(self._catch_up_and_learn, token, mode)
         if self.learn is not None:
             ask = self.learn(token or self.tokens.default)
             if ask is not None or mode is None:
@@ -137,6 +140,16 @@ class Api:
         if mode is None:
             return None
         return None if self.consensus.read_now(mode) is not None else partial(self.consensus.read_then, mode)
+
+    def _catch_up_and_learn(self, token: str, mode: ReadMode, done: Callable[[Any], None]) -> None:
+        def caught_up(result: Any) -> None:
+            ask = None if isinstance(result, PyconsulError) else self.ahead_of_judging(token, None)
+            if ask is None:
+                done(result)
+            else:
+                ask(done)
+
+        self.consensus.read_then(mode, caught_up)
 
     def as_leader(self, error: Refusal) -> Refusal:
         """Marks a refusal that needs no leader: it reads as if the leader had been asked."""
@@ -146,8 +159,13 @@ class Api:
     @property
     def primary(self) -> str:
         """The datacenter that access control and config entries belong to; empty if it is this one."""
-        name = self.config.primary_datacenter
-        return "" if name == self.config.datacenter else name
+        config = self.config
+        return "" if config.primary_datacenter == config.datacenter else primary_of(config, self.consensus.store)
+
+    @property
+    def is_primary_unknown(self) -> bool:
+        """Whether ``primary`` may change when this server has caught up with the leader."""
+        return self.config.server and is_unconfirmed(self.config) and is_blank(self.consensus.store)
 
     @property
     def primary_of_tokens(self) -> str:

@@ -7,6 +7,7 @@ A declared endpoint checks consistency mode, arguments, namespace, body, datacen
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, Union, cast
 
@@ -233,7 +234,8 @@ class Endpoint(Terms):
 
     def _answer_known(self, call: Call) -> Answer:
         """Answers when the token is known, so that it can be judged at any later time."""
-        ask = call.api.ahead_of_judging(call.token, None)
+        mode = self.mode(call) if call.api.is_primary_unknown else None
+        ask = call.api.ahead_of_judging(call.token, mode)
         return self.answer(call) if ask is None else after(ask, call.api.turns, lambda _: self.answer(call))
 
     def _admitted(self, call: Call) -> Answer:
@@ -266,6 +268,13 @@ class OfPrimary(Endpoint):
         return self.owner(call) or super().datacenter(call)
 
     def enter(self, call: Call) -> Answer:
+        api = call.api
+        if api.is_primary_unknown:
+            ask = partial(api.consensus.read_then, ReadMode.DEFAULT)
+            return after(ask, api.turns, lambda _: self._enter_at_owner(call), self.failed_head)
+        return self._enter_at_owner(call)
+
+    def _enter_at_owner(self, call: Call) -> Answer:
         if call.api.primary:
             answer = self._examine(call)
             if answer is not None:

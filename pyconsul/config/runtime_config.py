@@ -542,6 +542,11 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         None,
         "The one that has the say over access control, config entries and certificates; by default this one.",
     )
+    primary_datacenter_confirmed: bool = setting(
+        "primary_datacenter_confirmed",
+        False,
+        "Servers follow primary_datacenter even if that deletes config entries, rights and certificates of their own.",
+    )
     data_dir: str = setting("data_dir", None, "Folder for everything that must outlive the agent.", flag="data-dir")
     domain: str = setting("domain", "consul.", "DNS domain to answer for.", flag="domain")
     acl: AclConfig

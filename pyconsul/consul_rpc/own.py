@@ -41,7 +41,7 @@ async def fire(api: Api, given: Argument) -> Any:
 async def sign_intermediate(api: Api, given: Argument) -> Any:
     """A certificate with which a secondary datacenter signs by itself."""
     check_enabled(api)
-    if api.config.primary_datacenter != api.config.datacenter:
+    if api.primary:
         raise CallerError("not the primary datacenter", 500)
     if api.resolver is not None:
         (await judged(api.resolver, given.token)).require("operator:write")

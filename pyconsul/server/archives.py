@@ -18,10 +18,16 @@ from pyconsul.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter
 from pyconsul.archive.state_reader import Row, StateReader
 from pyconsul.archive.state_writer import write_state
 from pyconsul.clock import Clock, random_uuid
+from pyconsul.config.authority import normal_names
+from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.fsm.commands import RestoreEnd, RestorePiece
 from pyconsul.fsm.state_stream import decode_rows, encode_rows
+from pyconsul.server.authority import first_authority
 from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
+from pyconsul.server.secondary.standing import is_unconfirmed, keeps_own_data
+from pyconsul.state.acl import BOOTSTRAP
+from pyconsul.state.store import AUTHORITY, MARKS
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import GentleWriter, free
 from pyconsul.turns import Turns
@@ -104,8 +110,8 @@ class Archives:
 
     # Restoring
 
-    async def restore(self, archive: AsyncIterator[bytes]) -> list[str]:
-        """Replaces the state. Returns what the operator should know of the new one.
+    async def restore(self, archive: AsyncIterator[bytes], config: RuntimeConfig | None = None) -> list[str]:
+        """Replaces the state. Returns what the operator should know of the new one. ``config``: of this server.
 
         Raises DecodeError for a damaged archive, and other PyconsulErrors; then nothing has changed, except after
         LeadershipLostError, which leaves that open.
@@ -120,12 +126,23 @@ class Archives:
             restore, found = _Restore(self._consensus), _Found()
             try:
                 async for row in self._rows(file, found):
+                    found.note(row)
                     await restore.add(row)
+                if config is not None and self._needs_root(config, found):
+                    made = await first_authority(normal_names(config.connect.ca_config), self._clock.wall())
+                    await restore.add((AUTHORITY, made))
                 await restore.finish(found)
             except BaseException:
                 await asyncio.shield(restore.give_up())
                 raise
         return found.warnings
+
+    def _needs_root(self, config: RuntimeConfig, found: _Found) -> bool:
+        """Whether the new state is that of a primary datacenter, and lacks the root certificate that tells so."""
+        store = self._consensus.store
+        if found.has_authority or not is_unconfirmed(config):
+            return False
+        return keeps_own_data(config, store) or found.bootstrap_index not in (0, store.acl.bootstrap_index)
 
     async def _rows(self, file: IO[bytes], found: _Found) -> AsyncIterator[Row]:
         """What an archive holds; ``found`` is complete at the end. Raises DecodeError."""
@@ -165,6 +182,15 @@ class _Found:
     index: int = 0
     key_index: int = 0
     warnings: list[str] = field(default_factory=list)
+    has_authority: bool = False
+    bootstrap_index: int = 0
+
+    def note(self, row: Row) -> None:
+        kind, value = row
+        if kind == AUTHORITY:
+            self.has_authority = True
+        elif kind == MARKS and value[0] == BOOTSTRAP:
+            self.bootstrap_index = value[1]
 
 
 class _Restore:

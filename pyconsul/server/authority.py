@@ -65,8 +65,6 @@ class CertificateAuthority:
     ``config``: of the agent's configuration, for the first root. If it says something, the root is made at once.
     """
 
-    ROLE = "primary"
-
     def __init__(
         self,
         consensus: ConsensusApi,
@@ -85,6 +83,10 @@ class CertificateAuthority:
         self._due = "", 0.0
         """The root that has to be replaced, and since when."""
         self._changing = asyncio.Lock()
+
+    @property
+    def _role(self) -> str:
+        return "primary"
 
     @property
     def _current(self) -> Authority | None:
@@ -111,7 +113,7 @@ class CertificateAuthority:
                 if self._current is None:
                     raise
                 return  # somebody else was faster, perhaps an earlier request whose client has gone
-            self._logger.info(f"initialized {self.ROLE} datacenter CA with provider", extra=pairs(provider=PROVIDER))
+            self._logger.info(f"initialized {self._role} datacenter CA with provider", extra=pairs(provider=PROVIDER))
 
     async def _replace_due(self) -> None:
         """A root whose time is nearly over, or that was made while the clock was wrong."""
@@ -142,17 +144,17 @@ class CertificateAuthority:
 
     async def _configure(self, config: Mapping[str, Any], another: bool = False) -> None:
         """``another``: the root is replaced in any case."""
-        settings, old = read_settings(config), self._current
-        cluster_id = old.cluster_id if old else str(config.get("ClusterID") or random_uuid())
-        roots = list(old.roots) if old else []
-        if old is None or another or settings.identity != read_settings(old.config).identity:
-            now = self._clock.wall()
-            trust_domain = f"{cluster_id}.consul"
-            active = roots[0] if roots and roots[0].not_before <= now < roots[0].not_after else None
+        settings, old, now = read_settings(config), self._current, self._clock.wall()
+        if old is None:
+            await self._write(await first_authority(config, now), None)
+            return
+        roots, trust_domain = list(old.roots), old.trust_domain
+        if another or settings.identity != read_settings(old.config).identity:
+            active = roots[0] if roots[0].not_before <= now < roots[0].not_after else None
             new = await computed(lambda x509: _new_root(x509, settings, trust_domain, now, active))
             if active is None or new.id != active.id:
                 roots = [new, *(retired(root, now) for root in roots if root.id != new.id)]
-        await self._write(Authority(cluster_id, shown(config), roots), old)
+        await self._write(Authority(old.cluster_id, shown(config), roots), old)
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
         """Signs a certificate, at any server. Raises CallerError (500) and RetryError.
@@ -205,6 +207,13 @@ class CertificateAuthority:
     async def _write(self, new: Authority, old: Authority | None) -> None:
         if not await self._consensus.write(AuthoritySet(new, old.modify_index if old else 0)):
             raise RetryError("the certificate authority was changed by somebody else meanwhile: try again")
+
+
+async def first_authority(config: Mapping[str, Any], now: float) -> Authority:
+    """A certificate authority with its first root."""
+    settings, cluster_id = read_settings(config), str(config.get("ClusterID") or random_uuid())
+    root = await computed(lambda x509: _new_root(x509, settings, f"{cluster_id}.consul", now, None))
+    return Authority(cluster_id, shown(config), [root])
 
 
 def _new_root(

@@ -50,13 +50,15 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The secret of a management token that the leader makes; may be empty. None: access control is off."""
     primary_datacenter: str = ""
     """The one that access control, config entries and the root certificate come from; empty: this one."""
+    primary_datacenter_confirmed: bool = False
     replicates_tokens: bool = False
     """Tokens come from the primary datacenter, too, and there may be local ones."""
     first_entries: tuple[ConfigEntry, ...] = ()
     """Config entries that a leader writes unless they are there."""
 
     @property
-    def is_secondary(self) -> bool:
+    def names_primary(self) -> bool:
+        """Whether another datacenter is named. ``secondary/standing.py`` tells whether this one follows it."""
         return self.primary_datacenter not in ("", self.datacenter)
 
     @property

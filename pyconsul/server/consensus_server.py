@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection
 import msgspec
 
 from pyconsul.clock import Clock, Random
+from pyconsul.errors import PyconsulError
 from pyconsul.log import pairs
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import Role
@@ -39,6 +40,8 @@ from pyconsul.server.replication.withheld_votes import WithheldVotes
 from pyconsul.server.role_log import Leaders, log_role, shown
 from pyconsul.server.secondary.authority import SecondaryAuthority
 from pyconsul.server.secondary.primary import Primary
+from pyconsul.server.secondary.standing import keeps_own_data, not_in_force
+from pyconsul.server.secondary.standing_work import SECONDARY, is_founding
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.effects import StateGivenUp, StateReplaced
 from pyconsul.storage.raft_storage import RaftStorage
@@ -80,12 +83,13 @@ class ConsensusServer:
         self._authority: CertificateAuthority
         self._expiry: Expiry
         self._full_disk: FullDisk
+        self._kept_own_data = False
         self._tasks = Tasks(lambda error: logger.error("a background task failed", exc_info=error))
 
     # Life
 
     async def open(self, primary: Primary | None = None) -> None:
-        """Loads the data from disk. ``primary``: the datacenter that this one follows; None: this one is it.
+        """Loads the data from disk. ``primary``: the other datacenter that the configuration names, if any.
 
         Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``).
         """
@@ -112,7 +116,9 @@ class ConsensusServer:
         )
         authority = consensus, clock, logger.getChild("connect"), config.datacenter, config.authority or {}
         self._authority = (
-            CertificateAuthority(*authority) if primary is None else SecondaryAuthority(*authority, primary)
+            CertificateAuthority(*authority)
+            if primary is None
+            else SecondaryAuthority(*authority, primary, lambda: not keeps_own_data(config, consensus.store))
         )
         self._leaders = Leaders(consensus, logger)
         self.authority = LeadersAuthority(consensus, self._authority)
@@ -122,7 +128,7 @@ class ConsensusServer:
             self._tasks, logger,
         )  # fmt: skip
         if primary is not None:
-            self.duties.secondary = SecondaryWork(
+            self.duties.replication = SecondaryWork(
                 primary, consensus, clock, logger.getChild("replication"),
                 access=config.initial_management is not None, tokens=config.replicates_tokens,
             )  # fmt: skip
@@ -210,7 +216,13 @@ class ConsensusServer:
             self.duties.end()
         self._leaders.changed(soft.leader)
         self.consensus.readers.look()
+        if soft.role is Role.LEADER and self.config.names_primary and is_founding(core):
+            self.consensus.submit_here(SECONDARY, self._founded)  # before the first node makes the state look old
         self.consensus.holding.wake()
+
+    def _founded(self, result: bool | PyconsulError) -> None:
+        if isinstance(result, PyconsulError):
+            self._logger.warning("the new cluster was not recorded as a secondary one", extra=pairs(error=result))
 
     def _applied(self) -> None:
         raft, readers = self.raft, self.consensus.readers
@@ -230,6 +242,7 @@ class ConsensusServer:
         if raft.leads_and_caught_up and not self._expiry.active:
             readers.look()
             self.duties.begin()
+        self.duties.check_standing()
 
     async def _look(self) -> None:
         withheld_votes = WithheldVotes(self.raft, self._clock, self._raft_logger)
@@ -239,6 +252,16 @@ class ConsensusServer:
             self._expiry.tick()
             withheld_votes.look()
             history.look()
+            self._warn_of_own_data()
+
+    def _warn_of_own_data(self) -> None:
+        """Once, and only of the newest state: an earlier one of the log may tell something else."""
+        core = self.raft.core
+        if core.leader_id and core.applied_index >= core.commit_index:
+            keeps = keeps_own_data(self.config, self.consensus.store)
+            if keeps and not self._kept_own_data:
+                self._logger.warning(not_in_force(self.config))
+            self._kept_own_data = keeps
 
     def _storage_failed(self, error: Exception) -> None:
         self._raft_logger.error("the log or a snapshot cannot be written or read, stopping", extra=pairs(error=error))

@@ -25,7 +25,7 @@ POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES = (
 )  # fmt: skip
 """The names of the tables, for watches and ``index``."""
 
-_BOOTSTRAP = "acl-token-bootstrap"
+BOOTSTRAP = "acl-token-bootstrap"
 _EXPIRY_STEP_NS = 60 * 10**9
 
 
@@ -66,7 +66,7 @@ class AclTables:
     @property
     def bootstrap_index(self) -> int:
         """When a first management token was last made, by configuration or request; 0: there was none yet."""
-        return self._marks.get(_BOOTSTRAP)
+        return self._marks.get(BOOTSTRAP)
 
     def has_bootstrapped(self, secret: str) -> bool:
         """Whether there ever was a first management token with this secret."""
@@ -129,7 +129,7 @@ class AclTables:
         if self.bootstrap_index != reset_index:
             raise ApplyError(f"ACL bootstrap no longer allowed (reset index: {self.bootstrap_index})")
         made = self.set(index, token)
-        self._marks.set(_BOOTSTRAP, index)
+        self._marks.set(BOOTSTRAP, index)
         self._marks.set(_bootstrap_by(token.secret), index)
         return made
 
@@ -153,7 +153,7 @@ class AclTables:
 
 
 def _bootstrap_by(secret: str) -> str:
-    return f"{_BOOTSTRAP}/{hashlib.sha256(secret.encode()).hexdigest()}"
+    return f"{BOOTSTRAP}/{hashlib.sha256(secret.encode()).hexdigest()}"
 
 
 def _there(table: Table[str, V], ids: Iterable[str]) -> list[V]:

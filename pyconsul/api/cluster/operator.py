@@ -8,6 +8,7 @@ from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route, Write
 from pyconsul.api.schemas import ANY_OBJECT, DONE
+from pyconsul.api.warning_head import unlogged_head
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.fields import DURATION, FLAG, TEXT, UNSIGNED, Field, Reader
 from pyconsul.codec.numbers import parse_uint
@@ -17,6 +18,7 @@ from pyconsul.fsm.commands import AutopilotConfigSet
 from pyconsul.http.response import Response, json_response
 from pyconsul.records.autopilot import DEFAULTS, AutopilotServer
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.secondary.standing import keeps_own_data, not_in_force
 
 NEITHER = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove"
 BOTH = "Must specify only one of ?id or ?address"
@@ -59,7 +61,9 @@ async def raft_configuration(call: Call) -> Response:
         }
         for peer in peers
     ]
-    return json_response({"Servers": servers, "Index": 0})  # Consul never tells one
+    config = call.api.config
+    warnings = [not_in_force(config)] if keeps_own_data(config, call.api.consensus.store) else []
+    return json_response({"Servers": servers, "Index": 0}, head=unlogged_head(warnings))  # Consul tells no index
 
 
 def _one_peer(call: Call) -> None:

@@ -37,7 +37,7 @@ async def restore(call: Call) -> Response:
     if "stale" in call.query:
         raise CallerError("stale not allowed for restore", 500)
     try:
-        warnings = await (await _archives(call.api)).restore(call.pieces())
+        warnings = await (await _archives(call.api)).restore(call.pieces(), call.api.config)
     except DecodeError as error:
         raise CallerError(str(error), 500) from error
     return Response(200, head=warning_head("the restored snapshot", warnings))

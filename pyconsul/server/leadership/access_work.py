@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 
 import msgspec
 
 from pyconsul.acl.builtin import BUILT_IN, MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
+from pyconsul.acl.rules import has_capital_levels
 from pyconsul.clock import Clock, random_uuid
 from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.log import pairs
@@ -51,13 +53,16 @@ class AccessWork:
 
     async def lead(self) -> None:
         """Runs until it is cancelled."""
-        begun = self._is_secondary
+        begun, told = self._is_secondary, False
 
         async def look() -> None:
-            nonlocal begun
+            nonlocal begun, told
             if not begun:
                 await self.begin()
                 begun = True
+            if not told:
+                await self.warn_of_capitals()
+                told = True
             await self.delete_expired()
 
         await Patience(self._logger, "the duties for access control wait").repeat(look, LOOK_SECONDS)
@@ -73,9 +78,22 @@ class AccessWork:
                 await self._consensus.write(AclSet(msgspec.structs.replace(old, text=policy.text, rules=policy.rules)))
         if self._initial_secret and self._initial_secret not in self._acl.tokens:
             await self._make_initial_token()
+        await self.make_anonymous_token()
+
+    async def make_anonymous_token(self) -> None:
         if ANONYMOUS_SECRET not in self._acl.tokens:
             await self._consensus.write(AclSet(self._token(ANONYMOUS_ID, ANONYMOUS_SECRET, "Anonymous Token")))
             self._logger.info("Created ACL anonymous token from configuration")
+
+    async def warn_of_capitals(self) -> None:
+        """Names the stored policies whose levels do not mean the same to all versions and to Consul."""
+        policies = self._acl.policies.values()
+        for policy in await asyncio.to_thread(lambda: list(filter(has_capital_levels, policies))):
+            self._logger.warning(
+                'An ACL policy has a level with capital letters, such as "Deny". It may give less than it says, and '
+                "agents of Consul may not obey it: write it in small letters",
+                extra=pairs(policy=policy.name),
+            )
 
     async def delete_expired(self) -> None:
         """Deletes expired tokens in steps, so that the others' requests are not kept waiting."""

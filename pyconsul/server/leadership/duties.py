@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 
 from pyconsul.clock import Clock
+from pyconsul.errors import PyconsulError
 from pyconsul.log import pairs
 from pyconsul.records.autopilot import AutopilotState
 from pyconsul.records.replication import ReplicationStatus
@@ -21,8 +22,11 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.first_entries import write_first_entries
 from pyconsul.server.leadership.history_work import HistoryWork
 from pyconsul.server.leadership.leader_loop import LeaderLoop
+from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.membership import Membership
+from pyconsul.server.secondary.standing import keeps_own_data, primary_of
+from pyconsul.server.secondary.standing_work import examine_own_data, record_secondary
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.effects import Effect, StateReplaced
 from pyconsul.tasks import Tasks
@@ -54,8 +58,14 @@ class LeaderDuties:
         self._logger = logger
         self._loop: LeaderLoop | None = None
         self._running: list[asyncio.Task[None]] = []
-        self.secondary: SecondaryWork | None = None
-        """None in the primary datacenter."""
+        self.replication: SecondaryWork | None = None
+        """None unless the configuration names another datacenter as the primary."""
+        self._begun_as: SecondaryWork | None = None
+
+    @property
+    def secondary(self) -> SecondaryWork | None:
+        """None where this datacenter is its own primary."""
+        return self.replication if primary_of(self._config, self._consensus.store) else None
 
     @property
     def since(self) -> float | None:
@@ -81,10 +91,18 @@ class LeaderDuties:
             if isinstance(effect, StateReplaced):
                 if effect.before.authority.current is not None:
                     self._authority.at_once = True  # others hold certificates, and wait for new ones
-                since = self.since
-                self.end()
-                if since is not None:
-                    self.begin(since)
+                self._begin_anew()
+
+    def check_standing(self) -> None:
+        """Entries were applied. Where the datacenter has become a secondary one, or its own primary, so do duties."""
+        if self.replication is not None and self._loop is not None and self.secondary is not self._begun_as:
+            self._begin_anew()
+
+    def _begin_anew(self) -> None:
+        since = self.since
+        self.end()
+        if since is not None:
+            self.begin(since)
 
     def begin(self, since: float | None = None) -> None:
         """Starts all duties. ``since``: when this server became the leader, unless it is now."""
@@ -97,20 +115,44 @@ class LeaderDuties:
             config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._bootstrap.may_join,
             consensus.readers.format_of, since,
         )  # fmt: skip
+        secondary = self._begun_as = self.secondary
+        keeps = keeps_own_data(config, consensus.store)
         work = [self._loop.run()]
         if config.authority is not None:
             work.append(self._authority.lead())
-        if self.secondary is not None:
-            work.extend(self.secondary.duties())
+        if secondary is not None:
+            work.append(self._replicate(secondary))
         else:
             work.append(write_first_entries(consensus, config.first_entries, logger))
+        if keeps and self.replication is not None:
+            work.append(examine_own_data(consensus, self.replication, self._authority, logger))
         if config.initial_management is not None:
             access = AccessWork(
-                consensus, self._clock, logger.getChild("acl"), config.initial_management, config.is_secondary
+                consensus, self._clock, logger.getChild("acl"), config.initial_management, secondary is not None
             )
-            work.append(access.lead())
-        work.append(HistoryWork(consensus, self._clock, logger, config.key_history, consensus.readers.oldest).lead())
+            work.append(self._lead_own_access(access) if keeps else access.lead())
+        # The history raises the format. From then on, only a root certificate tells that the data is its own.
+        history = HistoryWork(
+            consensus, self._clock, logger, config.key_history, consensus.readers.oldest,
+            self._authority.begin if keeps else None,
+        )  # fmt: skip
+        work.append(history.lead())
         self._running = [self._tasks.start(each) for each in work]
+
+    async def _replicate(self, secondary: SecondaryWork) -> None:
+        await record_secondary(self._consensus, self._logger)
+        self._running += map(self._tasks.start, secondary.duties())
+
+    async def _lead_own_access(self, access: AccessWork) -> None:
+        """The anonymous token comes first: policies without it look like those of a secondary datacenter."""
+        patience = Patience(self._logger, "the duties for access control wait")
+        while True:
+            try:
+                await access.make_anonymous_token()
+                break
+            except PyconsulError as error:
+                await patience.wait(error)
+        await access.lead()
 
     def end(self) -> None:
         self._expiry.stop()

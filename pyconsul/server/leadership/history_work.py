@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from pyconsul.clock import Clock
 from pyconsul.config.runtime_config import KeyHistory
@@ -27,7 +27,7 @@ def _holds_nothing(store: Store) -> bool:
 
 
 class HistoryWork:
-    """``oldest_reader``: the data format that all servers read."""
+    """``oldest_reader``: the data format that all servers read. ``before``: what has to be written before it begins."""
 
     def __init__(
         self,
@@ -36,12 +36,14 @@ class HistoryWork:
         logger: logging.Logger,
         settings: KeyHistory,
         oldest_reader: Callable[[], int],
+        before: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self._consensus = consensus
         self._clock = clock
         self._logger = logger
         self._settings = settings
         self._oldest_reader = oldest_reader
+        self._before = before
         self._upgraded_at: float | None = None
         self._is_new = _holds_nothing(consensus.store)
         """Once it led, servers and their services register, and it is still new."""
@@ -59,6 +61,8 @@ class HistoryWork:
                 self._logger.info("the history of keys is switched off and dropped")
         elif not history.on:
             if self._may_begin():
+                if self._before is not None:
+                    await self._before()
                 await self._consensus.write(HistoryKeep(True, 0, int(now * 1000)))
                 self._logger.info("the history of keys begins")
         else:

@@ -10,10 +10,11 @@ from typing import Any, NamedTuple
 
 from pyconsul.acl.hashes import policy_hash, role_hash, token_hash
 from pyconsul.archive.acl_records import policy_from, role_from, token_from
+from pyconsul.codec.times import unpack_time
 from pyconsul.errors import CallerError
 from pyconsul.fsm.commands import AclDelete, AclSet
 from pyconsul.log import pairs
-from pyconsul.records.acl import AclRecord
+from pyconsul.records.acl import AclRecord, Token
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary, as_fields
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
@@ -83,19 +84,44 @@ class AccessRound:
                 extra=pairs(**{"from": last, "to": index}),
             )
             return 0  # that server may only have been behind: the next round asks the leader
+        wanted, gone = await self._compare(listed)
+        await self._delete(gone)
+        for at in range(0, len(wanted), READ_AT_ONCE):
+            await self._take(wanted[at : at + READ_AT_ONCE])
+        if wanted or gone:
+            changes = pairs(updates=len(wanted), deletions=len(gone), index=index)
+            self._logger.debug(f"ACL {kind.noun} replication", extra=changes)
+        return int(index)
+
+    async def is_copy(self) -> bool:
+        """Whether the primary has each record that is here, and the same."""
+        kind = self._kind
+        listed = (await self._primary.follow(kind.list_method, 0, **kind.options))[kind.field] or []
+        wanted, gone = await self._compare(listed)
+        here = {kind.id_of(record) for record in kind.here(self._acl)}
+        return not gone and not any(record[kind.id_field] in here for record in wanted)
+
+    async def _compare(self, listed: Sequence[dict[str, Any]]) -> tuple[list[dict[str, Any]], list[AclRecord]]:
+        """Those of the primary that are missing or different here, and those that are only here.
+
+        Indexes do not tell what has changed: a restored snapshot brings back records with old ones.
+        """
+        kind = self._kind
         here = {kind.id_of(record): record for record in kind.here(self._acl)}
         wanted = []
         async for record in in_steps(listed):
             old = here.pop(record[kind.id_field], None)
-            if old is None or (record["ModifyIndex"] > last and _hash(record) != kind.hash_of(old)):
+            if old is None or not self._is_same(record, old):
                 wanted.append(record)
-        await self._delete(list(here.values()))
-        for at in range(0, len(wanted), READ_AT_ONCE):
-            await self._take(wanted[at : at + READ_AT_ONCE])
-        if wanted or here:
-            changes = pairs(updates=len(wanted), deletions=len(here), index=index)
-            self._logger.debug(f"ACL {kind.noun} replication", extra=changes)
-        return int(index)
+        return wanted, list(here.values())
+
+    def _is_same(self, listed: dict[str, Any], old: Any) -> bool:
+        kind = self._kind
+        if kind is TOKEN and not _is_same_credential(listed, old):
+            return False
+        here = kind.hash_of(old)
+        # The hash there includes links to what is deleted, but the record is listed, and copied, without them.
+        return _hash(listed) == here or (kind is not POLICY and kind.hash_of(kind.read(as_fields(listed))) == here)
 
     @property
     def _acl(self) -> AclTables:
@@ -136,6 +162,13 @@ class AccessRound:
         keys = [table.key_of(record) for record in records]
         for at in range(0, len(keys), DELETED_AT_ONCE):
             await self._consensus.write(AclDelete(self._kind.table, keys[at : at + DELETED_AT_ONCE]))
+
+
+def _is_same_credential(listed: dict[str, Any], token: Token) -> bool:
+    """What the hash leaves out. It differs where a token was deleted and made again with the same accessor."""
+    expires = listed.get("ExpirationTime")
+    expires_ns = unpack_time(expires.encode("utf-8", "surrogateescape")) if expires else 0
+    return (listed.get("SecretID") or HIDDEN) in (HIDDEN, token.secret) and expires_ns == token.expires_ns
 
 
 def _hash(record: dict[str, Any]) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
@@ -22,9 +22,10 @@ RENEW_AFTER = 0.5
 
 
 class SecondaryAuthority(CertificateAuthority):
-    """Its roots and its trust domain are the primary's; lifetimes and the kind of key are its own."""
+    """Its roots and its trust domain are the primary's; lifetimes and the kind of key are its own.
 
-    ROLE = "secondary"
+    ``follows``: whether ``primary_datacenter`` is in force. While it is not, this is the authority of a primary.
+    """
 
     def __init__(
         self,
@@ -34,14 +35,23 @@ class SecondaryAuthority(CertificateAuthority):
         datacenter: str,
         config: Mapping[str, Any],
         primary: Primary,
+        follows: Callable[[], bool] = lambda: True,
     ) -> None:
         super().__init__(consensus, clock, logger, datacenter, config)
         self._primary = primary
+        self._follows = follows
+
+    @property
+    def _role(self) -> str:
+        return "secondary" if self._follows() else super()._role
 
     async def lead(self) -> None:
         """Follows the primary's roots. The certificate that signs is looked at each time, at least every few
         minutes."""
-        await Replicator("CA root", self._follow, self._clock, self._logger, self._primary.pause).run()
+        if self._follows():
+            await Replicator("CA root", self._follow, self._clock, self._logger, self._primary.pause).run()
+        else:
+            await super().lead()
 
     async def _follow(self, last: int) -> int:
         if self.at_once:
@@ -55,6 +65,9 @@ class SecondaryAuthority(CertificateAuthority):
         return index
 
     async def _configure(self, config: Mapping[str, Any], another: bool = False) -> None:
+        if not self._follows():
+            await super()._configure(config, another)
+            return
         settings, old, now = read_settings(config), self._current, self._clock.wall()
         cluster_id, theirs = _read_roots(await self._primary.ask("ConnectCA.Roots"))
         known = {root.id for root in theirs}

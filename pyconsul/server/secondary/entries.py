@@ -18,6 +18,7 @@ from pyconsul.log import pairs
 from pyconsul.records.config_entry import ConfigEntry
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary
+from pyconsul.tasks import in_steps
 
 WRITTEN_AT_ONCE = 32
 """Others write, too."""
@@ -34,27 +35,43 @@ class EntriesRound:
         self._logger = logger
 
     async def __call__(self, last: int) -> int:
-        packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_TAKEN)
-        entries, index = await asyncio.get_running_loop().run_in_executor(None, _unpacked, packed)
+        entries, index = await self._list(last)
         if index < last:
             self._logger.warning(
                 "Config Entry replication remote index moved backwards, forcing a full Config Entry sync",
                 extra=pairs(**{"from": last, "to": index}),
             )
             return 0  # that server may only have been behind: the next round asks the leader
+        changed, gone = await self._compare(entries)
+        await self._write([ConfigEntryDelete(entry.kind, entry.name) for entry in gone])
+        await self._write([ConfigEntrySet(entry) for entry in changed])
+        if changed or gone:
+            changes = pairs(updates=len(changed), deletions=len(gone), index=index)
+            self._logger.debug("config entry replication", extra=changes)
+        return index
+
+    async def is_copy(self) -> bool:
+        """Whether the primary has each entry that is here, and the same."""
+        entries, _ = await self._list(0)
+        changed, gone = await self._compare(entries)
+        here = self._consensus.store.config_entries
+        return not gone and not any(here.get(entry.kind, entry.name) for entry in changed)
+
+    async def _list(self, last: int) -> tuple[list[ConfigEntry], int]:
+        packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_TAKEN)
+        return await asyncio.get_running_loop().run_in_executor(None, _unpacked, packed)
+
+    async def _compare(self, entries: Sequence[ConfigEntry]) -> tuple[list[ConfigEntry], list[ConfigEntry]]:
+        """Those of the primary that are missing or different here, whatever their indexes, and those that are only
+        here."""
         table = self._consensus.store.config_entries.table
         here = {table.key_of(entry): entry for entry in table.values() if entry.kind in _TAKEN}
         changed = []
-        for entry in entries:
+        async for entry in in_steps(entries):
             old = here.pop(table.key_of(entry), None)
-            if old is None or (entry.modify_index > last and (old.name, old.fields) != (entry.name, entry.fields)):
+            if old is None or (old.name, old.fields) != (entry.name, entry.fields):
                 changed.append(entry)
-        await self._write([ConfigEntryDelete(entry.kind, entry.name) for entry in here.values()])
-        await self._write([ConfigEntrySet(entry) for entry in changed])
-        if changed or here:
-            changes = pairs(updates=len(changed), deletions=len(here), index=index)
-            self._logger.debug("config entry replication", extra=changes)
-        return index
+        return changed, list(here.values())
 
     async def _write(self, commands: Sequence[Command[bool]]) -> None:
         for at in range(0, len(commands), WRITTEN_AT_ONCE):

@@ -40,11 +40,24 @@ class SecondaryWork:
                 what, do_round, clock, logger, primary.pause, lambda: bool(primary.token()) or not needs_token
             )
 
-        self._access = {
-            kind.noun: replicator(f"ACL {kind.noun}", AccessRound(kind, primary, consensus, logger), True)
-            for kind in kinds
-        }
-        self._entries = replicator("config entry", EntriesRound(primary, consensus, logger), access)
+        self._consensus = consensus
+        self._entries_round = EntriesRound(primary, consensus, logger)
+        self._access_rounds = {kind.noun: AccessRound(kind, primary, consensus, logger) for kind in kinds}
+        self._access = {noun: replicator(f"ACL {noun}", each, True) for noun, each in self._access_rounds.items()}
+        self._entries = replicator("config entry", self._entries_round, access)
+
+    async def is_copy(self) -> bool:
+        """Whether something is here, and all of it is the same in the primary. Raises PyconsulError."""
+        store = self._consensus.store
+        has_rights = store.acl.bootstrap_index > 0
+        if has_rights and TOKEN.noun not in self._access_rounds:
+            return False  # its own tokens would hold no more
+        if not has_rights and not store.config_entries.table:
+            return False
+        for each in self._access_rounds.values():
+            if not await each.is_copy():
+                return False
+        return await self._entries_round.is_copy()
 
     def duties(self) -> Iterator[Coroutine[Any, Any, None]]:
         """Each runs until it is cancelled."""

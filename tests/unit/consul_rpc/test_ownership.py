@@ -54,7 +54,10 @@ class Datacenters(NamedTuple):
 async def datacenters(request: pytest.FixtureRequest) -> AsyncIterator[Datacenters]:
     """``param``: whether tokens are replicated."""
     config = agent_config(
-        datacenter="dc2", primary_datacenter="dc1", acl={"enabled": True, "enable_token_replication": request.param}
+        datacenter="dc2",
+        primary_datacenter="dc1",
+        primary_datacenter_confirmed=True,
+        acl={"enabled": True, "enable_token_replication": request.param},
     )
     there = LocalBackend(management_secret=SECRET)
     here = LocalBackend(datacenter="dc2", management_secret=SECRET)

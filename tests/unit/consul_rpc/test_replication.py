@@ -105,6 +105,72 @@ async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
     ]
 
 
+async def test_what_a_restore_takes_back_is_taken_back(there: PrimaryInMemory) -> None:
+    here, store = Secondary(there), there.backend.consensus.store
+    entries = EntriesRound(here.primary, here.consensus, LOGGER)
+
+    def write(name: str, secret: str) -> None:
+        for command in (
+            AclSet(Policy("p", "p", name)),
+            AclSet(Role("r", "r", name)),
+            AclSet(Token("t", "secret-t", name)),
+            AclDelete(TOKENS, ["before"]),
+            AclSet(Token("other-secret", secret)),
+            AclSet(Token("other-end", "secret-e", expires_ns=len(name) * 10**18)),
+            ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": name})),
+        ):
+            there.backend.consensus.apply(command)
+
+    write("tcp", "before")
+    saved = {part: part.freeze() for part in (*store.acl.tables.values(), store.config_entries.table)}
+    write("http", "after")
+    await here.follow()
+    reached = await entries(0)
+    for part, rows in saved.items():
+        part.load(rows)
+    for record in (Policy("q", "q"), Role("s", "s"), Token("u", "secret-u")):
+        there.backend.consensus.apply(AclSet(record))
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "db", {"Protocol": "tcp"})))
+    await here.follow()
+    await entries(reached)
+    assert shown(here.acl) == shown(store.acl)
+    assert said(here.consensus.store.config_entries.table.values()) == said(store.config_entries.table.values())
+
+
+async def test_links_to_what_is_deleted_cause_no_writes(there: PrimaryInMemory) -> None:
+    here = Secondary(there)
+    for record in (Role("r", "r", policies=["gone"]), Token("t", "secret", policies=["gone"], expires_ns=4 * 10**18)):
+        there.backend.consensus.apply(AclSet(record))
+    await here.follow()
+    before = here.consensus.machine.applied_index
+    here.reached = dict.fromkeys(here.reached, 0)
+    await here.follow()
+    assert here.consensus.machine.applied_index == before
+
+
+@pytest.mark.parametrize(
+    ("own", "is_copy"),
+    [
+        (None, True),
+        (ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "grpc"})), False),
+        (ConfigEntrySet(ConfigEntry("service-defaults", "own", {"Protocol": "http"})), False),
+        (AclSet(Policy("own", "own")), False),
+        (AclSet(Token("own", "secret")), False),
+    ],
+)
+async def test_a_copy_has_nothing_of_its_own(there: PrimaryInMemory, own: Any, is_copy: bool) -> None:
+    here = Secondary(there)
+    work = SecondaryWork(here.primary, here.consensus, SystemClock(), LOGGER, access=True, tokens=True)
+    assert not await work.is_copy(), "nothing was copied"
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
+    await here.follow()
+    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "later", {"Protocol": "http"})))
+    if own is not None:
+        here.consensus.apply(own)
+    assert await work.is_copy() == is_copy
+
+
 async def test_names_may_go_round(there: PrimaryInMemory) -> None:
     here = Secondary(there)
     ids = {name: (await there.do("ACL.RoleSet", Role={"Name": name, "Description": "x"}))["ID"] for name in "abc"}

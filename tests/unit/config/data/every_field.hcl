@@ -6,6 +6,7 @@ node_meta {
 }
 datacenter = "dc-every"
 primary_datacenter = "dc-first"
+primary_datacenter_confirmed = true
 data_dir = "every-data"
 domain = "every."
 alt_domain = "alt."

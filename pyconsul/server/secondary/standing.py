@@ -1,0 +1,85 @@
+"""Whether ``primary_datacenter`` is in force. No IO.
+
+Versions before 0.2.0 ignored the setting, so their data is the datacenter's own, and replication would delete it. Such
+a datacenter stays its own primary until the operator confirms the setting. Every server reads that from the replicated
+state. Design: docs/design/formats.md, "Which datacenter is a secondary one".
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from pyconsul.formats import THIRD
+from pyconsul.state.store import Store
+
+
+class Datacenter(Protocol):
+    """The settings that count, of an agent or of its consensus server."""
+
+    @property
+    def datacenter(self) -> str: ...
+
+    @property
+    def primary_datacenter(self) -> str: ...
+
+    @property
+    def primary_datacenter_confirmed(self) -> bool: ...
+
+
+def is_unconfirmed(config: Datacenter) -> bool:
+    """Whether another datacenter is named, and it depends on the state whether this one follows it."""
+    return config.primary_datacenter not in ("", config.datacenter) and not config.primary_datacenter_confirmed
+
+
+def keeps_own_data(config: Datacenter, store: Store) -> bool:
+    """Whether the datacenter is its own primary although another one is named."""
+    if not is_unconfirmed(config):
+        return False
+    authority, history = store.authority.current, store.history
+    if authority is not None:
+        if authority.roots[0].signer:
+            return False
+        # The history begins anew with an upgrade and with a restore: an older root came with the data.
+        if not history.on or authority.create_index <= history.since:
+            return True
+    return store.format < THIRD and not is_blank(store) and not _has_replicated_acls(store)
+
+
+def primary_of(config: Datacenter, store: Store) -> str:
+    """The datacenter that this one follows; empty if it is its own primary."""
+    name = config.primary_datacenter
+    return "" if name == config.datacenter or keeps_own_data(config, store) else name
+
+
+def is_blank(store: Store) -> bool:
+    """Whether the cluster is new, or this server has not applied its log yet."""
+    return (
+        store.format < THIRD
+        and store.catalog.nodes_index <= 1
+        and not store.config_entries.table
+        and not store.acl.tokens
+    )
+
+
+def _has_replicated_acls(store: Store) -> bool:
+    """Until its bootstrap, a primary datacenter has exactly one token, the anonymous one."""
+    acl = store.acl
+    return not acl.bootstrap_index and len(acl.policies) > 0 and len(acl.tokens) != 1
+
+
+def what_is_at_stake(config: Datacenter) -> str:
+    """For the operator: what the setting would do, and the two ways to go on."""
+    primary = config.primary_datacenter
+    return (
+        f"As a secondary datacenter, {config.datacenter} loses its config entries, intentions, policies, roles, global "
+        f"tokens and root certificate: those of {primary} replace them. To keep them, remove primary_datacenter (or "
+        f"acl_datacenter) on all servers. To follow {primary}, set primary_datacenter_confirmed = true on all servers"
+    )
+
+
+def not_in_force(config: Datacenter) -> str:
+    """The warning while ``keeps_own_data``."""
+    return (
+        f'primary_datacenter = "{config.primary_datacenter}" is not in force, because {config.datacenter} has data of '
+        f"its own. {what_is_at_stake(config)}"
+    )

@@ -1,0 +1,57 @@
+"""What a leader writes so that ``standing.py`` comes to the same result for good."""
+
+from __future__ import annotations
+
+import logging
+
+from pyconsul.errors import PyconsulError
+from pyconsul.formats import RELEASES, THIRD
+from pyconsul.fsm.commands import FormatSet
+from pyconsul.log import pairs
+from pyconsul.raft.core import Raft
+from pyconsul.raft.messages import NORMAL
+from pyconsul.server.authority import CertificateAuthority
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.leadership.patience import Patience
+from pyconsul.server.secondary.replicator import AGAIN_SECONDS_MAX
+from pyconsul.server.secondary.work import SecondaryWork
+
+SECONDARY = FormatSet(THIRD, RELEASES[THIRD])
+"""The data of a secondary datacenter has at least the format of the first version that knew of such."""
+
+
+def is_founding(core: Raft) -> bool:
+    """Whether no leader before this one has written a command."""
+    log = core.log
+    return log.snapshot is None and not any(each.kind == NORMAL and each.term < core.term for each in log.entries)
+
+
+async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> None:
+    """Returns when the state tells that it is that of a secondary datacenter. Nothing may be replicated before."""
+    patience = Patience(logger, "replication from the primary datacenter waits")
+    while consensus.store.format < THIRD:
+        try:
+            await consensus.write(SECONDARY)
+        except PyconsulError as error:
+            await patience.wait(error)
+
+
+async def examine_own_data(
+    consensus: ConsensusApi, work: SecondaryWork, authority: CertificateAuthority, logger: logging.Logger
+) -> None:
+    """Asks the primary whether data of an older format is only a copy of its own, and records the answer.
+
+    0.2.0 replicated without raising the format. Data that is no copy gets a root certificate, which tells so also in
+    its snapshots.
+    """
+    wait_seconds = 1.0
+    while consensus.store.authority.current is None and consensus.store.format < THIRD:
+        try:
+            if await work.is_copy():
+                await consensus.write(SECONDARY)
+            else:
+                await authority.begin()
+        except PyconsulError as error:
+            logger.debug("the data cannot be compared with that of the primary datacenter", extra=pairs(error=error))
+            wait_seconds = min(wait_seconds * 2, AGAIN_SECONDS_MAX)
+            await work.primary.pause(wait_seconds)

@@ -1,0 +1,73 @@
+"""Whether ``primary_datacenter`` is in force, by what the state holds."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyconsul.acl.builtin import MANAGEMENT
+from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
+from pyconsul.agent.start_rules import check_all
+from pyconsul.fsm.apply import StateMachine
+from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
+from pyconsul.records.acl import Token
+from pyconsul.records.authority import Authority, Root
+from pyconsul.records.catalog import Node
+from pyconsul.server.secondary.standing import primary_of
+from pyconsul.server.secondary.standing_work import SECONDARY as FORMAT_3
+from pyconsul.state.acl import TOKENS
+from pyconsul.state.store import Store
+from pyconsul.testing.config import agent_config
+
+NODE = Register(Node("", "n", "10.0.0.1", "dc2"), None, [])
+POLICY, ANONYMOUS = AclSet(MANAGEMENT), AclSet(Token(ANONYMOUS_ID, ANONYMOUS_SECRET))
+TOKEN = Token("accessor", "secret")
+HISTORY = [FORMAT_3, HistoryKeep(True)]
+
+
+def root(signer=""):
+    return AuthoritySet(Authority("id", {}, [Root("r", 1, "k", 0, 1, "pem", "key", "ec", 256, signer=signer)]), 0)
+
+
+STATES = {
+    "new": ([], "dc1"),
+    "founded as a secondary": ([FORMAT_3, NODE], "dc1"),
+    "old, without anything to replace": ([NODE], ""),
+    "old, without its nodes": ([NODE, Deregister("n")], ""),
+    "old, before its bootstrap": ([NODE, POLICY, ANONYMOUS], ""),
+    "old, with tokens": ([NODE, POLICY, ANONYMOUS, AclBootstrap(TOKEN)], ""),
+    "old, without its first token": ([NODE, POLICY, AclBootstrap(TOKEN), AclDelete(TOKENS, ["secret"])], ""),
+    "old, after the history began": ([NODE, root(), *HISTORY], ""),
+    "old, after the history ended": ([NODE, root(), *HISTORY, HistoryKeep(False)], ""),
+    "replicated policies without a history": ([NODE, POLICY], "dc1"),
+    "replicated tokens without a history": ([NODE, POLICY, ANONYMOUS, AclSet(TOKEN)], "dc1"),
+    "moved from Consul": ([NODE, POLICY, FORMAT_3, root("signed"), AclBootstrap(TOKEN)], "dc1"),
+    "a primary of a version that obeys the setting": ([NODE, *HISTORY, AclBootstrap(TOKEN), root()], "dc1"),
+}
+
+
+@pytest.mark.parametrize(("commands", "primary"), STATES.values(), ids=STATES)
+def test_primary_in_force(commands, primary):
+    machine, compacted = StateMachine(Store()), StateMachine(Store())
+    for index, command in enumerate(commands, 2):
+        assert not isinstance(machine.apply(index, command), Exception)
+    compacted.restore(machine.snapshot())
+    named = {"datacenter": "dc2", "primary_datacenter": "dc1"}
+    for store in (machine.store, compacted.store):
+        assert primary_of(agent_config(**named), store) == primary
+        assert primary_of(agent_config(**named, primary_datacenter_confirmed=True), store) == "dc1"
+        assert primary_of(agent_config(datacenter="dc2"), store) == ""
+
+
+@pytest.mark.parametrize(
+    ("settings", "warns"),
+    [
+        ({"primary_datacenter": "dc1"}, True),
+        ({"acl_datacenter": "dc1"}, True),
+        ({"primary_datacenter": "dc1", "primary_datacenter_confirmed": True}, False),
+        ({"primary_datacenter": "dc1", "server": False}, False),
+        ({"primary_datacenter": "dc2"}, False),
+    ],
+)
+def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
+    config = agent_config(**{"datacenter": "dc2", "server": True, "data_dir": str(tmp_path), **settings})
+    assert any("dc2 loses its config entries" in warning for warning in check_all(config)) == warns
