@@ -72,8 +72,9 @@ class Reading:
     ``meta`` is set once the consistency mode allows an answer.
     """
 
-    __slots__ = ("api", "call", "meta", "question")
+    __slots__ = ("api", "call", "epoch", "meta", "question")
     meta: ReadMeta
+    epoch: object
 
     def __init__(self, call: Call, question: Question) -> None:
         self.api = call.api
@@ -88,12 +89,16 @@ class Reading:
         except PyconsulError as error:
             return self.call.failed(error)
         options = self.call.options
-        if options.index and not self.has_news():
-            return Wait(self.call, self, wait_seconds(self.api, options.wait_ns))
+        if options.index:
+            self.epoch = self.api.consensus.store.epoch
+            if not self.has_news():
+                return Wait(self.call, self, wait_seconds(self.api, options.wait_ns))
         return self._answer()
 
     def has_news(self) -> bool:
         call, store = self.call, self.api.consensus.store
+        if store.epoch is not self.epoch:
+            return True  # a restored state has smaller indexes
         if not call.terms.shows_all:
             store = seen_by(call.access, store)
         try:

@@ -169,12 +169,7 @@ async def test_a_restored_snapshot_wakes_everybody() -> None:
     pending = site.ask(f"/v1/kv/a?index={site.index}&wait=5m")
     site.backend.consensus.machine.restore(chunks)
     await settle()
-    # Its index is behind now: it waits on in the new state, where the next write wakes it.
-    assert not pending.done and site.watches == 1 and site.index == early
-    site.apply(KVSet(b"b", b"1"))
-    site.apply(KVSet(b"a", b"3"))
-    await settle()
-    assert pending.answer_index == site.index
+    assert pending.answer_index == early and site.watches == 0
 
 
 async def test_many_readers_of_one_key_wake_together() -> None:
