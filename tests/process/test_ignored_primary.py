@@ -117,7 +117,7 @@ def test_own_data_stays_until_the_setting_is_confirmed(start, tmp_path):
     new = start("dc3", acl(OWN), PRIMARYS)
     wait_for("a new datacenter follows the primary", lambda: entries(new) == {"theirs"})
     assert NOT_IN_FORCE not in new.log()
-    assert new.request("PUT", "/v1/snapshot", before).status == 200
+    assert new.request("PUT", "/v1/snapshot", before, timeout_s=60.0).status == 200
     new.token = OWN
     assert_own_primary(new, primary, {"own"})
 
