@@ -44,9 +44,8 @@ from pyconsul.server.coordinates import PERIOD_SECONDS, CoordinateBatches
 from pyconsul.server.leaderless import Leaderless, explain
 from pyconsul.server.membership import Membership, view_of
 from pyconsul.server.operators import Operators
+from pyconsul.server.secondary.own_data import keeps_own_data
 from pyconsul.server.secondary.primary import Primary
-from pyconsul.server.secondary.resolver import StandingResolver
-from pyconsul.server.secondary.standing import keeps_own_data
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.store import Store
 
@@ -104,10 +103,12 @@ class Agent(MemberAgent):
             default=default, metrics=self.metrics,
         )  # fmt: skip
         self._started.append(asked.stop)
-        secondary = SecondaryResolver(
-            here, asked, lambda: acl.enable_token_replication and len(self.consensus.store.acl.tokens) > 0
-        )
-        return StandingResolver(here, secondary, lambda: keeps_own_data(self.config, self.consensus.store))
+
+        def all_here() -> bool:
+            store = self.consensus.store
+            return (acl.enable_token_replication and len(store.acl.tokens) > 0) or keeps_own_data(self.config, store)
+
+        return SecondaryResolver(here, asked, all_here)
 
     def _resolver(self) -> Resolver:
         return self._all_tokens

@@ -26,7 +26,7 @@ from pyconsul.local.check_runner import PROBES
 from pyconsul.local.files import LocalFiles
 from pyconsul.local.services import refuse_strays
 from pyconsul.logs.agent_log import facility_of
-from pyconsul.server.secondary.standing import is_unconfirmed, what_is_at_stake
+from pyconsul.server.secondary.own_data import is_unconfirmed, what_is_at_stake
 
 NEEDS_FLAG = (
     "These files have script checks and do not allow them: the agent starts only with -enable-local-script-checks or "

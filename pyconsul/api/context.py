@@ -25,7 +25,7 @@ from pyconsul.logs.agent_log import AgentLog
 from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import Backend, ReadMode
 from pyconsul.server.others import Others
-from pyconsul.server.secondary.standing import is_blank, is_unconfirmed, primary_of
+from pyconsul.server.secondary.own_data import is_blank, is_unconfirmed, primary_of
 from pyconsul.state.kept import Kept
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.turns import Turns

@@ -28,7 +28,7 @@ log = logging.getLogger("agent.server.acl")
 class SecondaryResolver:
     """A ``Resolver``. ``here``: knows the tokens of this datacenter; ``asked``: what the primary says of others.
 
-    ``all_here``: whether the primary's tokens are here, too.
+    ``all_here``: whether all tokens that hold here are stored here.
     """
 
     def __init__(self, here: Resolver, asked: RemoteTokens, all_here: Callable[[], bool]) -> None:

@@ -25,7 +25,7 @@ from pyconsul.fsm.commands import RestoreEnd, RestorePiece
 from pyconsul.fsm.state_stream import decode_rows, encode_rows
 from pyconsul.server.authority import first_authority
 from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
-from pyconsul.server.secondary.standing import is_unconfirmed, keeps_own_data
+from pyconsul.server.secondary.own_data import is_unconfirmed, keeps_own_data
 from pyconsul.state.acl import BOOTSTRAP
 from pyconsul.state.store import AUTHORITY, MARKS
 from pyconsul.storage.files import Files

@@ -58,7 +58,7 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def names_primary(self) -> bool:
-        """Whether another datacenter is named. ``secondary/standing.py`` tells whether this one follows it."""
+        """Whether another datacenter is named. ``secondary/own_data.py`` tells whether this one follows it."""
         return self.primary_datacenter not in ("", self.datacenter)
 
     @property

@@ -39,9 +39,9 @@ from pyconsul.server.replication.snapshot_work import SnapshotWork
 from pyconsul.server.replication.withheld_votes import WithheldVotes
 from pyconsul.server.role_log import Leaders, log_role, shown
 from pyconsul.server.secondary.authority import SecondaryAuthority
+from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
+from pyconsul.server.secondary.own_data_work import SECONDARY, is_founding
 from pyconsul.server.secondary.primary import Primary
-from pyconsul.server.secondary.standing import keeps_own_data, not_in_force
-from pyconsul.server.secondary.standing_work import SECONDARY, is_founding
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.effects import StateGivenUp, StateReplaced
 from pyconsul.storage.raft_storage import RaftStorage
@@ -242,7 +242,7 @@ class ConsensusServer:
         if raft.leads_and_caught_up and not self._expiry.active:
             readers.look()
             self.duties.begin()
-        self.duties.check_standing()
+        self.duties.restart_if_primary_changed()
 
     async def _look(self) -> None:
         withheld_votes = WithheldVotes(self.raft, self._clock, self._raft_logger)

@@ -18,7 +18,7 @@ from pyconsul.fsm.commands import AutopilotConfigSet
 from pyconsul.http.response import Response, json_response
 from pyconsul.records.autopilot import DEFAULTS, AutopilotServer
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.secondary.standing import keeps_own_data, not_in_force
+from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
 
 NEITHER = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove"
 BOTH = "Must specify only one of ?id or ?address"

@@ -25,8 +25,8 @@ from pyconsul.server.leadership.leader_loop import LeaderLoop
 from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.membership import Membership
-from pyconsul.server.secondary.standing import keeps_own_data, primary_of
-from pyconsul.server.secondary.standing_work import examine_own_data, record_secondary
+from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
+from pyconsul.server.secondary.own_data_work import examine_own_data, record_secondary
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.effects import Effect, StateReplaced
 from pyconsul.tasks import Tasks
@@ -93,7 +93,7 @@ class LeaderDuties:
                     self._authority.at_once = True  # others hold certificates, and wait for new ones
                 self._begin_anew()
 
-    def check_standing(self) -> None:
+    def restart_if_primary_changed(self) -> None:
         """Entries were applied. Where the datacenter has become a secondary one, or its own primary, so do duties."""
         if self.replication is not None and self._loop is not None and self.secondary is not self._begun_as:
             self._begin_anew()

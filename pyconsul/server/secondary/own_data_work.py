@@ -1,4 +1,4 @@
-"""What a leader writes so that ``standing.py`` comes to the same result for good."""
+"""What a leader writes so that ``own_data.py`` comes to the same result for good."""
 
 from __future__ import annotations
 

@@ -12,8 +12,8 @@ from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet,
 from pyconsul.records.acl import Token
 from pyconsul.records.authority import Authority, Root
 from pyconsul.records.catalog import Node
-from pyconsul.server.secondary.standing import primary_of
-from pyconsul.server.secondary.standing_work import SECONDARY as FORMAT_3
+from pyconsul.server.secondary.own_data import primary_of
+from pyconsul.server.secondary.own_data_work import SECONDARY as FORMAT_3
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
