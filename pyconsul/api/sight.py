@@ -106,15 +106,15 @@ class Sight:
         return without_token(query) if self.sees("query:read", query.resource) else None
 
     def config_entry(self, entry: ConfigEntry) -> ConfigEntry | None:
-        """Who may read intentions of a source, but not of the destination, sees the rules for this source."""
         right = right_to_read(entry.kind)
-        if not right or self.access.allows(right, entry.name):
-            return entry
-        self.left_out = True
-        if entry.kind != INTENTIONS:
-            return None
-        sources = [source for source in entry.fields["Sources"] if self.access.allows(right, source["Name"])]
-        return msgspec.structs.replace(entry, fields={**entry.fields, "Sources": sources}) if sources else None
+        return entry if not right or self.sees(right, entry.name) else None
+
+    def sources(self, intentions: ConfigEntry) -> list[dict[str, Any]]:
+        """Who may read the intentions of a source, but not of the destination, sees the rules for this source."""
+        sources: list[dict[str, Any]] = intentions.fields["Sources"]
+        if self.config_entry(intentions) is not None:
+            return sources
+        return self.only(sources, right_to_read(INTENTIONS), lambda source: source["Name"])
 
 
 _OF_TYPE: dict[type, Callable[[Sight, Any], Any]] = {

@@ -122,7 +122,8 @@ def _operation(op: TxnOp) -> Fields:
 
 def _node(node: Node) -> Fields:
     fields = node_to(node)
-    return {**fields, "Meta": fields.pop("NodeMeta")}
+    fields["Meta"] = fields.pop("NodeMeta")
+    return fields
 
 
 # The catalog, sessions and events
@@ -224,6 +225,11 @@ def no_config_entry(call: Call) -> Fields:
 
 
 # Access control
+
+
+def questions(call: Call) -> Fields:
+    asked, names = call.given["questions"], ("Resource", "Segment", "Access")
+    return {"Requests": [{name: each.get(name.lower(), "") for name in names} for each in asked]}
 
 
 def token(call: Call) -> Fields:

@@ -216,6 +216,7 @@ def _topology(call: Call, result: Fields) -> Response:
 def _summaries(call: Call, result: Fields) -> Response:
     def steps() -> Steps:
         summaries, rows = Summaries(), result.get("Nodes") or result.get("Dump") or ()
+        rows = [row for row in rows if row.get("Node")]  # a gateway's service may have no instance
         yield from part_by_part(rows, lambda part: summaries.add(map(shown.health, part)))
         yield from in_steps(summaries.sorted(), Summary.shown)
 
@@ -360,6 +361,24 @@ def _list(method: str, field: str, form: Form, *filters: tuple[str, str], **more
         return answer_in_steps(in_steps(result.get(field) or (), form), head_of(call, result))
 
     return Way(method, tell, answer)
+
+
+def _tokens(call: Call) -> Way:
+    """The primary's list stands in for that of a datacenter without tokens, but not with its local ones."""
+    filters = ("policy", "Policy"), ("role", "Role"), ("authmethod", "AuthMethod")
+    way = _list("ACL.TokenList", "Tokens", shown.TOKEN, *filters, IncludeLocal=True, IncludeGlobal=True)
+    if call.api.primary_of_tokens in ("", call.datacenter):
+        return way
+
+    def answer(call: Call, result: Fields) -> Response:
+        tokens = [each for each in result.get("Tokens") or () if not each.get("Local")]
+        return way.answer(call, {**result, "Tokens": tokens})
+
+    return way._replace(answer=answer)
+
+
+def _authorized(call: Call, result: Any) -> Response:
+    return json_response(list(map(shown.form("Resource Segment? Access Allow"), result or ())))
 
 
 def _health_of_servers(call: Call, result: Fields) -> Response:
@@ -531,16 +550,8 @@ WAYS: dict[str, Way | Callable[[Call], Way]] = {
     "DELETE /v1/config/{entry}": _change_config("ConfigEntry.Delete", changes.no_config_entry, _deleted),
     f"GET {_ACL}/replication": read("ACL.ReplicationStatus", shown.REPLICATION),
     f"PUT {_ACL}/bootstrap": write("ACL.BootstrapTokens", changes.given, record(shown.TOKEN)),
-    f"GET {_ACL}/tokens": _list(
-        "ACL.TokenList",
-        "Tokens",
-        shown.TOKEN,
-        ("policy", "Policy"),
-        ("role", "Role"),
-        ("authmethod", "AuthMethod"),
-        IncludeLocal=True,
-        IncludeGlobal=True,
-    ),
+    f"GET {_ACL}/tokens": _tokens,
+    "POST /v1/internal/acl/authorize": Way("ACL.Authorize", changes.questions, _authorized),
     f"PUT {_ACL}/token": _token,
     f"GET {_ACL}/token/self": _read_token("secret"),
     f"GET {_ACL}/token/{{accessor}}": _read_token("accessor"),

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.acl.rules import NAMED, UNNAMED
-from pyconsul.api.acl.shared import AclPublic
+from pyconsul.api.acl.shared import AclStatus
 from pyconsul.api.bodies import Body, read_body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
+from pyconsul.api.guards import by_handler
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader, a_list
@@ -35,11 +36,18 @@ class Questions(Body):
             raise CallerError(f"Failed to decode request body: {error}") from error
 
 
+class Authorizing(AclStatus):
+    """It works without a leader."""
+
+    def mode(self, call: Call) -> None:
+        return None
+
+
 def authorize(call: Call) -> Response:
     questions = call.given["questions"]
     if len(questions) > QUESTIONS_MAX:
         raise CallerError(f"Refusing to process more than {QUESTIONS_MAX} authorizations at once")
-    rules = call.who_asks().authorizer
+    rules = call.access.authorizer
     answers = []
     for question in questions:
         kind, segment, level = (question.get(name, "") for name in ("resource", "segment", "access"))
@@ -56,12 +64,13 @@ def authorize(call: Call) -> Response:
 ROUTES = (
     Route(
         "/v1/internal/acl/authorize",
-        POST=AclPublic(
+        POST=Authorizing(
             authorize,
             "What the token may do, as the web page asks",
             "",
             answers=list_of(ANY_OBJECT),
             body=Questions(Reader(_QUESTION, strict=False)),
+            guard=by_handler,
         ),
     ),
 )

@@ -9,7 +9,7 @@ from typing import Any, TypeVar, cast
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, Endpoint, Everywhere, OfPrimary, PrimaryWrite, Write
+from pyconsul.api.endpoint import BlockingRead, Endpoint, OfPrimary, PrimaryWrite, Write
 from pyconsul.api.errors import error_response
 from pyconsul.api.reading import FAILED_READ_HEAD, read_head
 from pyconsul.api.steps import answer_in_steps, shown
@@ -78,10 +78,6 @@ class LoginRead(OfLogins, BlockingRead):
 
 class LoginWrite(OfLogins, Write):
     pass
-
-
-class AclPublic(_OnlyWithAcls, Everywhere):
-    """Anybody may ask."""
 
 
 class AclStatus(_OnlyWithAcls, Endpoint):

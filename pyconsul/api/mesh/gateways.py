@@ -10,6 +10,7 @@ from pyconsul.api.catalog.reads import CatalogRead, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route, needs
 from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
+from pyconsul.api.sight import SeenStore
 from pyconsul.codec import json
 from pyconsul.records.catalog import CONSUL_SERVICE
 from pyconsul.records.config_entry import INGRESS, TERMINATING, ConfigEntry
@@ -29,9 +30,12 @@ def gateway_services(call: Call) -> CatalogRead:
 
 
 def links_of(store: Store, gateway: str) -> list[dict[str, Any]]:
-    """The services of a gateway, whatever its kind."""
+    """The services of a gateway, whatever its kind, that the token may read."""
     entries = (store.config_entries.get(kind, gateway) for kind in (INGRESS, TERMINATING))
-    return [link for entry in entries if entry is not None for link in links(store, entry)]
+    found = [link for entry in entries if entry is not None for link in links(store, entry)]
+    if isinstance(store, SeenStore):
+        return store.sight.only(found, "service:read", lambda link: link["Service"]["Name"])
+    return found
 
 
 def links(store: Store, entry: ConfigEntry) -> list[dict[str, Any]]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from pyconsul.api.context import Api
+from pyconsul.api.sight import SeenStore
 from pyconsul.records.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.state.store import Store
 
@@ -17,8 +18,9 @@ BY_DEFAULT = "Default behavior configured by ACLs"
 
 
 def all_rules(store: Store) -> Iterator[Rule]:
-    for entry in store.config_entries.of_kind(INTENTIONS):
-        for source in entry.fields["Sources"]:
+    whole, sight = (store.whole, store.sight) if isinstance(store, SeenStore) else (store, None)
+    for entry in whole.config_entries.of_kind(INTENTIONS):
+        for source in entry.fields["Sources"] if sight is None else sight.sources(entry):
             yield entry, source
 
 

@@ -303,3 +303,14 @@ async def test_pages_are_checked_where_the_anonymous_token_may_do_something() ->
         site.api.resolver = SomeTokens(anonymous=rules)
         request = Request(b"GET", b"/v1/catalog/nodes", browser, b"", 0, from_page=True)
         assert (await response_of(site.app.handle(request))).status == status
+
+
+async def test_a_gateway_and_an_intention_name_no_service_that_the_token_may_not_read() -> None:
+    site, _, _ = await guarded_site(some='service "gate" { policy = "read" }')
+    for destination in ("hidden", "gate"):
+        entry = {"Kind": "service-intentions", "Name": destination, "Sources": [{"Name": "gate", "Action": "allow"}]}
+        await site.ask("PUT", "/v1/config", entry, token="managing")
+    assert await site.ask("GET", "/v1/catalog/gateway-services/gate", token="some") == []
+    assert [each["Name"] for each in await site.ask("GET", "/v1/config/service-intentions", token="some")] == ["gate"]
+    rules = await site.ask("GET", "/v1/connect/intentions", token="some")
+    assert {each["DestinationName"] for each in rules} == {"gate", "hidden"}, "as in Consul, it sees its own sources"

@@ -136,6 +136,22 @@ async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Ser
     assert not wrong, "\n".join(f"{name}\n   {itself}\n   {other}" for name, (itself, other) in wrong.items())
 
 
+async def test_requests_with_other_parts_than_those_of_the_table(servers: tuple[Server, Server]) -> None:
+    node = {"Node": "n", "Address": "10.0.0.1", "Datacenter": "dc2", "Meta": {"a": "b"}}
+    gateway = {"Kind": "terminating-gateway", "Name": "gate", "Services": [{"Name": "without-instances"}]}
+    questions = [{"Resource": "key", "Segment": "a", "Access": "write"}, {"Resource": "acl", "Access": "read"}]
+    for method, target, body in (
+        ("PUT", "/v1/txn", [{"Node": {"Verb": "set", "Node": node}}]),
+        ("PUT", "/v1/txn", [{"Node": {"Verb": "get", "Node": {"Node": "n"}}}]),
+        ("PUT", "/v1/config", gateway),
+        ("GET", "/v1/internal/ui/gateway-services-nodes/gate", None),
+        ("POST", "/v1/internal/acl/authorize", questions),
+    ):
+        itself, other = [_seen(await server.ask(method, target, _data(target, body))) for server in servers]
+        assert itself[0] == 200
+        assert other == itself
+
+
 async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[Server, Server]) -> None:
     _, near = servers
     await near.ask("PUT", "/v1/kv/a", b"old")
@@ -184,7 +200,7 @@ async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[Se
     call = Call(near.app.api, ENDPOINTS["GET /v1/acl/tokens"])
     for name, field in (("tokens", "Tokens"), ("policies", "Policies"), ("roles", "Roles")):
         way = WAYS[f"GET /v1/acl/{name}"]
-        assert isinstance(way, Way)
+        way = way if isinstance(way, Way) else way(call)
         assert isinstance(way.answer(call, {field: [{"Hash": ""}] * 1000}), StreamedResponse)
 
 

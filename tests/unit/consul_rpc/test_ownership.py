@@ -24,6 +24,7 @@ from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.http.request import Request
 from pyconsul.net.dial import Dialler
+from pyconsul.records.acl import Token
 from pyconsul.relay.server_side import ForwardedHttp
 from pyconsul.state.store import Store
 from pyconsul.telemetry.metrics import Metrics
@@ -113,6 +114,9 @@ async def test_without_their_replication_all_tokens_are_the_primarys(datacenters
     assert (await ask("GET", f"/v1/acl/token/{token['AccessorID']}"))[1]["Description"] == "t"
     assert token["SecretID"] in datacenters.there.acl.tokens
     assert [each["Description"] for each in (await ask("GET", "/v1/acl/tokens"))[1]].count("t") == 1
+    datacenters.there.acl.tokens.put(Token("of the primary", "secret", local=True))
+    for query, is_listed in (("", False), ("?dc=dc2", False), ("?dc=dc1", True)):
+        assert any(each["Local"] for each in (await ask("GET", f"/v1/acl/tokens{query}"))[1]) is is_listed
     assert "Token replication is required" in (await ask("GET", "/v1/acl/auth-methods"))[1]
 
 
