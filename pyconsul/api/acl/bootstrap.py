@@ -17,6 +17,7 @@ from pyconsul.errors import ApplyError, CallerError
 from pyconsul.http.response import Response, json_response
 from pyconsul.records.acl import Token
 from pyconsul.records.replication import ReplicationStatus
+from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
 
 _NEVER_NS = -62135596800 * SECOND
 _NOTHING = ReplicationStatus("", "", 0, 0, 0, 0, 0, "")
@@ -27,6 +28,9 @@ async def bootstrap(call: Call) -> Response:
     """The first management token. Whoever comes first gets it, once."""
     if call.api.primary:
         raise CallerError(f"{ACLS_ARE_OFF} here: bootstrap the primary datacenter, {call.api.primary}", 401)
+    config, store = call.api.config, call.api.consensus.store
+    if keeps_own_data(config, store) and not store.acl.bootstrap_index:  # it may have relied on the primary's tokens
+        raise CallerError(f"Permission denied: {not_in_force(config)}", 403)
     secret = call.given.get("secret") or random_uuid()
     if len(secret) != 36:
         raise refused("uuid string is wrong length")

@@ -17,6 +17,8 @@ from pyconsul.server.secondary.own_data_work import SECONDARY as FORMAT_3
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_api import LocalApi
+from pyconsul.testing.local_backend import tokens_of
 
 NODE = Register(Node("", "n", "10.0.0.1", "dc2"), None, [])
 POLICY, ANONYMOUS = AclSet(MANAGEMENT), AclSet(Token(ANONYMOUS_ID, ANONYMOUS_SECRET))
@@ -71,3 +73,9 @@ def test_primary_in_force(commands, primary):
 def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
     config = agent_config(**{"datacenter": "dc2", "server": True, "data_dir": str(tmp_path), **settings})
     assert any("dc2 loses its config entries" in warning for warning in check_all(config)) == warns
+
+
+async def test_nobody_gets_the_first_token_while_it_is_open_whose_the_tokens_are():
+    site = LocalApi(agent_config(datacenter="dc2", primary_datacenter="dc1"))
+    site.api.resolver = await tokens_of(site.backend, "")
+    assert "primary_datacenter_confirmed" in await site.ask("PUT", "/v1/acl/bootstrap", status=403)
