@@ -98,11 +98,6 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
     return text
 
 
-def one_line(text: str) -> str:
-    """With escapes for line breaks and other control characters: anybody may have chosen the names in it."""
-    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
-
-
 def _http(agents: Sequence[Seen]) -> Iterator[Finding]:
     open_ones = [agent for agent in agents if EVERYTHING in agent.strangers.values()]
     if names := _names(open_ones):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 from pyconsul.overlay.view import View
 
 
@@ -12,7 +14,7 @@ def find_problems(view: View) -> list[str]:
         if not view.sessions[name]:
             problems.append(
                 f"{name} is not there: its containers are not found by name, and their addresses stay in use. If it "
-                f"never comes back: pyconsul docker-network forget {name}"
+                f"never comes back: pyconsul docker-network forget {shlex.quote(name)}"
             )
             continue
         silent = [other for other in view.hosts if other != name and view.sessions[other] and other not in host.reaches]

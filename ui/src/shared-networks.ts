@@ -1,7 +1,7 @@
 // Networks that Docker engines share by pyconsul's plugin, as it stores them (docs/design/docker-network.md).
 import { asText, fromBase64 } from "./bytes";
 import { SHARED, useThere } from "./docker";
-import { joinWords } from "./format";
+import { joinWords, shellWord } from "./format";
 import { type RawEntry, keyUrl } from "./kv";
 import { useLive } from "./live";
 
@@ -83,7 +83,7 @@ function decodeShared(entries: RawEntry[]): Shared {
 
 function problemsBetween(hosts: SharedHost[]): string[] {
   return hosts.flatMap(({ name, alive, reaches }) => {
-    if (!alive) return [`${name} is not there. Its containers are not found by name, and their addresses stay in use. If it never comes back: pyconsul docker-network forget ${name}`];
+    if (!alive) return [`${name} is not there. Its containers are not found by name, and their addresses stay in use. If it never comes back: pyconsul docker-network forget ${shellWord(name)}`];
     const silent = hosts.filter((other) => other.name !== name && other.alive && !reaches.includes(other.name)).map((other) => other.name);
     return silent.length > 0 ? [`Packets do not get from ${name} to ${joinWords(silent)} and back. UDP port 4789 must be open between the hosts`] : [];
   });

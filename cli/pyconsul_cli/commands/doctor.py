@@ -31,8 +31,9 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
-    from pyconsul_cli.checkup import find, one_line, secured
+    from pyconsul_cli.checkup import find, secured
     from pyconsul_cli.hints import leaderless
+    from pyconsul_cli.terminal import one_line
 
     context.no_arguments()
     client = context.client()

@@ -40,3 +40,5 @@ def test_a_dead_host_has_no_other_problem() -> None:
     (problem,) = find_problems(view(a=[], b=None))
     assert problem.startswith("b is not there")
     assert problem.endswith("pyconsul docker-network forget b")
+    (problem,) = find_problems(view(**{"b;date": None}))
+    assert problem.endswith("forget 'b;date'")

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { asText, fromBase64, imageType } from "../bytes";
-import { formatBytes, formatTime } from "../format";
+import { formatBytes, formatTime, shellWord } from "../format";
 import { draftOf, dropDraft } from "../drafts";
 import { CHANGES_MAX, type Change, historyKept, usePast, whenByWhom } from "../history";
 import { type RawEntry, addressablePart, download, flagsName, isAddressable, isOwn, keyUrl } from "../kv";
@@ -190,7 +190,7 @@ function Meta({ dc, entry, latest }: { dc: string; entry: RawEntry; latest?: Cha
   const link = window.location.origin + href(keyPath(dc, entry.Key));
   const { host, origin } = window.location;
   const address = USUAL_HOSTS.includes(host) ? "" : origin;
-  const command = `pyconsul kv get ${address && `-http-addr=${address} `}${isElsewhere ? `-datacenter=${datacenter} ` : ""}'${entry.Key.replaceAll("'", "'\\''")}'`;
+  const command = `pyconsul kv get ${address && `-http-addr=${address} `}${isElsewhere ? `-datacenter=${datacenter} ` : ""}${shellWord(entry.Key)}`;
   const python = `import pyconsul\n\nvalue = pyconsul.Client(${[address && JSON.stringify(address), isElsewhere && `datacenter=${JSON.stringify(datacenter)}`].filter(Boolean).join(", ")}).kv[${JSON.stringify(entry.Key)}]\n`;
   return (
     <section aria-label="About this key">
