@@ -9,7 +9,7 @@ from itertools import groupby
 from string import Template
 from typing import NamedTuple
 
-from federation import CONSUL_CLIENT, OUR_CLIENT, ROUTES, SERVER, Federation, Route, default_token
+from federation import ASKING, CONSUL_CLIENT, OUR_CLIENT, ROUTES, SERVER, Federation, Route, default_token
 from rights_data import SECRETS, SEEDED
 from rights_requests import DNS, REQUESTS, Request
 
@@ -52,16 +52,28 @@ class Answer(NamedTuple):
 
 
 def cells(whole: bool) -> list[Cell]:
-    """Else a ninth of them, along diagonals. Each token still makes each request at each kind of agent, and each route
-    gets each token and each request."""
-    return [
-        Cell(token, route, request)
-        for t, token in enumerate(SECRETS)
-        for r, request in enumerate(REQUESTS)
-        for agent in (SERVER, OUR_CLIENT, CONSUL_CLIENT)
-        for routes in [[each for each in ROUTES if each.agent == agent and not (request.local and each.is_remote)]]
-        for route in (routes if whole else [routes[(t + r + 4 * (agent == SERVER)) % len(routes)]])
-    ]
+    """Unless ``whole``, one route for each token, request and kind of agent. The routes take turns, so each of them
+    still gets each token and each request."""
+    found = []
+    for r, request in enumerate(REQUESTS):
+        for agent in (SERVER, OUR_CLIENT, CONSUL_CLIENT):
+            routes = [route for route in ROUTES if route.agent == agent and consul_serves(request, route)]
+            shift = r + 4 * (agent == SERVER)  # both kinds of client agents share the answers of the reference
+            for t, token in enumerate(SECRETS):
+                chosen = routes if whole else [routes[(t + shift) % len(routes)]]
+                found += [Cell(token, route, request) for route in chosen]
+    return found
+
+
+def consul_serves(request: Request, route: Route) -> bool:
+    """Where it does not, whatever the token, its answer says nothing about rights."""
+    if not route.is_remote:
+        return True
+    if request.path == "/v1/session/create":
+        return route.agent == SERVER
+    if request.path in ("/v1/acl/auth-methods", "/v1/acl/binding-rules"):
+        return route.entry != ASKING
+    return not request.local
 
 
 def answers(federation: Federation, ids: dict[str, dict[str, str]], wanted: Iterable[Cell]) -> dict[Cell, Answer]:
