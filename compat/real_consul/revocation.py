@@ -106,25 +106,23 @@ class Read:
 
 
 class BlockingQuery:
-    """Asks again with the index of each answer, as clients do, until it is refused."""
+    """Asks again after each answer, as clients do: with its index, or from the start if it was refused."""
 
     def __init__(self, federation: Federation, route: Route, secret: str, path: str) -> None:
         self._connection = connect(federation.agent(route))
         self._secret, self._path = secret, route.path(path)
-        self._latest, self._waiting = "", False
+        self._latest = ""
         self._ask("1")
 
     def _ask(self, index: str) -> None:
         send(self._connection, self._secret, "GET", f"{self._path}&index={index}")
-        self._waiting = True
 
     def latest(self) -> str:
         """The last answer that has come."""
-        if self._waiting and is_readable(self._connection):
+        if is_readable(self._connection):
             answer = receive(self._connection)
-            self._latest, self._waiting = answer.body.decode(), False
-            if answer.status in (200, 404):
-                self._ask(answer.headers["x-consul-index"])
+            self._latest = answer.body.decode()
+            self._ask(answer.headers["x-consul-index"] if answer.status in (200, 404) else "1")
         return self._latest
 
     def close(self) -> None:

@@ -83,9 +83,9 @@ def answers(federation: Federation, ids: dict[str, dict[str, str]], wanted: Iter
         return cell.token, cell.route.agent, cell.route.entry, cell.request.method == DNS or not SECRETS[cell.token]
 
     def one(cell: Cell) -> Answer:
-        return (
-            lookup(federation, cell) if cell.request.method == DNS else call(federation, ids[cell.route.target], cell)
-        )
+        if cell.request.method == DNS:
+            return lookup(federation, cell)
+        return call(federation, ids[cell.route.target], cell)
 
     found, streaming = {}, {}
     with ThreadPoolExecutor(SIDE_BY_SIDE) as pool:
