@@ -56,6 +56,8 @@ class Answers:
                 given = Argument({**given.given, "Datacenter": owner, **hops.one_more(given.number(hops.FIELD))})
                 call = call._replace(argument=given.given)
             datacenter, neighbours = given.text("Datacenter"), self._endpoints.neighbours
+            if call.method == "ACL.TokenList" and self._endpoints.api(turns).primary_of_tokens not in ("", datacenter):
+                datacenter = ""  # the endpoint asks the primary, whichever is named
             if neighbours is not None and datacenter not in ("", neighbours.datacenter):
                 return self._passed_on(neighbours, datacenter, call, given, turns, done)
             own = own_answer(call.method, given)
