@@ -1,8 +1,9 @@
 """``cluster()``: three servers as processes, for tests of what a program does when some of them are lost. Linux only.
 
 with pyconsul.testing.cluster() as consul:
+    consul.client.kv["greeting"] = "hello"
     consul.leader.kill()
-    consul.client.kv["greeting"] = "hello"  # the others go on
+    assert consul.client.kv["greeting"] == b"hello"  # the others go on
 """
 
 from __future__ import annotations
