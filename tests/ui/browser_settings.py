@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 
-CHROMIUM = os.environ.get("PYCONSUL_TEST_CHROMIUM", "/usr/bin/chromium")
+CHROMIUM = os.environ.get("PYCONSUL_TEST_CHROMIUM") or shutil.which("chromium-headless-shell") or "/usr/bin/chromium"
+"""The headless shell opens no window for each test, and so takes half of the processor time."""
 FLAGS = [
     "--no-sandbox",
     "--disable-gpu",

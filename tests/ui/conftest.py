@@ -1,7 +1,7 @@
 """A real cluster with Docker's keys in it, and a real browser (Debian's chromium) that looks at it.
 
-Set PYCONSUL_TEST_CHROMIUM to use another browser than /usr/bin/chromium. Without a browser or without playwright these
-tests are skipped and say so.
+Set PYCONSUL_TEST_CHROMIUM to use another browser than chromium-headless-shell or /usr/bin/chromium. Without a browser
+or without playwright these tests are skipped and say so.
 """
 
 from __future__ import annotations

@@ -47,20 +47,16 @@ ROUTES = [
 ]
 
 
-def test_no_page_breaks_a_rule_of_accessibility_or_scrolls_sideways(site: Site) -> None:
+@pytest.mark.parametrize("route", ROUTES)
+def test_no_page_breaks_a_rule_of_accessibility_or_scrolls_sideways(site: Site, route: str) -> None:
     """At 320 pixels, too; and at 640, which is what 1280 pixels are at 200 %."""
-    problems: dict[str, list[str]] = {}
-    for route in ROUTES:
-        page = site.open(route)
-        expect(page.get_by_text("Loading")).to_have_count(0)
-        for look in site.looks():
-            found = violations(page, OF_COLOURS if look.endswith("dark") else RULES)
-            if found:
-                problems[f"{route} {look}"] = found
-        for width in (320, PHONE["width"], 640, DESKTOP["width"]):
-            page.set_viewport_size({"width": width, "height": 700})
-            assert page.evaluate("document.documentElement.scrollWidth") <= width, route
-    assert problems == {}
+    page = site.open(route)
+    expect(page.get_by_text("Loading")).to_have_count(0)
+    for look in site.looks():
+        assert violations(page, OF_COLOURS if look.endswith("dark") else RULES) == [], look
+    for width in (320, PHONE["width"], 640, DESKTOP["width"]):
+        page.set_viewport_size({"width": width, "height": 700})
+        assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
