@@ -37,6 +37,10 @@ class Mismatch(Exception):
     """An answer that differs from the recorded one."""
 
 
+class Late(Mismatch):
+    """The right answer, later than the recorded one."""
+
+
 class Matcher:
     """What one scenario knows by now: its variables, and the indexes that it has seen."""
 

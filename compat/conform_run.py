@@ -22,6 +22,7 @@ from typing import Any
 from conform_match import (
     UUID,
     Json,
+    Late,
     Matcher,
     Mismatch,
     Scenario,
@@ -118,7 +119,7 @@ class Run:
             try:
                 self.take(step)
             except Mismatch as why:
-                raise Mismatch(f"step {n} ({step.get('method', '')} {step.get('path', '')}): {why}") from None
+                raise type(why)(f"step {n} ({step.get('method', '')} {step.get('path', '')}): {why}") from None
             except (OSError, http.client.HTTPException) as why:
                 raise Mismatch(
                     f"step {n} ({step.get('method', '')} {step.get('path', '')}): no answer: {why!r}"
@@ -251,7 +252,7 @@ class Run:
             raise Mismatch(f"the connection {'was closed' if want['open'] else 'stayed open'} after the answer")
         low, high = want.get("seconds", [0, float("inf")])
         if not low <= got.seconds <= high:
-            raise Mismatch(f"took {got.seconds:.2f} s, want {low} to {high}")
+            raise (Late if got.seconds > high else Mismatch)(f"took {got.seconds:.2f} s, want {low} to {high}")
 
     def check_header(self, name: str, want: Json, got: str | None) -> None:
         if want is None:

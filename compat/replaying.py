@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from conform_match import Mismatch
+from conform_match import Late, Mismatch
 from conform_run import Run, connection_to
 
 HERE = Path(__file__).parent
@@ -35,11 +35,16 @@ def scenarios_of(name: str, tags: set[str], nodes: int = 1) -> list[dict[str, An
     return [one for one in found if one.get("cluster", 1) <= nodes and set(one.get("needs", [])) <= tags]
 
 
-def play(nodes: Sequence[str], scenario: dict[str, Any]) -> str:
-    """What differs; "" when it holds. ``nodes``: addresses, the leader's first."""
+def play(nodes: Sequence[str], scenario: dict[str, Any], attempts: int = 3) -> str:
+    """What differs; "" when it holds. ``nodes``: addresses, the leader's first.
+
+    A busy machine can make any answer late, so that counts only if it happens in each attempt.
+    """
     try:
         with closing(Run(scenario, nodes)) as run:
             run.play()
+    except Late as why:
+        return play(nodes, scenario, attempts - 1) if attempts > 1 else str(why)
     except Mismatch as why:
         return str(why)
     return ""
@@ -55,7 +60,7 @@ def play_all(names: Sequence[str], nodes: Sequence[str], tags: set[str], paralle
     together = [item for item in chosen if not item[1].get("serial")]
     results: Results = {}
     with concurrent.futures.ThreadPoolExecutor(parallel) as pool:
-        for item, why in zip(together, pool.map(lambda one: play(nodes, one[1]), together), strict=True):
+        for item, why in zip(together, pool.map(lambda one: play(nodes, one[1], attempts=1), together), strict=True):
             results[item[0], item[1]["name"]] = why
     remove_services(nodes)
     for name, scenario in chosen:
@@ -65,7 +70,7 @@ def play_all(names: Sequence[str], nodes: Sequence[str], tags: set[str], paralle
                 break
             if results.get(key):
                 remove_services(nodes)
-            results[key] = play(nodes, scenario)
+            results[key] = play(nodes, scenario, attempts=1)
     return results
 
 

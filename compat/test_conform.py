@@ -12,6 +12,7 @@ import pytest
 from conform import main
 from conform_match import Matcher, Mismatch, look_up, name_indexes, soften
 from conform_run import Response, Run
+from replaying import play
 
 ID = "0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f0"
 
@@ -133,6 +134,14 @@ def test_answers(expect: dict[str, Any], got: Response, why: str) -> None:
         with pytest.raises(Mismatch) as caught:
             run.check({"expect": {"status": 200, **expect}}, got)
     assert str(caught.value).startswith(why)
+
+
+@pytest.mark.parametrize(("took", "holds"), [([9, 9, 2], True), ([9, 9, 9, 2], False), ([0, 2], False)])
+def test_only_late_answers_are_played_again(took: list[float], holds: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    seconds = iter(took)
+    monkeypatch.setattr(Run, "send", lambda run, step: answer(seconds=next(seconds)))
+    step = {"method": "GET", "path": "/", "expect": {"status": 200, "seconds": [1, 3]}}
+    assert (play(["http://127.0.0.1:1"], {"name": "x", "steps": [step]}) == "") is holds
 
 
 def test_captured_values() -> None:
