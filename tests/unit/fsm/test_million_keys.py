@@ -18,7 +18,9 @@ from pyconsul.records.txn import TxnResult
 from pyconsul.state.store import Store
 
 KEYS = 1_000_000
-PAUSE_MS_MAX = 50
+PAUSE_WRITES_MAX = 10_000
+"""A pause may take as long as so many writes, about 50 ms: both take longer on a slow or busy machine."""
+ATTEMPTS = 3
 MEMORY_MB_MAX = 600
 
 
@@ -45,10 +47,7 @@ def longest_ms(step: Callable[[], Any]) -> float:
         longest = max(longest, (thread_time() - start) * 1000)
 
 
-@pytest.mark.slow
-def test_a_snapshot_makes_nobody_wait() -> None:
-    machine = filled(KEYS)
-    gc.collect()
+def pauses_of_a_snapshot(machine: StateMachine) -> dict[str, float]:
     start = thread_time()
     chunks = machine.snapshot()
     taken_ms = (thread_time() - start) * 1000
@@ -62,20 +61,10 @@ def test_a_snapshot_makes_nobody_wait() -> None:
 
     longest = longest_ms(step)
     assert size > KEYS * 100
-    assert max(taken_ms, longest) < PAUSE_MS_MAX
+    return {"snapshot": taken_ms, "chunk": longest}
 
 
-@pytest.fixture
-def without_collector() -> Iterator[None]:
-    """Its passes would count for the step in which they happen. What an agent does about them: agent/garbage.py."""
-    gc.disable()
-    yield
-    gc.enable()
-
-
-@pytest.mark.slow
-def test_what_concerns_all_keys_makes_nobody_wait(without_collector: None) -> None:
-    machine = filled(KEYS)
+def pauses_of_a_deletion(machine: StateMachine) -> dict[str, float]:
     kv = machine.store.kv
     remove = c.KVOp("delete-tree", b"app/")
 
@@ -95,7 +84,33 @@ def test_what_concerns_all_keys_makes_nobody_wait(without_collector: None) -> No
 
     longest = {step.__name__: once_ms(step) for step in (index, view, undone, removed)}
     longest["tidy"] = longest_ms(lambda: kv.tidy() or None)
-    assert max(longest.values()) < PAUSE_MS_MAX, longest
+    return longest
+
+
+def long_pauses() -> dict[str, float]:
+    """Of a new state, with the number of writes that take as long."""
+    start = thread_time()
+    machine = filled(KEYS)
+    write_ms = (thread_time() - start) * 1000 / KEYS
+    pauses = pauses_of_a_snapshot(machine) | pauses_of_a_deletion(machine)
+    return {name: ms / write_ms for name, ms in pauses.items() if ms / write_ms > PAUSE_WRITES_MAX}
+
+
+@pytest.fixture
+def without_collector() -> Iterator[None]:
+    """Its passes would count for the step in which they happen. What an agent does about them: agent/garbage.py."""
+    gc.disable()
+    yield
+    gc.enable()
+
+
+@pytest.mark.slow
+def test_what_concerns_all_keys_makes_nobody_wait(without_collector: None) -> None:
+    """A busy machine may make any step long, but not the same one each time."""
+    long = long_pauses()
+    for _ in range(ATTEMPTS - 1):
+        long = {name: writes for name, writes in long_pauses().items() if name in long} if long else {}
+    assert long == {}
 
 
 @pytest.mark.slow

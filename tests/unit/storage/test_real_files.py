@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from steps import Steps
 
 from pyconsul.errors import DiskFullError, LockedError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
@@ -171,18 +172,14 @@ def test_file_systems_that_can_do_less(tmp_path: Path, monkeypatch: pytest.Monke
     storage.close()
 
 
-@pytest.mark.slow
-def test_a_million_small_entries_are_read_back_in_time(tmp_path: Path) -> None:
-    from pyconsul.clock import SystemClock
-
+@pytest.mark.parametrize("entries", [20_000, pytest.param(1_000_000, marks=pytest.mark.soak)])
+def test_small_entries_are_read_back_with_little_work(tmp_path: Path, entries: int) -> None:
     storage = RaftStorage.open(tmp_path)
-    for start in range(1, 1_000_001, 1000):
+    for start in range(1, entries + 1, 1000):
         storage.save(None, [Entry(1, index, 0, b"x" * 40) for index in range(start, start + 1000)])
     storage.close()
-    clock = SystemClock()
-    before = clock.monotonic()
-    storage = RaftStorage.open(tmp_path)
-    seconds = clock.monotonic() - before
-    assert len(storage.recovered.entries) == 1_000_000
+    with Steps() as steps:
+        storage = RaftStorage.open(tmp_path)
     storage.close()
-    assert seconds < 8
+    assert len(storage.recovered.entries) == entries
+    assert steps.longest < 30 * entries
