@@ -62,10 +62,9 @@ def test_the_victim_does_all_kinds_of_operations(monkeypatch: pytest.MonkeyPatch
     assert seen >= {"create", "write", "sync", "rename", "remove", "sync_dir"}
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_some_operations_are_the_last() -> None:
     _, count = run(0, False, False)
-    assert count > 100
     check(list(range(1, count - 10, FAST_EVERY)))
 
 
@@ -73,12 +72,13 @@ def test_some_operations_are_the_last() -> None:
 @pytest.mark.parametrize(
     ("gossip", "share"),
     [
-        pytest.param(HEARSAY, 12, marks=pytest.mark.slow),
-        pytest.param(MEMBERS, 12, marks=pytest.mark.slow),
+        pytest.param(HEARSAY, 24, marks=pytest.mark.slow),
+        pytest.param(MEMBERS, 24, marks=pytest.mark.slow),
         pytest.param(HEARSAY, 3, marks=pytest.mark.soak),
         pytest.param(MEMBERS, 4, marks=pytest.mark.soak),
     ],
 )
 def test_many_operations_are_the_last(gossip: str, share: int) -> None:
     _, count = run(0, False, False, gossip)
+    assert count > 100
     check(list(range(2, count - 10, share * SLOW_EVERY)), gossip)

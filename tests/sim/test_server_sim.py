@@ -1,6 +1,6 @@
 """Seeds of whole simulated servers. SEEDS=n runs n of them (default 16), FIRST_SEED=n begins elsewhere.
 
-All but the first 8 belong to the slow run, which takes 50 others for each commit, too.
+All but the first 8 belong to the slow run, which takes 20 others for each commit, too; the soak run 30 more.
 A failure names the command that repeats it.
 """
 
@@ -36,9 +36,10 @@ def test_promises_hold_under_faults(first: int) -> None:
         run_seed(seed)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("block", range(5))
+@pytest.mark.parametrize(
+    "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(5)]
+)
 def test_promises_hold_in_runs_that_nobody_has_seen(block: int) -> None:
     first = random.Random(f"{seed_of_commit.seed()} {block}").randrange(10_000, 10_000_000)
     print(f"block {block}: seeds {first} to {first + 9}")
