@@ -22,12 +22,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 def described(cluster: Cluster) -> Cluster:
     """The cluster, once all agents have told the catalog about their nodes: recordings show these facts."""
     leader = cluster.leader()
-
-    def known() -> bool:
-        nodes = leader.request("GET", "/v1/catalog/nodes").json()
-        return all("consul-version" in node["Meta"] for node in nodes) and len(nodes) == len(cluster.agents)
-
-    wait_for("the catalog has the facts of all nodes", known)
+    wait_for("all nodes are synced", lambda: len(leader.synced_nodes()) == len(cluster.agents))
     return cluster
 
 

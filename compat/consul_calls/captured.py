@@ -91,8 +91,8 @@ def servers(name: str, folder: Path, program: Sequence[str]) -> Iterator[list[Ag
 
 
 def _is_ready(agent: AgentProcess) -> bool:
-    is_described = b"wan_ipv4" in agent.request("GET", "/v1/catalog/nodes").body
-    return is_described and b"BEGIN" in agent.request("GET", "/v1/agent/connect/ca/leaf/web").body
+    is_registered = agent.name in agent.healthy_nodes() & agent.synced_nodes()
+    return is_registered and b"BEGIN" in agent.request("GET", "/v1/agent/connect/ca/leaf/web").body
 
 
 class Player:

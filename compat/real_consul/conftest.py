@@ -17,6 +17,8 @@ import consul_release
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
+SYNCED_S = 180.0
+"""Consul's leader may overwrite the first sync, and the next one comes after one to two minutes."""
 
 Start = Callable[..., AgentProcess]
 """Starts a single server: of Consul with ``real=True``, else ours. Further arguments are the agent's."""
@@ -38,7 +40,7 @@ def consul_source() -> Path:
 
 @pytest.fixture
 def start(consul: str, tmp_path: Path) -> Iterator[Start]:
-    """Each server has an address of its own, and access control with the token MANAGEMENT."""
+    """Each server has an address of its own, access control with the token MANAGEMENT, and its node in the catalog."""
     with ExitStack() as stack:
         block = AddressBlock()
         stack.callback(block.release)
@@ -56,6 +58,7 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
                     f"-bind={address}", f"-client={address}",
                     f'-hcl=acl {{ enabled = true tokens {{ initial_management = "{MANAGEMENT}" }} }}',
                     "-hcl=disable_update_check = true",
+                    "-hcl=performance { raft_multiplier = 1 }",  # Consul's default elects after 5 to 10 s
                     *arguments,
                 ],
                 program=(consul,) if real else PYCONSUL,
@@ -65,6 +68,9 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
             stack.callback(agent.close)
             agent.start()
             wait_for(f"{name} knows its tokens", lambda: agent.request("GET", "/v1/acl/token/self").status == 200)
+            wait_for(f"{name} is registered", agent.healthy_nodes)
+            if agent.request("GET", "/v1/catalog/nodes", token="").json():  # else its agent may lack the rights
+                wait_for(f"{name} is synced", agent.synced_nodes, SYNCED_S)
             return agent
 
         yield server
@@ -72,12 +78,6 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
 
 @pytest.fixture
 def pair(start: Start) -> tuple[AgentProcess, AgentProcess]:
-    """Consul and pyconsul with the same configuration, once their catalogs have all about their nodes."""
+    """Consul and pyconsul with the same configuration."""
     more = '-hcl=disable_remote_exec = false encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="'
-    both = start(more, real=True), start(more)
-
-    def described() -> bool:
-        return all(b"wan_ipv4" in agent.request("GET", "/v1/catalog/nodes").body for agent in both)
-
-    wait_for("the catalogs know the nodes", described)
-    return both
+    return start(more, real=True), start(more)

@@ -31,7 +31,9 @@ def agent(consul: str, server: AgentProcess, tmp_path: Path) -> Iterator[AgentPr
     acl = {"enabled": True, "tokens": {"agent": server.token}}
     config = {"retry_join": [server.address], "encrypt": KEY, "acl": acl, "ports": {"grpc": XDS}}
     with ExitStack() as stack:
-        yield client_agent(stack, [consul], tmp_path, "host1", server.token, **config)
+        started = client_agent(stack, [consul], tmp_path, "host1", server.token, **config)
+        wait_for("host1 is registered", lambda: "host1" in server.healthy_nodes())
+        yield started
 
 
 def test_its_host_notices_nothing(consul: str, server: AgentProcess, agent: AgentProcess, tmp_path: Path) -> None:

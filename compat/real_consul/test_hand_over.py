@@ -112,7 +112,7 @@ class Fleet:
     def _prepare(self, host: AgentProcess) -> str:
         """Returns its session."""
         wait_for("the agent has a server", lambda: host.request("GET", "/v1/status/leader").status == 200)
-        wait_for("it is in the catalog", lambda: host.name in host.catalog())
+        wait_for("it is in the catalog", lambda: host.name in host.healthy_nodes())
         put(host, "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}})
         session: str = put(host, "/v1/session/create", {"TTL": "600s"})["ID"]
         assert put(host, f"/v1/kv/lock/{host.name}?acquire={session}", "mine")

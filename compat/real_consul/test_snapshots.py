@@ -45,15 +45,11 @@ ASKED = (
 
 
 def fill(agent: AgentProcess) -> None:
-    def session() -> Any:
-        answer = agent.request("PUT", "/v1/session/create", b'{"Behavior": "delete", "LockDelay": "1s"}')
-        return answer.status == 200 and answer.json()["ID"]
-
     for method, path, body in WRITES:
         data = body if isinstance(body, str) else json.dumps(body)
         answer = agent.request(method, path, data.encode())
         assert answer.status == 200, (path, answer)
-    made = wait_for("a session, once the server's node is in the catalog", session)
+    made = agent.request("PUT", "/v1/session/create", b'{"Behavior": "delete", "LockDelay": "1s"}').json()["ID"]
     assert agent.request("PUT", f"/v1/kv/locked?acquire={made}", b"x").json() is True
 
 

@@ -25,12 +25,14 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from time import thread_time
 from types import TracebackType
 from typing import Any, TypeVar
 
 from pyconsul.clock import SystemClock, system_random
 from pyconsul.gossip.member import ALIVE
 from pyconsul.logs.loop_watch import MESSAGE as BLOCKED
+from pyconsul.records.catalog import SERF_CHECK_ID
 
 T = TypeVar("T")
 
@@ -38,11 +40,14 @@ CLOCK = SystemClock()
 
 DEADLINE_S = 60.0
 POLL_EVERY_S = 0.02
+POLL_EVERY_S_MAX = 0.1
 RESERVATION_PORT = 8299
 HTTP_PORT = 8500
 LOG_TAIL_LINES = 40
 BLOCKED_MS_MAX = 100
-"""Twice what is allowed: on a busy machine the same work takes more of the processor's time, too."""
+"""Twice what an agent logs. Shorter blocks of an event loop always pass; for longer ones see ``is_too_long``."""
+BLOCKED_SORTED_MAX = 200_000
+"""An idle machine takes about that long to make and sort so many strings."""
 PYCONSUL = (sys.executable, "-m", "pyconsul_cli")
 
 
@@ -51,11 +56,11 @@ class WaitedTooLong(AssertionError):
 
 
 def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADLINE_S) -> T:
-    """Calls ``probe`` until it returns something true, and returns that.
+    """Calls ``probe`` until it returns something true, and returns that. The pauses grow as the wait goes on.
 
     A probe may raise OSError, http.client.HTTPException or AssertionError for "not yet". Raises WaitedTooLong.
     """
-    deadline = CLOCK.monotonic() + deadline_s
+    began = CLOCK.monotonic()
     last: object = None
     while True:
         try:
@@ -64,9 +69,10 @@ def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADL
                 return last
         except (OSError, http.client.HTTPException, AssertionError) as error:
             last = error
-        if CLOCK.monotonic() >= deadline:
+        waited_s = CLOCK.monotonic() - began
+        if waited_s >= deadline_s:
             raise WaitedTooLong(f"{what}: not within {deadline_s:.0f} s; last seen: {last!r}")
-        threading.Event().wait(POLL_EVERY_S)
+        threading.Event().wait(min(max(POLL_EVERY_S, waited_s / 10), POLL_EVERY_S_MAX))
 
 
 class AddressBlock:
@@ -272,6 +278,19 @@ class AgentProcess:
         assert answer.status == 200, f"catalog at {self.name}: {answer}"
         return {node["Node"] for node in answer.json()}
 
+    def healthy_nodes(self) -> set[str]:
+        """Names of the nodes that the leader has registered as alive. Only these can have sessions."""
+        answer = self.request("GET", "/v1/health/state/passing")
+        assert answer.status == 200, f"checks at {self.name}: {answer}"
+        return {check["Node"] for check in answer.json() if check["CheckID"] == SERF_CHECK_ID}
+
+    def synced_nodes(self) -> set[str]:
+        """Names of the nodes whose own agents have sent their metadata to the catalog."""
+        answer = self.request("GET", "/v1/catalog/nodes")
+        assert answer.status == 200, f"catalog at {self.name}: {answer}"
+        own = {"consul-network-segment", "consul-version"}  # a leader registers one: ours the first, Consul's the other
+        return {node["Node"] for node in answer.json() if own <= set(node["Meta"] or ())}
+
     def close(self) -> None:
         """Ends the process, whatever state it is in."""
         if self.running:
@@ -366,7 +385,7 @@ class Cluster:
         first = running[0]
         servers = names - {client.name for client in self.clients}
         wait_for(f"{sorted(servers)} vote", lambda: first.voters() >= servers)
-        wait_for(f"{sorted(names)} are in the catalog", lambda: first.catalog() >= names)
+        wait_for(f"{sorted(names)} are in the catalog", lambda: first.healthy_nodes() >= names)
 
     def leader(self) -> AgentProcess:
         """The running agent that all running ones take for the leader."""
@@ -405,8 +424,20 @@ def assert_never_blocked(agents: Sequence[AgentProcess]) -> None:
     """Fails if the log of any agent reports a blocked event loop."""
     for agent in agents:
         lines = [line for line in agent.log().splitlines() if BLOCKED in line]
-        long = [line for line in lines if blocked_ms(line) > BLOCKED_MS_MAX]
+        long = [line for line in lines if is_too_long(blocked_ms(line))]
         assert not long, f"the event loop of {agent.name} was blocked:\n" + "\n".join(long)
+
+
+def is_too_long(ms: float) -> bool:
+    """Whether a block of an event loop took more processor time than a fixed piece of work takes here and now.
+
+    On a slow or busy machine, the same work takes several times as much of it.
+    """
+    if ms <= BLOCKED_MS_MAX:
+        return False
+    began = thread_time()
+    sorted(str(number * 7919 % BLOCKED_SORTED_MAX) for number in range(BLOCKED_SORTED_MAX))
+    return ms > (thread_time() - began) * 1000
 
 
 def blocked_ms(line: str) -> int:

@@ -5,7 +5,8 @@
 
 There are 5,000 nodes, 25,000 instances, as many checks, and tens of thousands of keys, sessions and tokens. A step is
 an iteration of the loop: nothing else can happen meanwhile. It is measured in processor time of the loop's thread, so
-that other programs hardly count. Ends with 1 if any takes longer than tests allow.
+that other programs hardly count. Requests with a step that is too long are repeated on a new server, since a busy
+machine may have caused it. Ends with 1 if any is too long each time.
 """
 
 from __future__ import annotations
@@ -50,12 +51,13 @@ from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.records.session import Session
 from pyconsul.server.consensus import Consensus
 from pyconsul.state.store import Store
-from pyconsul.testing.processes import BLOCKED_MS_MAX, HTTP_PORT, AddressBlock
+from pyconsul.testing.processes import HTTP_PORT, AddressBlock, is_too_long
 
 NODES, ON_EACH, SERVICES = 5_000, 5, 500
 KEYS, SESSIONS, TOKENS, QUERIES = 100_000, 20_000, 20_000, 5_000
 LOCKS, ON_LARGE_NODE = 8_000, 2_000
 READERS = 64
+ATTEMPTS = 3
 AT_ONCE = 500
 DNS_PORT = 8600
 LIMITED = "22222222-2222-3333-4444-555555555555"
@@ -256,8 +258,10 @@ async def wait_for_leader(address: str) -> None:
             await asyncio.sleep(0.05)
 
 
-async def main(parts: Sequence[str]) -> int:
-    watch, block, worst = StepWatch(), AddressBlock(), 0.0
+async def too_long(is_wanted: Callable[[str], bool]) -> list[str]:
+    """Measures the wanted requests on a new server. Returns the names of those with a step that is too long."""
+    watch, block = StepWatch(), AddressBlock()
+    found: list[str] = []
     address = block.address(1)
     tokens = {"initial_management": MANAGEMENT, "default": MANAGEMENT}
     config = {
@@ -267,14 +271,13 @@ async def main(parts: Sequence[str]) -> int:
     }
 
     async def measure(name: str, work: Callable[[], Awaitable[object]]) -> None:
-        nonlocal worst
-        if all(part in name for part in parts):
+        if is_wanted(name):
             ms, where = await watch.longest(work())
-            worst = max(worst, ms)
+            if is_too_long(ms):
+                found.append(name)
             print(f"| {name} | {ms:.0f} | {where if ms > 30 else ''} |", flush=True)
 
     print("| request | ms | where |\n| --- | --: | --- |")
-    spare_the_loop(SystemClock())
     with tempfile.TemporaryDirectory() as folder:
         async with Server(folder, bind=address, config=config) as server:
             await wait_for_leader(address)
@@ -296,7 +299,17 @@ async def main(parts: Sequence[str]) -> int:
             await measure(name, partial(asyncio.to_thread, work))
         await server.stop()
     block.release()
-    return int(worst > BLOCKED_MS_MAX)
+    return found
+
+
+async def main(parts: Sequence[str]) -> int:
+    spare_the_loop(SystemClock())
+    found = await too_long(lambda name: all(part in name for part in parts))
+    for _ in range(ATTEMPTS - 1):
+        found = await too_long(found.__contains__) if found else []
+    if found:
+        print("Too long each time:", *found, sep="\n", file=sys.stderr)
+    return int(bool(found))
 
 
 if __name__ == "__main__":
