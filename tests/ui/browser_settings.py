@@ -15,6 +15,7 @@ FLAGS = [
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    "--accept-lang=en-US,en",  # agents know browsers by this header, which the headless shell leaves out
     "--host-resolver-rules=MAP ui.test 127.0.0.1",
 ]
 DESKTOP = {"width": 1280, "height": 800}
