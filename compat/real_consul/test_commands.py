@@ -6,12 +6,14 @@ import os
 import re
 import shlex
 import subprocess
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
+from access import asked
 
-from pyconsul.testing.processes import AgentProcess
+from pyconsul.testing.processes import AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -59,6 +61,10 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
 
 
 def test_commands(pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str) -> None:
+    for agent in pair:  # rtt needs a coordinate, which an agent sends by itself only after 15 to 30 s
+        own = asked(agent, "GET", "/v1/agent/self")["Coord"]
+        asked(agent, "PUT", "/v1/coordinate/update", {"Node": agent.name, "Coord": own})
+        wait_for(f"{agent.name} has a coordinate", partial(asked, agent, "GET", "/v1/coordinate/nodes"))
     wanted, got = (run_all(agent, tmp_path / f"of-{agent.name}", consul) for agent in pair)
     different = [
         f"{each}\n    want {wanted[each]}\n    got  {got[each]}" for each in wanted if wanted[each] != got[each]
