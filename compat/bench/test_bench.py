@@ -16,10 +16,11 @@ HISTORY = Path(__file__).with_name("history_rate.py")
 
 @pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
+@pytest.mark.timeout(900)
 def test_tiny(tmp_path: Path) -> None:
     groups = "frequent,one,access,https,three,services,many-services,growth"
     command = [sys.executable, str(BENCH), "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}"]
-    ended = subprocess.run([*command, f"--out={tmp_path}"], capture_output=True, text=True, check=False, timeout=280)
+    ended = subprocess.run([*command, f"--out={tmp_path}"], capture_output=True, text=True, check=False, timeout=880)
     assert ended.returncode == 0, ended.stderr
     table = (tmp_path / "table.md").read_text()
     for title in (

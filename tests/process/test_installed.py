@@ -50,7 +50,7 @@ def run(*command: str | Path) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)  # it builds, installs and compiles, beside browsers
+@pytest.mark.timeout(900)  # it builds and installs, beside browsers
 def test_the_wheel_is_enough(tmp_path: Path) -> None:
     source = tmp_path / "source"  # a build leaves files behind
     source.mkdir()
@@ -62,9 +62,9 @@ def test_the_wheel_is_enough(tmp_path: Path) -> None:
     [wheel] = tmp_path.glob("*.whl")
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     oldest = [each.replace(">=", "==") for each in declared]
-    venv.create(tmp_path / "new", with_pip=True)
+    venv.create(tmp_path / "new")
     python = tmp_path / "new" / "bin" / "python"
-    run(python, "-m", "pip", "install", "--quiet", wheel, *oldest)
+    run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", wheel, *oldest)
     block = AddressBlock()
     run(python, "-c", PARTS, tmp_path / "data", block.address(1))
     block.release()
