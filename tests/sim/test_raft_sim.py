@@ -13,7 +13,9 @@ BLOCK = 25
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, BLOCK))
+@pytest.mark.parametrize(
+    "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]
+)
 def test_promises_hold_under_faults(first: int) -> None:
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):
         raft_cluster.run_seed(seed)

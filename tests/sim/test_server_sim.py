@@ -1,6 +1,6 @@
 """Seeds of whole simulated servers. SEEDS=n runs n of them (default 16), FIRST_SEED=n begins elsewhere.
 
-All but the first 8 belong to the slow run, which takes 20 others for each commit, too; the soak run 30 more.
+All but the first 2 belong to the slow run, which takes 20 others for each commit, too; the soak run 30 more.
 A failure names the command that repeats it.
 """
 
@@ -21,7 +21,7 @@ from world import Violation
 
 SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
-BLOCK = 8
+BLOCK = 2
 
 # Each of these showed a bug once (tests/TRACK_RECORD.md).
 REMARKABLE = [24, 39, 64, 105, 159, 175]
