@@ -22,6 +22,7 @@ sys.path[:0] = [
 from seed_of_commit import seed  # noqa: E402 (from there)
 
 ORDER = (
+    "compat/real_consul/test_rights.py",
     "tests/process/test_partition.py", "tests/process/test_operator.py", "tests/process/test_nemesis.py",
     "compat/test_recordings", "compat/docker_cluster_store/", "compat/cli/", "compat/", "tests/process/", "tests/sim/",
     "tests/ui/",

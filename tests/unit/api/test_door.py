@@ -41,7 +41,7 @@ def make_app() -> App:
 
 def ask(app: App, method: bytes, target: bytes, endpoint: Endpoint, headers: dict[bytes, bytes] | None = None) -> bytes:
     """The text of a refusal, which never has to be waited for."""
-    body = b"[]" if b"/txn" in target else b"{}"
+    body = b"[]" if b"/txn" in target or b"/acl/authorize" in target else b"{}"
     answer = app.handle(Request(method, target, headers or {}, body, len(body)))
     assert isinstance(answer, Response), "a handler has run"
     assert answer.head.endswith(endpoint.failed_head) or answer.status == 400
