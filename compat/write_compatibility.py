@@ -44,6 +44,8 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | a full disk | writes are refused with 503, reads still work |
 | `[null]` as a transaction | an empty transaction. Consul closes the connection |
 | what a rule forbids on a node, service, session or query | is forbidden for `Web` and `web`: the catalog has one |
+| a level with capital letters, such as `"Deny"` | forbids what it would with small letters |
+| a session in another datacenter, asked of a client agent of ours | is created. Consul's client agents refuse it |
 | rules without effect | come with [a warning](reference/access-control.md#mistakes-in-rules) |
 | a service or check that an agent registers | needs the right to what has its ID so far, and to what an alias shows |
 | DNS: AAAA of a service or node whose address is a host name | the name's AAAA records. Consul asks for A |
@@ -70,6 +72,28 @@ The tests in `compat/` run these with a real agent:
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
 | HAProxy, dnsmasq, unbound, Patroni | Debian 12's | as [shown](../README.md#what-you-can-do-with-it) |
 | Prometheus, consul-template, Terraform | 2.45.6, 0.37.4, 1.5.7 | as [shown](../README.md#what-you-can-do-with-it) |
+
+## Rights
+
+`compat/real_consul/test_rights.py` asks three of our datacenters and three of Consul's the same: 18 kinds of tokens,
+154 requests, and 27 routes (a server, our client agent or Consul's, in each datacenter for each datacenter). One
+secondary replicates tokens, and one does not. CI takes 8,316 of the cells; `python3 dev.py test -s -m soak
+compat/real_consul/test_rights.py` takes all that Consul serves:
+
+| outcome | cells |
+| --- | --: |
+| the same status, and the same names of data | 65,217 |
+| **gives more than Consul** | **0** |
+| a local token of the primary gets 403 in a secondary, where Consul takes it for a token without rights | 920 |
+| a prepared query with a token of its own is refused to an invalid token | 237 |
+| DNS refuses a default token that is local to another datacenter | 212 |
+| what may not be read is not found, where Consul refuses | 156 |
+| following the proxies of a service that may not be read is refused, where Consul gives none | 132 |
+| 403, where Consul says 500 | 48 |
+| a request for the primary goes by way of the datacenter in `?dc=`, where the primary's local tokens do not hold | 38 |
+
+The same test [takes rights away](reference/access-control.md#when-rights-are-taken-away) in seven ways while 1,224
+reads wait, are cached or are subscribed to. None of them gets a later change.
 
 ## Recorded conversations
 
