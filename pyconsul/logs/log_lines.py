@@ -28,6 +28,9 @@ LEVELS = {
 }
 """By name, in the order of Consul's messages."""
 
+TEXT_MAX = 8192
+"""Characters of a message or a value. Redacting takes up to a microsecond for each, on the event loop."""
+
 _CONTINUED = "\n  | "
 _HTML = str.maketrans({"<": "\\u003c", ">": "\\u003e", "&": "\\u0026"})
 _traceback = logging.Formatter().formatException
@@ -83,7 +86,7 @@ def json_line(record: logging.LogRecord) -> str:
 
 
 def _message(record: logging.LogRecord) -> str:
-    return redact(record.getMessage())
+    return redact(_cut(record.getMessage()))
 
 
 def _pairs(record: logging.LogRecord) -> Mapping[str, object]:
@@ -117,8 +120,12 @@ def _text(value: object) -> str:
 
 
 def _plain(value: object) -> object:
-    if value is None or isinstance(value, str | int | float | bool):
+    if value is None or isinstance(value, int | float | bool):
         return value
     if isinstance(value, list | tuple):
         return [_plain(item) for item in value]
-    return str(value)
+    return _cut(str(value))
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}… ({len(text):,} characters)"

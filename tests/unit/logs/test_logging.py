@@ -102,6 +102,14 @@ def test_values_are_escaped_as_by_consul(value, shown):
     assert text_line(record("no", pairs={"error": value, "next": 1})).endswith(f"agent.server: no:{shown}")
 
 
+@pytest.mark.parametrize("line_of", [text_line, json_line])
+def test_long_texts_are_cut(line_of):
+    text = "://a:" * 100_000 + "@"
+    line = line_of(record(text, pairs={"one": text, "list": [text], "error": ValueError(text), "short": "x" * 8192}))
+    assert line.count("… (500,001 characters)") == 4 and "x" * 8192 in line
+    assert len(line) < 50_000
+
+
 def test_no_text_makes_a_line_of_its_own():
     text = "a\nforged\rforged\x1b[2K\x7f\x85forged\u2028forged\u202e\U000e0001"
     made = record(text, pairs={"one": text, "list": [text]})
