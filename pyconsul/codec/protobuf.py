@@ -11,6 +11,9 @@ from pyconsul.errors import DecodeError
 
 VARINT, FIXED_64, SIZED, FIXED_32 = 0, 1, 2, 5
 
+PREFIX_BYTES = 5
+"""Of a ``framed`` message."""
+
 Kind = Callable[[int, Any], bytes]
 """Writes the field with this number; nothing for what is empty."""
 
@@ -94,6 +97,11 @@ def _value(number: int, value: Any) -> bytes:
     else:
         written = sized(6, b"".join(_value(1, item) for item in value))
     return sized(number, written)
+
+
+def framed(message: bytes) -> bytes:
+    """With the prefix of gRPC: not compressed, and its length."""
+    return b"\0" + len(message).to_bytes(4, "big") + message
 
 
 def read(data: bytes) -> dict[int, int | bytes]:

@@ -8,8 +8,9 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
+from pyconsul.codec.protobuf import PREFIX_BYTES, framed
 from pyconsul.consul_rpc.endpoints import Endpoints
-from pyconsul.consul_rpc.grpc_wire import INVALID, PREFIX_BYTES, EndedError, framed
+from pyconsul.consul_rpc.grpc_status import INVALID, EndedError
 from pyconsul.consul_rpc.single_answers import META, Request, single_answer
 from pyconsul.consul_rpc.subscription import SUBSCRIBE, Subscription
 from pyconsul.libraries import load

@@ -7,8 +7,9 @@ from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
+from pyconsul.codec.protobuf import framed
 from pyconsul.codec.utf8 import to_text
-from pyconsul.consul_rpc.grpc_wire import GRPC, INVALID, UNKNOWN, EndedError, framed
+from pyconsul.consul_rpc.grpc_status import GRPC, INVALID, UNKNOWN, EndedError
 from pyconsul.errors import RpcError
 from pyconsul.libraries import load
 from pyconsul.net.connection import Dialled, prepared

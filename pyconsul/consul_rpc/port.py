@@ -11,7 +11,7 @@ from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt, CertificateAnswers
 from pyconsul.consul_rpc.connection import CallConnection, OneStream, Streams
 from pyconsul.consul_rpc.endpoints import Endpoints
 from pyconsul.consul_rpc.grpc import GrpcConnection
-from pyconsul.consul_rpc.grpc_wire import GRPC
+from pyconsul.consul_rpc.grpc_status import GRPC
 from pyconsul.consul_rpc.large_replies import LargeReplies
 from pyconsul.consul_rpc.snapshots import SnapshotConnection
 from pyconsul.consul_rpc.yamux import Session

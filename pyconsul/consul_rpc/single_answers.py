@@ -11,7 +11,7 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.protobuf import integer, read
 from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of
-from pyconsul.consul_rpc.grpc_wire import INVALID, UNIMPLEMENTED, UNKNOWN, EndedError
+from pyconsul.consul_rpc.grpc_status import INVALID, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.consul_rpc.mesh_reads import NO_PEERINGS
 from pyconsul.consul_rpc.methods import of_peer
 from pyconsul.errors import DecodeError

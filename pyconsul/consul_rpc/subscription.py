@@ -14,10 +14,10 @@ from pyconsul.api.own_requests import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec import protobuf
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.protobuf import integer, sized, text
+from pyconsul.codec.protobuf import framed, integer, sized, text
 from pyconsul.codec.utf8 import to_text
 from pyconsul.consul_rpc.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
-from pyconsul.consul_rpc.grpc_wire import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError, framed
+from pyconsul.consul_rpc.grpc_status import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.consul_rpc.health_messages import INSTANCE
 from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
@@ -38,7 +38,7 @@ BATCH_BYTES = 256 * 1024
 """The first state is sent in events of about this size."""
 
 LOOK_SECONDS = 5.0
-"""Between looks for what wakes no read, other rights and a restored snapshot: agents answer from what they know."""
+"""Between looks at the token, because other rights wake no read, and agents answer from what they know."""
 
 DEREGISTERED = 1
 

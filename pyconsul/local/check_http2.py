@@ -173,15 +173,13 @@ async def _health(connection: Connection, address: str, service: str, scheme: st
 
 
 def encode_request(service: str) -> bytes:
-    """A message with its prefix: not compressed, length."""
-    message = protobuf.text(1, service)
-    return b"\x00" + len(message).to_bytes(4, "big") + message
+    return protobuf.framed(protobuf.text(1, service))
 
 
 def decode_answer(data: bytes) -> str:
     """The status in a message with its prefix; a message without the field means 0. Raises RpcError."""
     try:
-        number = protobuf.read(data[5:]).get(1, 0)
+        number = protobuf.read(data[protobuf.PREFIX_BYTES :]).get(1, 0)
     except DecodeError as error:
         raise RpcError("Internal", f"grpc: failed to unmarshal the received message: {error}") from error
     return SERVING_STATUSES[number] if isinstance(number, int) and number < len(SERVING_STATUSES) else str(number)

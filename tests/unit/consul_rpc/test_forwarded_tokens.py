@@ -24,7 +24,7 @@ from pyconsul.consul_rpc.config_entries import packed_argument
 from pyconsul.consul_rpc.elsewhere import Elsewhere
 from pyconsul.consul_rpc.far_search import FarSearch
 from pyconsul.consul_rpc.grpc import GrpcConnection
-from pyconsul.consul_rpc.grpc_wire import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
+from pyconsul.consul_rpc.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.errors import CallerError
 from pyconsul.fsm.commands import AclDelete, AclSet, Register

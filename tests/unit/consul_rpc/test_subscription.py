@@ -163,7 +163,6 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
 async def test_an_agent_begins_anew_when_an_older_state_is_restored(
     port: Any, client: ConsulClient, follow: Follow, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its indexes are lower, so reads go on waiting."""
     monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
     machine = port.backend.consensus.machine
     older = list(machine.snapshot())

@@ -1,4 +1,4 @@
-"""How gRPC frames a message, and how it ends a stream."""
+"""What both ends of a gRPC connection share: its first byte, and the status with which a stream ends."""
 
 from __future__ import annotations
 
@@ -7,9 +7,6 @@ GRPC = 8
 
 UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 2, 3, 10, 12, 14
 
-PREFIX_BYTES = 5
-"""So many bytes before a message say whether it is compressed, and how long it is."""
-
 
 class EndedError(Exception):
     """The stream ends with this code. After ABORTED, the client agent begins anew at once."""
@@ -17,7 +14,3 @@ class EndedError(Exception):
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
         self.code = code
-
-
-def framed(message: bytes) -> bytes:
-    return b"\0" + len(message).to_bytes(4, "big") + message
