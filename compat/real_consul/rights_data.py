@@ -11,6 +11,7 @@ from functools import partial
 from access import MANAGEMENT, asked
 from federation import ASKING, DATACENTERS, PRIMARY, REPLICATING, Federation
 
+from pyconsul.acl.resolver import ANONYMOUS_ID
 from pyconsul.testing.processes import AgentProcess, wait_for
 
 AREAS = "open", "team", "secret"
@@ -63,7 +64,6 @@ TOKENS = {
 
 SECRETS = {kind: f"5ec2e700-0000-0000-0000-{number:012}" for number, kind in enumerate([*TOKENS, "unknown"])}
 SECRETS["anonymous"] = ""
-ANONYMOUS_ACCESSOR = "00000000-0000-0000-0000-000000000002"
 
 
 def accessor(kind: str) -> str:
@@ -95,7 +95,7 @@ def seed_rights(federation: Federation) -> dict[str, str]:
     for name, fields in POLICIES.items():
         put(primary, "/v1/acl/policy", {"Name": name, **fields})
     put(primary, "/v1/acl/role", {"Name": "team-role", **TEAM})
-    put(primary, f"/v1/acl/token/{ANONYMOUS_ACCESSOR}", with_policy("open-policy"))
+    put(primary, f"/v1/acl/token/{ANONYMOUS_ID}", with_policy("open-policy"))
     for kind, (dc, fields) in TOKENS.items():
         put(federation.server(dc), "/v1/acl/token", {"AccessorID": accessor(kind), "SecretID": SECRETS[kind], **fields})
     for agent in federation.agents.values():  # it has been in every cache

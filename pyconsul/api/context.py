@@ -159,8 +159,7 @@ class Api:
     @property
     def primary(self) -> str:
         """The datacenter that access control and config entries belong to; empty if it is this one."""
-        config = self.config
-        return "" if config.primary_datacenter == config.datacenter else primary_of(config, self.consensus.store)
+        return primary_of(self.config, self.consensus.store)
 
     @property
     def is_primary_unknown(self) -> bool:

@@ -75,8 +75,9 @@ class FarSearch:
 
     async def _ask_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
         """All datacenters at the same time. Raises PyconsulError if one does not answer."""
-        others, fields["Token"] = self._neighbours.datacenters(), self._neighbours.forwarded_secret(secret)
-        return await asyncio.gather(*(self._neighbours.ask(name, method, fields, ALL_SECONDS) for name in others))
+        argument = {"Token": self._neighbours.forwarded_secret(secret), **fields}
+        others = self._neighbours.datacenters()
+        return await asyncio.gather(*(self._neighbours.ask(name, method, argument, ALL_SECONDS) for name in others))
 
     async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringAnswer]:
         results = await self._ask_all(

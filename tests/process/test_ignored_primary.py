@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 
 import pytest
-from released import Release
+from released import RELEASES
 
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, run_command, wait_for
 
 pytestmark = pytest.mark.slow
 
-IGNORES, OBEYS = Release("0.1.0", "cd6912d", 2), Release("0.2.0", "f6094e4", 3)
+IGNORES, OBEYS = (each for each in RELEASES if each.name in ("cd6912d", "f6094e4"))
 PRIMARYS, OWN = "11111111-2222-3333-4444-555555555555", "66666666-2222-3333-4444-555555555555"
 NOT_IN_FORCE = 'primary_datacenter = "dc1" is not in force'
 PATIENT = 'autopilot { cleanup_dead_servers = false server_stabilization_time = "1s" }'
