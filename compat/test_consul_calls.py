@@ -18,10 +18,10 @@ from consul_client import ConsulClient  # noqa: E402
 from consul_port import served_port  # noqa: E402
 from conversation import STEPS, differences, play  # noqa: E402
 
-from pyconsul.consul_rpc.argument import Argument  # noqa: E402
-from pyconsul.consul_rpc.auto_encrypt import WITHOUT_CERTIFICATE  # noqa: E402
-from pyconsul.consul_rpc.methods import METHODS  # noqa: E402
-from pyconsul.consul_rpc.own import own_answer  # noqa: E402
+from pyconsul.rpc.consul.auto_encrypt import WITHOUT_CERTIFICATE  # noqa: E402
+from pyconsul.rpc.consul.methods import METHODS  # noqa: E402
+from pyconsul.rpc.consul.own import own_answer  # noqa: E402
+from pyconsul.rpc.wire.argument import Argument  # noqa: E402
 from pyconsul.testing.processes import CLOCK, POLL_EVERY_S, PYCONSUL  # noqa: E402
 
 RECORDED = [json.loads(line) for line in (HERE / "consul_calls/consul.jsonl").read_text().splitlines()]

@@ -17,13 +17,13 @@ import msgspec
 import pytest
 from replaying import CATALOG, KV, Results, files, judge, play, play_all, summary
 
-from pyconsul.clock import SystemClock
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoLeaderError, PyconsulError
-from pyconsul.fsm.commands import Command, R
+from pyconsul.model.session import Session
 from pyconsul.net.tls import TlsServer
-from pyconsul.records.session import Session
 from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.commands import Command, R
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, LocalConsensus
 from pyconsul.testing.local_thread import DEADLINE_S, running_in_thread, running_local_server

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from replaying import AGENT, KV, files, judge, play_all, scenarios_of, summary
 
-from pyconsul.clock import SystemClock
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 
 SPECIAL = {"dev-mode", "http-config", "lost-quorum", "no-leader"}

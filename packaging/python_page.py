@@ -10,8 +10,8 @@ from typing import Any
 import pyconsul
 from pyconsul.client import acl, kv, locks, requests, services, txn
 from pyconsul.client.client import AsyncClient
+from pyconsul.client.http import errors
 from pyconsul.client.sessions import AsyncSession
-from pyconsul.http_client import errors
 from pyconsul.testing.killable_cluster import TestCluster, TestedServer
 from pyconsul.testing.memory_server import Asked, TestServer
 

@@ -6,17 +6,22 @@ with pyconsul.Server("data") as server, pyconsul.Client(server.address) as clien
 
 from __future__ import annotations
 
+import sys
+
+from pyconsul.released_modules import ReleasedModules
 from pyconsul.version import VERSION as __version__
+
+sys.meta_path.append(ReleasedModules())
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.agent.embedded import Server
     from pyconsul.client.blocking import Client
     from pyconsul.client.client import AsyncClient
+    from pyconsul.client.http.errors import AnswerError, ClientError, RequestError, SettingsError, StatusError
     from pyconsul.client.locks import ConflictError, InUseError, NotAcquired
     from pyconsul.client.requests import PermissionDenied
     from pyconsul.client.txn import TransactionError
-    from pyconsul.http_client.errors import AnswerError, ClientError, RequestError, SettingsError, StatusError
 
 __all__ = [
     "AnswerError",
@@ -42,7 +47,7 @@ _MODULES = {
     "pyconsul.client.locks": ("ConflictError", "InUseError", "NotAcquired"),
     "pyconsul.client.requests": ("PermissionDenied",),
     "pyconsul.client.txn": ("TransactionError",),
-    "pyconsul.http_client.errors": ("AnswerError", "ClientError", "RequestError", "SettingsError", "StatusError"),
+    "pyconsul.client.http.errors": ("AnswerError", "ClientError", "RequestError", "SettingsError", "StatusError"),
 }
 
 

@@ -10,7 +10,7 @@ or on a connection, first has to know what they read:
 
 The first change after a release gets a new number here, and ``RELEASES`` the version that it will come with. All
 changes until the next release share it. Whatever is new is declared with that number: commands and records in
-``fsm/since.py``. It is written or sent only to those who state at least as much. Design: docs/design/formats.md.
+``state/fsm/since.py``. It is written or sent only to those who state at least as much. Design: docs/design/formats.md.
 """
 
 from __future__ import annotations

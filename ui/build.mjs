@@ -1,7 +1,7 @@
-// Builds the page into pyconsul/ui/dist: one script, one style sheet, one icon, each with a hash of its content in its
+// Builds the page into pyconsul/api/ui/dist: one script, one style sheet, one icon, each with a hash of its content in its
 // name, each compressed beforehand. The same sources give the same bytes (compressed files: the same content).
 //
-//   node build.mjs           writes to ../pyconsul/ui/dist
+//   node build.mjs           writes to ../pyconsul/api/ui/dist
 //   node build.mjs DIR       writes to DIR (used to check that what is committed is up to date)
 import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -11,7 +11,7 @@ import { brotliCompressSync, constants, gzipSync } from "node:zlib";
 import { build } from "esbuild";
 
 const here = dirname(fileURLToPath(import.meta.url));
-const target = resolve(process.argv[2] ?? join(here, "../pyconsul/ui/dist"));
+const target = resolve(process.argv[2] ?? join(here, "../pyconsul/api/ui/dist"));
 const BUDGET_BYTES = 100_000;
 
 const result = await build({

@@ -10,7 +10,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 LISTS = {"policy": "/v1/acl/policies", "role": "/v1/acl/roles"}
 

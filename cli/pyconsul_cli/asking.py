@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from pyconsul.http_client.client import Client
+from pyconsul.client.http.client import Client
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.client import Answer, Query
-    from pyconsul.http_client.http1 import Body
+    from pyconsul.client.http.client import Answer, Query
+    from pyconsul.client.http.http1 import Body
 
 
 class AskingClient(Client):

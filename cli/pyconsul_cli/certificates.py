@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pyconsul.pem import WITHOUT_PASSPHRASE, blocks
 from pyconsul.server.certificates import key_usage
+from pyconsul.system.pem import WITHOUT_PASSPHRASE, blocks
 
 CLOCK_SKEW = datetime.timedelta(minutes=5)
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 import sys
 
+from pyconsul.client.http.errors import SettingsError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag, FlagSet
 from pyconsul.errors import PyconsulError
-from pyconsul.http_client.errors import SettingsError
 from pyconsul_cli.terminal import fit, one_line, visible, width_of
 
 TYPE_CHECKING = False
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import BinaryIO
 
+    from pyconsul.client.http.client import Answer, Client
     from pyconsul.codec.go_flags import ParsedFlags
-    from pyconsul.http_client.client import Answer, Client
     from pyconsul_cli.asking import AskingClient
 
 # The words in capitals are the environment variables that stand for the flags.
@@ -211,7 +211,7 @@ class Context:
 
     def client(self) -> Client:
         """A new client by flags and environment. Raises CommandError for settings that cannot be used."""
-        from pyconsul.http_client.environment import LEFT_OVERS, resolve
+        from pyconsul.client.http.environment import LEFT_OVERS, resolve
         from pyconsul_cli.asking import AskingClient
 
         texts = {flag.name: self.flags.string(flag.name) for flag in CLIENT_FLAGS}

@@ -10,7 +10,7 @@ import time
 from contextlib import suppress
 
 from pyconsul.codec.quote import quote
-from pyconsul.oserrors import exec_error
+from pyconsul.system.oserrors import exec_error
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ Scripts never see it. Lines that begin with blanks are commands to copy.
 
 from __future__ import annotations
 
-from pyconsul.http_client.errors import ClientError, RequestError, StatusError
+from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul_cli.command import Command, CommandError, Context
 from pyconsul_cli.terminal import INDENT
 
@@ -13,8 +13,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from pyconsul.http_client.client import Client
-    from pyconsul.http_client.settings import Settings
+    from pyconsul.client.http.client import Client
+    from pyconsul.client.http.settings import Settings
     from pyconsul_cli.asking import AskingClient
 
 NOBODY_LISTENS = (

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyconsul.http_client.errors import ClientError
-from pyconsul.oserrors import go_error
+from pyconsul.client.http.errors import ClientError
+from pyconsul.system.oserrors import go_error
 from pyconsul_cli.command import CommandError, Context, failing, to_bytes
 
 TYPE_CHECKING = False
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 def read_data(context: Context, argument: str, prefix: str) -> bytes:
     """What the argument stands for, byte for byte; any other text is itself. Raises CommandError."""
-    from pyconsul import text_files
+    from pyconsul.system import text_files
 
     if argument == "-":
         return context.io.stdin.read()

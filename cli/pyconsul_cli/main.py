@@ -10,7 +10,7 @@ import os
 import sys
 
 from pyconsul.codec.go_flags import FlagError, ParsedFlags
-from pyconsul.oserrors import errno_text
+from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.command import Command, CommandError, Context, Io, to_bytes
 from pyconsul_cli.registry import COMMANDS, GROUPS, load
 from pyconsul_cli.terminal import fit, width_of

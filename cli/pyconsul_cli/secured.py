@@ -13,8 +13,8 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.clock import random_uuid
-from pyconsul.oserrors import errno_text
+from pyconsul.system.clock import random_uuid
+from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.certificates import CertificateError, create_authority, create_certificate, names_of_agent
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.commands.keygen import new_key

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, BinaryIO
 
-from pyconsul.archive.container import ArchiveReader, Meta
-from pyconsul.archive.kinds import KEY, name_of
-from pyconsul.archive.state_reader import RecordReader
+from pyconsul.state.archive.container import ArchiveReader, Meta
+from pyconsul.state.archive.kinds import KEY, name_of
+from pyconsul.state.archive.state_reader import RecordReader
 from pyconsul_cli.output import tabs, to_json
 from pyconsul_cli.progress import shown_size
 

@@ -19,7 +19,7 @@ from cli_exceptions import lacking
 from cli_recordings import Recording, difference
 from cli_runner import run_line
 
-from pyconsul.clock import system_random
+from pyconsul.system.clock import system_random
 from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
 
 RECORDED = re.compile(r"127\.0\.0\.(\d\d)\b")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from contextlib import AbstractContextManager
 
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
 

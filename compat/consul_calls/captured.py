@@ -25,7 +25,7 @@ from typing import Any
 
 from conversation import NO_TIME, CallError, ConsulClient, plain
 
-from pyconsul.consul_rpc.calls import unpack_all
+from pyconsul.rpc.wire.calls import unpack_all
 from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
 
 FOLDER = Path(__file__).with_name("captured")

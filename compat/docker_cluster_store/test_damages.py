@@ -10,7 +10,7 @@ from docker_cluster_store.trace import SCENARIOS, Exchange, load
 
 from pyconsul.docker.look import NETWORK_KEYS, Look
 from pyconsul.docker.rules import LASTS_S, find_damages
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 
 DAMAGES = {"churn-sample": {"1 key without a network", "1 VXLAN id without a network: 263"}}
 """An engine that removed a network did not know its VXLAN id yet: its own fault, with any store."""

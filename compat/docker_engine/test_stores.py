@@ -7,7 +7,7 @@ import store
 
 from pyconsul.docker.look import Look
 from pyconsul.docker.rules import find_damages
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 
 FOUND = {
     "empty": [],

@@ -17,7 +17,7 @@ from pyconsul.testing.processes import wait_for
 
 DO = """
 import json, sys
-from pyconsul.docker_network.wireguard import Wireguard
+from pyconsul_cli.docker_network.wireguard import Wireguard
 name, address, *given = sys.argv[1:]
 print(getattr(Wireguard(address), name)(*map(json.loads, given)))
 """

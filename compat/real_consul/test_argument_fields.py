@@ -19,22 +19,22 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec import protobuf
-from pyconsul.consul_rpc import auto_config, single_answers, snapshots, subscription
-from pyconsul.consul_rpc.answers import Answers
-from pyconsul.consul_rpc.argument import Argument
-from pyconsul.consul_rpc.auto_encrypt import SIGN, AutoEncrypt, CertificateAnswers
-from pyconsul.consul_rpc.calls import Call, pack
-from pyconsul.consul_rpc.endpoints import ENDPOINTS, Asked, Endpoints
-from pyconsul.consul_rpc.methods import METHODS
-from pyconsul.consul_rpc.own import own_answer
-from pyconsul.http.response import text_response
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.net.http.response import text_response
+from pyconsul.rpc.consul import auto_config, single_answers, snapshots, subscription
+from pyconsul.rpc.consul.answers import Answers
+from pyconsul.rpc.consul.auto_encrypt import SIGN, AutoEncrypt, CertificateAnswers
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, Asked, Endpoints
+from pyconsul.rpc.consul.methods import METHODS
+from pyconsul.rpc.consul.own import own_answer
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.calls import Call, pack
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
-from pyconsul.turns import Turns
 
 pytestmark = pytest.mark.slow
 

@@ -16,13 +16,13 @@ from typing import Any
 
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.keyring import Keyring
+from pyconsul.gossip.pool.config import GossipConfig
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import LAN, Timings
-from pyconsul.gossip_pool.config import GossipConfig
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.system.clock import SystemClock, seeded_random
 
 SERF = shutil.which("serf")
 pytestmark = [

@@ -15,8 +15,8 @@ import pytest
 from built import build
 from fetching import cache_folder, fetch
 
-from pyconsul.docker_network.installation import SERVICE, UNIT, changes_to_install
 from pyconsul.testing.processes import wait_for
+from pyconsul_cli.docker_network.installation import SERVICE, UNIT, changes_to_install
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the first test fetches a whole system
 

@@ -8,7 +8,7 @@ import msgspec
 
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.resolver import Learn, Resolved, Resolver
-from pyconsul.records.acl import Rule
+from pyconsul.model.acl import Rule
 
 
 class AgentTokens(msgspec.Struct, frozen=True):

@@ -18,7 +18,7 @@ from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.merging import merged
 from pyconsul.acl.rules import UNNAMED
 from pyconsul.codec.utf8 import to_text
-from pyconsul.records.acl import WEAK, Rule
+from pyconsul.model.acl import WEAK, Rule
 
 _DENY, _READ, _LIST, _WRITE = range(4)
 _LEVELS = {"deny": _DENY, "read": _READ, "list": _LIST, "write": _WRITE}

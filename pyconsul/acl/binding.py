@@ -14,7 +14,7 @@ from pyconsul.codec.fields import LISTS, TEXT, TEXT_MAP, Field, nested
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.records.acl import BindingRule, NodeIdentity, ServiceIdentity
+from pyconsul.model.acl import BindingRule, NodeIdentity, ServiceIdentity
 
 Facts = Mapping[str, Mapping[str, Any]]
 """By the two parts of their paths: ``{"value": {"team": "a"}, "list": {"groups": ["b"]}}``."""

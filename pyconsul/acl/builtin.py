@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.acl.rules import parse_rules
-from pyconsul.records.acl import Policy
+from pyconsul.model.acl import Policy
 
 MANAGEMENT_ID = "00000000-0000-0000-0000-000000000001"
 RESERVED_PREFIX = "00000000-0000-0000-0000-0000000000"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.records.config_entry import INGRESS, INTENTIONS, TERMINATING
+from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING
 
 _OF_SERVICES = ("service-defaults", "service-resolver", "service-router", "service-splitter")
 _SHOWN_WITH_SERVICE = (*_OF_SERVICES, INGRESS, TERMINATING)

@@ -6,7 +6,7 @@ from base64 import b64encode
 from collections.abc import Iterable
 from hashlib import blake2b
 
-from pyconsul.records.acl import Policy, Role, Token
+from pyconsul.model.acl import Policy, Role, Token
 
 
 def policy_hash(policy: Policy) -> str:

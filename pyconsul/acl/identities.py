@@ -6,7 +6,7 @@ from functools import lru_cache
 from hashlib import blake2b
 
 from pyconsul.acl.rules import parse_rules
-from pyconsul.records.acl import NodeIdentity, Policy, Rule, ServiceIdentity
+from pyconsul.model.acl import NodeIdentity, Policy, Rule, ServiceIdentity
 
 _SERVICE = """
 service "{0}" {{

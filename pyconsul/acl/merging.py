@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyconsul.records.acl import FOLLOWS, UNREADABLE, Rule
+from pyconsul.model.acl import FOLLOWS, UNREADABLE, Rule
 
 _STRENGTH = {"read": 1, "list": 2, "write": 3, "deny": 4}
 

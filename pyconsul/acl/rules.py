@@ -25,7 +25,7 @@ from pyconsul.codec import json
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.records.acl import FOLLOWS, UNREADABLE, WEAK, Policy, Rule
+from pyconsul.model.acl import FOLLOWS, UNREADABLE, WEAK, Policy, Rule
 
 NAMED = ("agent", "event", "key", "node", "query", "service", "session")
 UNNAMED = ("acl", "keyring", "mesh", "operator", "peering")
@@ -53,7 +53,7 @@ NOTHING = [
 """The rules that stand for a policy whose text cannot be read."""
 
 _NOTHING_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in NOTHING]
-"""The same as older servers keep it (``DISPENSABLE`` in fsm/since.py)."""
+"""The same as older servers keep it (``DISPENSABLE`` in state/fsm/since.py)."""
 
 _CAPITALS = re.compile(
     r"""\\ | "(?!deny"|read"|list"|write") (?i:deny|read|list|write)"

@@ -7,10 +7,10 @@ import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from pyconsul.clock import Clock
 from pyconsul.errors import ConfigError
-from pyconsul.log import pairs
-from pyconsul.pem import read_blocks
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.pem import read_blocks
 
 DAY_SECONDS = 86400.0
 SOON_DAYS = 30

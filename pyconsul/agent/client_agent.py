@@ -1,6 +1,6 @@
 """A client agent: a member of the LAN pool that forwards HTTP requests to the servers.
 
-It has no copy of the cluster's state. It finds the servers by gossip; relay/client_side.py chooses one.
+It has no copy of the cluster's state. It finds the servers by gossip; rpc/forwarding/client_side.py chooses one.
 """
 
 from __future__ import annotations
@@ -21,26 +21,27 @@ from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.directory import Directory
 from pyconsul.errors import CallerError, RpcError
-from pyconsul.fsm.commands import Command, Register
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.gossip_pool.server_tags import SERVER_ROLE, client_tags
+from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.local.differences import given_secret
-from pyconsul.log import pairs
+from pyconsul.model.catalog import Coordinate
 from pyconsul.net.rpc import ASK_VERSION
-from pyconsul.pem import use_pem
-from pyconsul.records.catalog import Coordinate
-from pyconsul.relay.agent_certificate import OwnCertificate
-from pyconsul.relay.authority import ClientAuthority
-from pyconsul.relay.client_side import ClientRpc
-from pyconsul.relay.consensus import ClientConsensus
-from pyconsul.relay.dns import ServersDirectory
-from pyconsul.relay.routes import client_routes
-from pyconsul.relay.server_list import ServerList
-from pyconsul.relay.tokens import RemoteTokens, ask_for_rules
+from pyconsul.rpc.forwarding.agent_certificate import OwnCertificate
+from pyconsul.rpc.forwarding.authority import ClientAuthority
+from pyconsul.rpc.forwarding.client_side import ClientRpc
+from pyconsul.rpc.forwarding.consensus import ClientConsensus
+from pyconsul.rpc.forwarding.dns import ServersDirectory
+from pyconsul.rpc.forwarding.routes import client_routes
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.tokens import RemoteTokens, ask_for_rules
 from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.membership import server_of
+from pyconsul.server.tags import client_tags
+from pyconsul.state.fsm.commands import Command, Register
+from pyconsul.system.log import pairs
+from pyconsul.system.pem import use_pem
 
 REBALANCE_SECONDS_MIN = 120.0
 REBALANCE_SECONDS_MAX = 180.0

@@ -14,14 +14,14 @@ from pyconsul.api.agent.checks import read_check, runnable_check
 from pyconsul.api.agent.service_definitions import service_definitions
 from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.codec.fields import a_list, an_object
-from pyconsul.codec.record_fields import read_service
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.local.check_runner import SCRIPTS_ARE_OFF
 from pyconsul.local.definitions import INVALID_CHECK, CheckDefinition
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import SIDECAR_SUFFIX
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
+from pyconsul.model.record_fields import read_service
 
 _LOCAL_SCRIPTS_ARE_OFF = (
     "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' "

@@ -7,16 +7,17 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Iterator
 
-from pyconsul.clock import Random
 from pyconsul.gossip.coordinate import Coordinate as GossipCoordinate
 from pyconsul.gossip.coordinate import distance
 from pyconsul.gossip.member import LEFT
-from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.gossip_pool.server_tags import SERVER_ROLE, ServerInfo
-from pyconsul.records.catalog import Coordinate
+from pyconsul.gossip.pool.config import SERVER_ROLE
+from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.model.catalog import Coordinate
 from pyconsul.server.coordinates import send_interval
 from pyconsul.server.membership import server_of
-from pyconsul.tasks import errors_logged
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import Random
+from pyconsul.system.tasks import errors_logged
 
 
 def node_coordinate(node: str, found: GossipCoordinate) -> Coordinate:

@@ -13,11 +13,11 @@ from pyconsul.agent.configured import given_check, given_service
 from pyconsul.api.agent.service_definitions import defined_service, weights_error
 from pyconsul.api.catalog.service_kinds import error_list, kind_errors, sidecar_of
 from pyconsul.codec.quote import quote
-from pyconsul.codec.record_fields import NO_PROXY
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.local.definitions import INVALID_CHECK, CheckDefinition, check_rules
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
+from pyconsul.model.record_fields import NO_PROXY
 from pyconsul.state.metadata import service_meta_error
 
 _MESH_GATEWAY_MODES = ("", "none", "local", "remote")

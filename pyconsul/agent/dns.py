@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 
-from pyconsul.clock import Clock, Random
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.runtime_config import RuntimeConfig, passed_on
 from pyconsul.config.sources import error_list
@@ -13,9 +12,10 @@ from pyconsul.dns.responder import QuestionTimes
 from pyconsul.dns.server import DnsServer
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import ConfigError, PeerError
-from pyconsul.gossip_pool.resolve import split_host_port
-from pyconsul.log import pairs
-from pyconsul.oserrors import errno_text
+from pyconsul.gossip.pool.resolve import split_host_port
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+from pyconsul.system.oserrors import errno_text
 from pyconsul.telemetry.metrics import Metrics
 
 DNS_PORT = 53

@@ -11,7 +11,7 @@ import gc
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pyconsul.clock import Clock
+from pyconsul.system.clock import Clock
 
 PASS_SECONDS_MAX = 0.01
 FULL = 2

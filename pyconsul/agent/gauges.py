@@ -19,10 +19,10 @@ from pyconsul.codec.times import parse_time
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.gossip_pool.server_tags import SERVER_ROLE
+from pyconsul.gossip.pool.config import SERVER_ROLE
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.logs.loop_watch import BlockCount
-from pyconsul.records.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
+from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import Metric

@@ -10,10 +10,10 @@ from pyconsul.agent.page import add_page
 from pyconsul.api.app import App
 from pyconsul.api.context import AgentBackend, Api
 from pyconsul.api.endpoint import Route
-from pyconsul.clock import Clock, Random
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.http.server import HttpServer
 from pyconsul.local.events import EventBuffer
+from pyconsul.net.http.server import HttpServer
+from pyconsul.system.clock import Clock, Random
 from pyconsul.telemetry.metrics import Metrics
 
 GRACE_SECONDS = 1.0

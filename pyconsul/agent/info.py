@@ -7,7 +7,7 @@ import platform
 import sys
 import threading
 
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.state import LocalState
 from pyconsul.version import CONSUL_API_VERSION
 

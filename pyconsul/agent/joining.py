@@ -11,8 +11,8 @@ from typing import Any
 from pyconsul.config.runtime_config import JoinConfig
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.log import pairs
+from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.system.log import pairs
 
 REJOIN_PAUSE_SECONDS = 2.0
 REJOIN_PAUSE_SECONDS_MAX = 30.0

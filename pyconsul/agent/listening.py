@@ -14,11 +14,11 @@ from pyconsul.config.addresses import ListenAddress, is_any
 from pyconsul.config.runtime_config import RuntimeConfig, UnixSockets
 from pyconsul.config.tls_context import accepting
 from pyconsul.errors import ConfigError
-from pyconsul.http.server import HttpServer
-from pyconsul.log import pairs
 from pyconsul.net.admission import ClientLimit, Refusals
+from pyconsul.net.http.server import HttpServer
 from pyconsul.net.tls import TlsServer
-from pyconsul.oserrors import errno_text, go_error
+from pyconsul.system.log import pairs
+from pyconsul.system.oserrors import errno_text, go_error
 
 FAILED = "Failed setting up socket"
 PLAIN_ANSWER = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"

@@ -24,22 +24,22 @@ from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
 from pyconsul.agent.start_rules import check_after_banner, check_before_banner
 from pyconsul.agent.systemd import Systemd
-from pyconsul.clock import SystemClock
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
 from pyconsul.config.reload import changes
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import files_of
 from pyconsul.config.tls import files_of_tls
-from pyconsul.descriptors import raise_limit
 from pyconsul.errors import ConfigError, LockedError, PyconsulError
-from pyconsul.log import pairs
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.logs.journal import is_journal, with_priority
 from pyconsul.logs.loop_watch import LoopWatch
 from pyconsul.net.loop import loop_factory
 from pyconsul.storage.text_file import TextFile
-from pyconsul.tasks import errors_logged
+from pyconsul.system.clock import SystemClock
+from pyconsul.system.descriptors import raise_limit
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import errors_logged
 
 if TYPE_CHECKING:
     from pyconsul.agent.client_agent import ClientAgent

@@ -27,25 +27,25 @@ from pyconsul.agent.user_events import UserEvents
 from pyconsul.agent.watches import Watches
 from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
-from pyconsul.clock import Clock, Random, SystemClock, system_random
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls import files_of_tls
 from pyconsul.dns.directory import Directory
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import GossipEvent
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.certificates import ServiceCertificates
 from pyconsul.local.files import LocalFiles
 from pyconsul.local.own_tokens import OwnTokens
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
-from pyconsul.log import pairs
 from pyconsul.logs.agent_log import AgentLog
-from pyconsul.records.catalog import Coordinate
+from pyconsul.model.catalog import Coordinate
 from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import ConsensusApi, OperatorApi
 from pyconsul.server.membership import NEW_LEADER, server_of
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Clock, Random, SystemClock, system_random
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 LEFT_ENDS_SECONDS = 0.1
 

@@ -10,9 +10,9 @@ import uuid
 from collections.abc import Callable
 from pathlib import Path
 
-from pyconsul.clock import random_uuid
 from pyconsul.errors import ConfigError
 from pyconsul.storage.text_file import TextFile
+from pyconsul.system.clock import random_uuid
 
 FILE_NAME = "node-id"
 _PREFIX = "failed to setup node ID: "

@@ -12,10 +12,10 @@ from pyconsul.agent.joining import join_once
 from pyconsul.agent.self_info import ShownConfig, member_info, self_info
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError
-from pyconsul.gossip_pool.keys import KeyOperation
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.gossip.pool.keys import KeyOperation
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.services import LocalServices
-from pyconsul.records.catalog import Coordinate
+from pyconsul.model.catalog import Coordinate
 from pyconsul.server.backend import KeyringAnswer, MemberInfo
 from pyconsul.server.leaderless import Leaderless
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.fields import a_map
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.records.catalog import Node
+from pyconsul.model.catalog import Node
 from pyconsul.version import CONSUL_API_VERSION
 
 

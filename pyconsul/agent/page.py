@@ -8,15 +8,15 @@ from pathlib import Path
 from pyconsul.api.context import Api
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
-from pyconsul.log import pairs
+from pyconsul.system.log import pairs
 
 
 def add_page(api: Api, config: RuntimeConfig, logger: logging.Logger) -> None:
     ui = config.ui
     if not ui.is_served:
         return
-    from pyconsul.ui.files import BuiltFiles, FolderFiles
-    from pyconsul.ui.handler import UiHandler
+    from pyconsul.api.ui.files import BuiltFiles, FolderFiles
+    from pyconsul.api.ui.handler import UiHandler
 
     try:
         files = FolderFiles(Path(ui.dir)) if ui.dir else BuiltFiles(ui.content_path, config.datacenter)

@@ -17,12 +17,12 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.codec.user_event import EVENT_PREFIX, decode_user_event
 from pyconsul.errors import DecodeError, PyconsulError
-from pyconsul.fsm.commands import Command, KVLock
 from pyconsul.local.events import concerns
-from pyconsul.log import pairs
-from pyconsul.processes import StartError, running
+from pyconsul.model.user_event import EVENT_PREFIX, decode_user_event
+from pyconsul.state.fsm.commands import Command, KVLock
+from pyconsul.system.log import pairs
+from pyconsul.system.processes import StartError, running
 
 EVENT_NAME = EVENT_PREFIX + "_rexec"
 SHELL = "/bin/sh"

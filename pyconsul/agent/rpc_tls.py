@@ -7,14 +7,14 @@ import ssl
 
 from msgspec.structs import replace
 
-from pyconsul.clock import Clock
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import accepting, dialling
 from pyconsul.net.dial import Dialler
 from pyconsul.net.listener import Listener
 from pyconsul.net.tls import TlsServer
-from pyconsul.pem import use_pem
-from pyconsul.turns import Turns
+from pyconsul.system.clock import Clock
+from pyconsul.system.pem import use_pem
+from pyconsul.system.time_slices import Turns
 
 _certificates = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL).findall
 

@@ -24,18 +24,16 @@ from pyconsul.agent.wan import Wan
 from pyconsul.api.sight import seen_by
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.consul_rpc.elsewhere import Elsewhere
-from pyconsul.consul_rpc.far_search import FarSearch
-from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.dns.directory import Directory, OwnDirectory
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import GossipEvent
-from pyconsul.gossip_pool.keys import KeyOperation
-from pyconsul.gossip_pool.server_tags import server_tags
-from pyconsul.log import pairs
-from pyconsul.records.catalog import Coordinate
-from pyconsul.relay.primary_tokens import SecondaryResolver, ask_primary
-from pyconsul.relay.tokens import RemoteTokens
+from pyconsul.gossip.pool.keys import KeyOperation
+from pyconsul.model.catalog import Coordinate
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.federation.search import FarSearch
+from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, ask_primary
+from pyconsul.rpc.forwarding.tokens import RemoteTokens
+from pyconsul.rpc.wire.router import Neighbours
 from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import KeyringAnswer
 from pyconsul.server.consensus import Consensus
@@ -46,8 +44,10 @@ from pyconsul.server.membership import Membership, view_of
 from pyconsul.server.operators import Operators
 from pyconsul.server.secondary.own_data import keeps_own_data
 from pyconsul.server.secondary.primary import Primary
+from pyconsul.server.tags import server_tags
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.store import Store
+from pyconsul.system.log import pairs
 
 DEV_COORDINATE_SECONDS = 0.1
 NOT_IN_WAN = ("wan_join_port", "ft_fs")

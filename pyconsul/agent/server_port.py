@@ -7,27 +7,27 @@ from functools import partial
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.rpc_tls import let_agents_in, secure_port
 from pyconsul.api.context import AgentBackend
-from pyconsul.clock import Clock, Random
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import authorities
-from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
-from pyconsul.consul_rpc.elsewhere import Elsewhere
-from pyconsul.consul_rpc.endpoints import Endpoints
-from pyconsul.consul_rpc.large_replies import LargeReplies
-from pyconsul.consul_rpc.neighbours import Neighbours
-from pyconsul.consul_rpc.port import protocols
 from pyconsul.dns.directory import Directory
 from pyconsul.net.frames import CERTIFY_PROTOCOL
-from pyconsul.relay.agent_certificate import AgentCertificates
-from pyconsul.relay.authority import AuthorityAnswers
-from pyconsul.relay.dns import answer_clients
-from pyconsul.relay.first_release import FirstClients
-from pyconsul.relay.http_service import HttpService
-from pyconsul.relay.own_node import ClientAnswers
-from pyconsul.relay.server_side import ForwardedHttp
-from pyconsul.relay.tokens import TokenAnswers
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.large_replies import LargeReplies
+from pyconsul.rpc.consul.port import protocols
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.forwarding.agent_certificate import AgentCertificates
+from pyconsul.rpc.forwarding.authority import AuthorityAnswers
+from pyconsul.rpc.forwarding.dns import answer_clients
+from pyconsul.rpc.forwarding.first_release import FirstClients
+from pyconsul.rpc.forwarding.http_service import HttpService
+from pyconsul.rpc.forwarding.own_node import ClientAnswers
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.tokens import TokenAnswers
+from pyconsul.rpc.wire.router import Neighbours
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.tokens import forwarded_secret
+from pyconsul.system.clock import Clock, Random
 
 
 class ServerPort:

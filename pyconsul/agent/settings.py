@@ -14,17 +14,17 @@ from pyconsul.codec.duration import format_seconds
 from pyconsul.config.runtime_config import RuntimeConfig, passed_on
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.keyring import Keyring
-from pyconsul.gossip_pool.config import (
+from pyconsul.gossip.pool.config import (
     GossipConfig,
     lan_merge_check,
     reconnect_timeout_by_tag,
     scarecrow,
     wan_merge_check,
 )
-from pyconsul.log import pairs
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.config import ServerConfig
-from pyconsul.storage.keyring_file import load_keyring, save_keyring
+from pyconsul.system.log import pairs
 
 
 def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> ServerConfig:

@@ -14,8 +14,8 @@ import msgspec
 
 from pyconsul.config.runtime_config import TelemetryConfig
 from pyconsul.errors import PeerError
-from pyconsul.gossip_pool.resolve import split_host_port
-from pyconsul.log import pairs
+from pyconsul.gossip.pool.resolve import split_host_port
+from pyconsul.system.log import pairs
 from pyconsul.telemetry.formats import as_dogstatsd, as_statsd
 from pyconsul.telemetry.metrics import Interval
 from pyconsul.telemetry.naming import Naming

@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Iterator, MutableMapping
 from contextlib import contextmanager
 
-from pyconsul.clock import Clock
-from pyconsul.log import pairs
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 MICROSECONDS = 1_000_000
 RETRY_S = 0.1

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 from pyconsul.agent.gauges import ProcessGauges
 from pyconsul.agent.sinks import sinks_of
-from pyconsul.clock import Clock
 from pyconsul.config.runtime_config import TelemetryConfig
 from pyconsul.logs.loop_watch import BlockCount
-from pyconsul.tasks import errors_logged
+from pyconsul.system.clock import Clock
+from pyconsul.system.tasks import errors_logged
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Metrics
 from pyconsul.telemetry.naming import Naming
 

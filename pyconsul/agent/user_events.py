@@ -6,11 +6,11 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pyconsul.agent.remote_exec import EVENT_NAME, RemoteExec
-from pyconsul.fsm.commands import Command
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.local.events import EventBuffer
 from pyconsul.local.state import LocalState
-from pyconsul.tasks import Tasks
+from pyconsul.state.fsm.commands import Command
+from pyconsul.system.tasks import Tasks
 
 
 class UserEvents:

@@ -5,17 +5,16 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 
-from pyconsul.clock import Clock, Random
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, Member
-from pyconsul.gossip_pool.config import GossipConfig
-from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.gossip_pool.server_tags import SERVER_ROLE
-from pyconsul.log import pairs
+from pyconsul.gossip.pool.config import SERVER_ROLE, GossipConfig
+from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.rpc.wire.router import Neighbours
 from pyconsul.server.membership import server_of
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 
 class Wan:

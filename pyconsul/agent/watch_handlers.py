@@ -7,14 +7,14 @@ import os
 
 from pyconsul.agent.watch_plans import Hook, Script
 from pyconsul.codec.utf8 import to_text
-from pyconsul.libraries import load
 from pyconsul.local.check_http import reason, verifying
 from pyconsul.local.check_script import Output
 from pyconsul.local.definitions import OUTPUT_BYTES_MAX
-from pyconsul.log import pairs
 from pyconsul.net.proxy import proxy_for
-from pyconsul.oserrors import ending
-from pyconsul.processes import StartError, running
+from pyconsul.system.libraries import load
+from pyconsul.system.log import pairs
+from pyconsul.system.oserrors import ending
+from pyconsul.system.processes import StartError, running
 
 
 async def handle(handler: Script | Hook, news: bytes, index: int, logger: logging.Logger) -> None:

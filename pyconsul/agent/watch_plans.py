@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.client.http.errors import SettingsError
+from pyconsul.client.http.watch import Watch
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import ConfigError, DecodeError
-from pyconsul.http_client.errors import SettingsError
-from pyconsul.http_client.watch import Watch
 
 HTTP_SECONDS_MAX = 10.0
 _OLD_HANDLER = "'handler' is deprecated: use 'args'"

@@ -15,16 +15,16 @@ from pyconsul.agent.watch_handlers import handle
 from pyconsul.agent.watch_plans import Plan, plans_of
 from pyconsul.api.app import App
 from pyconsul.api.own_requests import read
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import AnswerError
+from pyconsul.client.http.urls import encode_query, escape_path
+from pyconsul.client.http.watch import NO_NEWS
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.errors import PyconsulError
-from pyconsul.http.large_answers import LARGE_BYTES
-from pyconsul.http_client.client import Answer
-from pyconsul.http_client.errors import AnswerError
-from pyconsul.http_client.urls import encode_query, escape_path
-from pyconsul.http_client.watch import NO_NEWS
-from pyconsul.log import pairs
-from pyconsul.tasks import Tasks, errors_logged
+from pyconsul.net.http.large_answers import LARGE_BYTES
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks, errors_logged
 
 
 class OwnAnswer(Answer):

@@ -24,13 +24,13 @@ from pyconsul.codec.percent import PERCENT, unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.encoder import AnswerEncoder
-from pyconsul.http.request import READ_METHODS, Request
-from pyconsul.http.response import HTML_HEAD, TEXT_HEAD, Answer, Response, text_response
-from pyconsul.http.settings import ServerSettings
-from pyconsul.http.style import PLAIN, Style, header_lines
+from pyconsul.net.http.encoder import AnswerEncoder
+from pyconsul.net.http.request import READ_METHODS, Request
+from pyconsul.net.http.response import HTML_HEAD, TEXT_HEAD, Answer, Response, text_response
+from pyconsul.net.http.settings import ServerSettings
+from pyconsul.net.http.style import PLAIN, Style, header_lines
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
-from pyconsul.turns import Turns
 
 ROBOTS = b"User-agent: *\nDisallow: /\n"
 NO_ENDPOINT = "Invalid URL path: not a recognized HTTP API endpoint\n"

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from pyconsul.clock import Clock
 from pyconsul.state.kept import Kept
+from pyconsul.system.clock import Clock
 
 QUESTIONS_MAX = 10_000
 

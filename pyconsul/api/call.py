@@ -19,7 +19,7 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
-from pyconsul.http.response import Response
+from pyconsul.net.http.response import Response
 
 T = TypeVar("T")
 

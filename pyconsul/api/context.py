@@ -12,23 +12,23 @@ from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, Resolved, Resolver
 from pyconsul.api.cached import AskedBefore, KeptAnswers
 from pyconsul.api.limits import OTHER_BODY_MAX
-from pyconsul.clock import Clock, Random
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.http.request import Request
-from pyconsul.http.response import Answer, Response
 from pyconsul.local.certificates import ServiceCertificates
 from pyconsul.local.events import EventBuffer
 from pyconsul.local.own_tokens import OwnTokens
 from pyconsul.local.services import LocalServices
 from pyconsul.logs.agent_log import AgentLog
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Response
 from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import Backend, ReadMode
 from pyconsul.server.others import Others
 from pyconsul.server.secondary.own_data import is_blank, is_unconfirmed, primary_of
 from pyconsul.state.kept import Kept
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.turns import Turns
 
 Refusal = TypeVar("Refusal", bound=PyconsulError)
 

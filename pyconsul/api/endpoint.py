@@ -26,8 +26,8 @@ from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.request import Request
-from pyconsul.http.response import Answer, Response, text_response
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Response, text_response
 from pyconsul.server.backend import ReadMode
 
 Handler = Callable[[Call], Answer]

@@ -15,7 +15,7 @@ from pyconsul.errors import (
     RpcError,
     StorageError,
 )
-from pyconsul.http.response import Response, text_response
+from pyconsul.net.http.response import Response, text_response
 
 log = logging.getLogger("agent.http")
 

@@ -11,7 +11,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Endpoint, Local, Route
 from pyconsul.api.schemas import ANY_OBJECT, PARAMETERS, SCHEMAS
 from pyconsul.codec import json
-from pyconsul.http.response import Response, json_bytes
+from pyconsul.net.http.response import Response, json_bytes
 from pyconsul.version import VERSION
 
 Groups = Mapping[str, Sequence[Route]]

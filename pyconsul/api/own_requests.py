@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from pyconsul.api.app import App
-from pyconsul.http.request import Request
-from pyconsul.http.response import Answer, Response, StreamedResponse
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Response, StreamedResponse
 
 
 async def response_of(answer: Answer) -> Response:

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.http.request import READ_METHODS
+from pyconsul.net.http.request import READ_METHODS
 
 LOCAL_SUFFIXES = (
     ".localhost", ".local", ".internal", ".intranet", ".private", ".corp", ".home", ".lan", ".localdomain", ".test",

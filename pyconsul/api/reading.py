@@ -15,7 +15,7 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.sight import SeenStore, Sight, seen_by
 from pyconsul.api.waiting import Wait, Wake, Watched, after, in_task, wait_seconds
 from pyconsul.errors import PyconsulError
-from pyconsul.http.response import JSON_HEAD, Answer, Response, StreamedResponse
+from pyconsul.net.http.response import JSON_HEAD, Answer, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 

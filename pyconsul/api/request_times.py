@@ -7,7 +7,7 @@ neighbours that also came together are one measurement.
 from __future__ import annotations
 
 from pyconsul.api.endpoint import Endpoint, Read
-from pyconsul.http.outbox import Answered
+from pyconsul.net.http.outbox import Answered
 from pyconsul.telemetry.metrics import Count, Metrics, Sample
 from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC, RPC_QUERY
 

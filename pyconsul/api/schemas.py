@@ -6,8 +6,8 @@ Schemas of records come from their field tables.
 from __future__ import annotations
 
 from pyconsul.codec.fields import Schema, shown
-from pyconsul.codec.query_fields import PREPARED_QUERY
-from pyconsul.codec.record_fields import CHECK, EVENT, INSTANCE, NODE, SERVICE, SESSION
+from pyconsul.model.query_fields import PREPARED_QUERY
+from pyconsul.model.record_fields import CHECK, EVENT, INSTANCE, NODE, SERVICE, SESSION
 
 
 def ref(name: str) -> Schema:

@@ -16,10 +16,10 @@ import msgspec
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.config_entries import right_to_read
 from pyconsul.acl.resolver import ANONYMOUS_ID, Resolved
-from pyconsul.records.catalog import Check, Coordinate, Node, Service
-from pyconsul.records.config_entry import INTENTIONS, ConfigEntry
-from pyconsul.records.prepared_query import HIDDEN, PreparedQuery
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import Check, Coordinate, Node, Service
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.prepared_query import HIDDEN, PreparedQuery
+from pyconsul.model.session import Session
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.config_entries import ConfigEntries
 from pyconsul.state.prepared_queries import PreparedQueries

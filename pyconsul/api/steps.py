@@ -12,9 +12,9 @@ from typing import Any, TypeVar
 
 from pyconsul.api.sight import SeenStore
 from pyconsul.codec import json
-from pyconsul.http.response import JSON_HEAD, Response, StreamedResponse
+from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
 from pyconsul.state.store import Store
-from pyconsul.turns import PART_ROWS, part_by_part
+from pyconsul.system.time_slices import PART_ROWS, part_by_part
 
 T = TypeVar("T")
 

@@ -14,8 +14,8 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
-from pyconsul.http.response import Answer, Deferred
-from pyconsul.turns import Turns
+from pyconsul.net.http.response import Answer, Deferred
+from pyconsul.system.time_slices import Turns
 
 Wake = Callable[[], None]
 

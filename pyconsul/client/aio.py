@@ -8,13 +8,13 @@ from collections.abc import Awaitable, Callable
 import aiohttp
 from yarl import URL
 
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import RequestError, SettingsError
+from pyconsul.client.http.settings import Settings
+from pyconsul.client.http.tls import context
+from pyconsul.client.http.urls import encode_query, escape_host, escape_path
 from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Transport, now
-from pyconsul.http_client.client import Answer
-from pyconsul.http_client.errors import RequestError, SettingsError
-from pyconsul.http_client.settings import Settings
-from pyconsul.http_client.tls import context
-from pyconsul.http_client.urls import encode_query, escape_host, escape_path
 
 CONNECT_S = 10.0
 """A firewall may leave a connection without an answer."""

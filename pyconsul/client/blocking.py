@@ -12,12 +12,12 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from pyconsul.client.acl import AsyncAcl
 from pyconsul.client.client import AsyncClient, FileName, settings_of
+from pyconsul.client.http import client as http
 from pyconsul.client.kv import AsyncKv, Value
 from pyconsul.client.locks import AsyncLock
 from pyconsul.client.services import AsyncServices
 from pyconsul.client.sessions import TTL_S, AsyncSession
 from pyconsul.client.threads import ThreadTransport, run
-from pyconsul.http_client import client as http
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -9,6 +9,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
 from pyconsul.client.acl import AsyncAcl
+from pyconsul.client.http.client import Answer, Client
+from pyconsul.client.http.environment import resolve
+from pyconsul.client.http.settings import Settings
 from pyconsul.client.kv import AsyncKv, Value, encoded
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore
 from pyconsul.client.requests import Requests, encode
@@ -16,9 +19,6 @@ from pyconsul.client.services import AsyncServices
 from pyconsul.client.sessions import TTL_S, AsyncSession
 from pyconsul.client.transport import Query, Transport
 from pyconsul.client.txn import Operation, transact
-from pyconsul.http_client.client import Answer, Client
-from pyconsul.http_client.environment import resolve
-from pyconsul.http_client.settings import Settings
 
 __all__ = ["Answer", "AsyncClient", "Client", "settings_of"]  # pyconsul 0.1.0 had Answer and Client here
 

@@ -8,11 +8,11 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import ClientError
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore
 from pyconsul.client.requests import Requests
 from pyconsul.client.threads import Stopped, ThreadTransport, run
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.errors import ClientError
 
 MakeClient = Callable[[], Client]
 

@@ -6,9 +6,9 @@ from base64 import b64decode
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
+from pyconsul.client.http.client import Answer
 from pyconsul.client.requests import MISSING, Requests, objects, status_error
 from pyconsul.client.transport import Query
-from pyconsul.http_client.client import Answer
 
 Value = bytes | str
 

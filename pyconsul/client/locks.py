@@ -13,12 +13,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import WAIT_S, Requests, objects
 from pyconsul.client.sessions import RETRY_S, TTL_S, AsyncSession, hidden_behind
 from pyconsul.client.transport import Helper, Query, Transport
-from pyconsul.http_client.client import Answer
-from pyconsul.http_client.errors import AnswerError, ClientError, StatusError
 
 LOCK_FLAGS = 0x2DDCCBC058A50C18
 SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0

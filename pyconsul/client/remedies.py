@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyconsul.http_client.errors import RequestError
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.errors import RequestError
+from pyconsul.client.http.settings import Settings
 
 UNKNOWN_AUTHORITY = ("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
 NAME_IT = 'Name the authority that signed the agent\'s certificate: ca_file="ca.pem", or CONSUL_CACERT'

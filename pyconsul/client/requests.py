@@ -6,10 +6,10 @@ import math
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.remedies import with_notes
 from pyconsul.client.transport import Call, Query, Transport
-from pyconsul.http_client.client import Answer
-from pyconsul.http_client.errors import ClientError, RequestError, StatusError
 
 PAUSE_FIRST_S = 0.1
 PAUSE_MAX_S = 1.0

@@ -6,10 +6,10 @@ import math
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 
+from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.requests import Requests
 from pyconsul.client.transport import Helper, Transport
 from pyconsul.codec.duration import format_seconds
-from pyconsul.http_client.errors import ClientError, StatusError
 
 TTL_S = 15.0
 RETRY_S = 1.0

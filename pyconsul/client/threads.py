@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TypeVar
 
+from pyconsul.client.http.client import Answer, Client
+from pyconsul.client.http.errors import RequestError
 from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Transport, now
-from pyconsul.http_client.client import Answer, Client
-from pyconsul.http_client.errors import RequestError
 
 T = TypeVar("T")
 

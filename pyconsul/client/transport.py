@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
-from pyconsul.http_client.client import Answer
+from pyconsul.client.http.client import Answer
 
 Query = Sequence[tuple[str, str]]
 

@@ -6,9 +6,9 @@ from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from pyconsul.client.http.errors import ClientError
 from pyconsul.client.kv import Value, encoded
 from pyconsul.client.requests import Requests, encode
-from pyconsul.http_client.errors import ClientError
 
 CONFLICT = 409
 

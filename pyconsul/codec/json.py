@@ -18,7 +18,6 @@ from pyconsul.codec import go_json
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.codec.utf8 import to_text, valid_text
 from pyconsul.errors import DecodeError
-from pyconsul.records.kv import KVEntry
 
 VALUES_MAX = 20_000
 """A body with more of them is refused: as objects they take a hundred times its bytes, and as long to make."""
@@ -50,36 +49,6 @@ def encode(value: object) -> bytes:
 def pretty(data: bytes) -> bytes:
     """The indented form of compact JSON."""
     return msgspec.json.format(data, indent=4) + b"\n"
-
-
-class ShownEntry(msgspec.Struct, gc=False, omit_defaults=False):
-    """A KV entry as JSON. HTTP reference, "Entry"."""
-
-    LockIndex: int
-    Key: str
-    Flags: int
-    Value: bytes | None
-    Session: str | msgspec.UnsetType
-    CreateIndex: int
-    ModifyIndex: int
-
-
-def shown_kv(entry: KVEntry) -> ShownEntry:
-    """What ``encode`` makes the JSON of a KV entry of. An empty value is null."""
-    return ShownEntry(
-        entry.lock_index,
-        to_text(entry.key),
-        entry.flags,
-        entry.value or None,
-        entry.session or msgspec.UNSET,
-        entry.create_index,
-        entry.modify_index,
-    )
-
-
-def encode_entries(entries: Iterable[KVEntry]) -> bytes:
-    """A list of KV entries."""
-    return encode(list(map(shown_kv, entries)))
 
 
 def encode_keys(names: Iterable[bytes]) -> bytes:

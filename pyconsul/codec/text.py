@@ -3,7 +3,7 @@
 Editors, PowerShell and other systems save the same text in many ways. ``text_of`` makes one of them, or refuses the
 text with the place of the mistake. It is the only way from such bytes to ``str``, wherever they come from:
 
-- a file: ``pyconsul.text_files.read_text(path)``, which also names the file in its errors;
+- a file: ``pyconsul.system.text_files.read_text(path)``, which also names the file in its errors;
 - what a command line takes as text, ``@file`` or ``-``: ``pyconsul_cli.inputs.read_text(context, argument, prefix)``;
 - bytes that somebody else has read, for example through ``storage.files``: ``text_of(data)``.
 

@@ -10,7 +10,7 @@ import msgspec
 
 from pyconsul.codec.duration import SECOND, format_seconds, parse_duration
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.records.authority import PROVIDER
+from pyconsul.model.authority import PROVIDER
 
 DEFAULTS: dict[str, Any] = {"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"}
 NAMES = (

@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from pyconsul.codec.config_fields import without_unit
 from pyconsul.codec.dns_label import undiscoverable
 from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import redact, redacted_errors
@@ -47,7 +46,8 @@ from pyconsul.config.tls import build_tls, open_keys
 from pyconsul.config.values import UNIX_PREFIX, Values
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.timings import LAN, WAN, Timings
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.config_fields import without_unit
 
 SESSION_TTL_MIN_SECONDS = 10.0
 """The shortest session TTL when ``session_ttl_min`` is not set."""

@@ -19,8 +19,8 @@ from pyconsul.config.runtime_config import Limits, Ports, RuntimeConfig
 from pyconsul.config.sources import is_there
 from pyconsul.config.tls import check_tls
 from pyconsul.errors import ConfigError, DecodeError
-from pyconsul.oserrors import go_error
 from pyconsul.state.metadata import node_meta_error
+from pyconsul.system.oserrors import go_error
 
 if sys.platform != "win32":
     import resource

@@ -10,7 +10,7 @@ from pyconsul.acl.jwt_config import read_jwt_config
 from pyconsul.codec.duration import SECOND
 from pyconsul.config.runtime_config import Introductions, RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
-from pyconsul.records.acl import AuthMethod
+from pyconsul.model.acl import AuthMethod
 
 _PLACE = "auto_config.authorization"
 _placeholder = re.compile(r"\$\{\s*(node|segment|partition)\s*\}")

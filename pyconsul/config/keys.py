@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from pyconsul.codec.fields import Field
-from pyconsul.codec.record_fields import AGENT_CHECK, AGENT_SERVICE, NAMESPACE
 from pyconsul.config.deprecated import MOVED
 from pyconsul.config.runtime_config import SECTIONS, keys_of
 from pyconsul.config.schema import (
@@ -36,6 +35,7 @@ from pyconsul.config.schema import (
     Schema,
     nested,
 )
+from pyconsul.model.record_fields import AGENT_CHECK, AGENT_SERVICE, NAMESPACE
 
 TLS_PARTS = ("defaults", "internal_rpc", "https", "grpc")
 REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")

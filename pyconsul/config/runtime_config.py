@@ -30,7 +30,7 @@ from pyconsul.config.schema import (
     Value,
 )
 from pyconsul.gossip.timings import Timings
-from pyconsul.records.autopilot import DEFAULTS as AUTOPILOT
+from pyconsul.model.autopilot import DEFAULTS as AUTOPILOT
 
 Section = TypeVar("Section", bound=msgspec.Struct)
 

@@ -17,8 +17,8 @@ from pyconsul.config.flags import AGENT_FLAGS, OLD_FLAGS, config_of_flags
 from pyconsul.config.keys import CONFIG, ENTERPRISE_KEYS, TLS_PARTS
 from pyconsul.config.schema import Tree, decode, look_up, merge, put, repeated_keys
 from pyconsul.errors import ConfigError
-from pyconsul.oserrors import go_error
-from pyconsul.text_files import read_text
+from pyconsul.system.oserrors import go_error
+from pyconsul.system.text_files import read_text
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 """Nobody writes such a configuration file; a path that was meant for something else may be that large."""

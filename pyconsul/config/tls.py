@@ -13,7 +13,7 @@ from pyconsul.config.sources import is_there
 from pyconsul.config.tls_context import VERSIONS, check_files
 from pyconsul.config.values import Values
 from pyconsul.errors import ConfigError
-from pyconsul.oserrors import go_error
+from pyconsul.system.oserrors import go_error
 
 VERSION_NAMES = tuple(name for name in VERSIONS if name)
 

@@ -7,10 +7,10 @@ import stat
 import warnings
 from pathlib import Path
 
-from pyconsul import pem
 from pyconsul.config.runtime_config import TlsPart
 from pyconsul.errors import ConfigError
-from pyconsul.oserrors import go_error
+from pyconsul.system import pem
+from pyconsul.system.oserrors import go_error
 
 VERSIONS = {
     "": ssl.TLSVersion.TLSv1_2,

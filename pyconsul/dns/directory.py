@@ -9,19 +9,19 @@ from typing import Protocol
 import msgspec
 
 from pyconsul.acl.resolver import Learn
-from pyconsul.clock import Clock, Random
 from pyconsul.dns.names import CONNECT, NODE, QUERY, Wanted
 from pyconsul.dns.search import Found, LongSearches, NothingHereError, Search, Services, Unfinished, is_healthy
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import ElsewhereError, Reply, Zone
 from pyconsul.errors import PyconsulError
-from pyconsul.records.catalog import Node, Service
-from pyconsul.records.prepared_query import Failover
+from pyconsul.model.catalog import Node, Service
+from pyconsul.model.prepared_query import Failover
 from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
 from pyconsul.server.others import FoundElsewhere, Others
 from pyconsul.state.execution import Asker, candidates, fitting, in_order
 from pyconsul.state.store import Store
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.tasks import Tasks
 
 Done = Callable[[Reply | PyconsulError], None]
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from pyconsul.clock import Random
 from pyconsul.codec.host_port import split_host_port
 from pyconsul.dns import wire
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Record
 from pyconsul.errors import DecodeError
+from pyconsul.system.clock import Random
 
 ANSWERED = (wire.NOERROR, wire.NXDOMAIN)
 ASKED_MAX = 1000

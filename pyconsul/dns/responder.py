@@ -8,7 +8,6 @@ from collections.abc import Callable
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.dns import wire
 from pyconsul.dns.directory import Asked, Directory
 from pyconsul.dns.fitting import encode_reply, limits_of
@@ -18,9 +17,10 @@ from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Question, Unanswerable, read_question
 from pyconsul.dns.zone import Item, Reply
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
 from pyconsul.state.kept import Kept
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Random
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics, ShortTimes
 from pyconsul.telemetry.names import DNS_DOMAIN, DNS_REVERSE
 

@@ -6,12 +6,12 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pyconsul.dns import names
-from pyconsul.records.catalog import CRITICAL, WARNING, Check, Health, Service
-from pyconsul.records.prepared_query import PreparedQuery
+from pyconsul.model.catalog import CRITICAL, WARNING, Check, Health, Service
+from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.kept import Kept
 from pyconsul.state.store import Store
-from pyconsul.turns import part_by_part
+from pyconsul.system.time_slices import part_by_part
 
 KEPT_BYTES_MAX = 48 * 1024 * 1024
 INSTANCE_BYTES = 256

@@ -7,7 +7,6 @@ import logging
 import socket
 from typing import Any, Protocol, cast
 
-from pyconsul.clock import Clock, Random
 from pyconsul.dns import any_address, wire
 from pyconsul.dns.directory import Directory
 from pyconsul.dns.responder import QuestionTimes, Responder, Send
@@ -15,8 +14,9 @@ from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import DecodeError
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, address_of, are_descriptors_short
 from pyconsul.net.udp import bind_udp
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.turns import Turns
 
 CONNECTIONS_MAX = 100
 IDLE_SECONDS = 10.0

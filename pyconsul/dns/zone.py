@@ -11,13 +11,13 @@ from typing import Protocol
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.dns import names, wire
 from pyconsul.dns.search import Search
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Record
-from pyconsul.records.catalog import CONSUL_SERVICE, PASSING, Health, Node, Service
+from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, Health, Node, Service
+from pyconsul.system.clock import Random
 
 CNAMES_MAX = 3
 NAME_SERVERS_MAX = 3

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.codec.utf8 import to_text
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 
 
 class Change(msgspec.Struct, frozen=True, rename="pascal"):

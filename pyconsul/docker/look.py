@@ -8,7 +8,7 @@ import msgspec
 
 from pyconsul.docker.shapes import Count, Network, Pools, decode
 from pyconsul.errors import DecodeError
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 
 NETWORK_KEYS = "network/v1.0/"
 """Behind ``docker/`` and whatever the engines were told to put before that."""

@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.gossip.member import Member
+from pyconsul.system.clock import Random
 
 
 class Datagram(msgspec.Struct, frozen=True):

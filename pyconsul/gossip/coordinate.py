@@ -12,10 +12,10 @@ from collections.abc import Sequence
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.dialect import pack, unpack_map
 from pyconsul.gossip.fields import FLOAT, FLOATS
+from pyconsul.system.clock import Random
 
 DIMENSIONS = 8
 ERROR_MAX = 1.5

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyconsul.clock import Random
 from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coordinate
+from pyconsul.system.clock import Random
 
 REMEMBERED_MAX = 65536
 

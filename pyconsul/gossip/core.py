@@ -10,7 +10,6 @@ from collections.abc import Iterable
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.errors import DecodeError, PeerError
 from pyconsul.gossip.context import Context, Effect, OpenStream
 from pyconsul.gossip.known_members import Recorder, replay
@@ -33,6 +32,7 @@ from pyconsul.gossip.probe import Prober
 from pyconsul.gossip.serf import Serf, SerfConfig
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import LOGGER, Swim, SwimConfig, push_pull_interval
+from pyconsul.system.clock import Random
 
 
 class Counters(msgspec.Struct):

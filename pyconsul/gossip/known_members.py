@@ -1,6 +1,6 @@
 """The lines in the file of known members, which help an agent to rejoin after a restart.
 
-The file itself is handled by pyconsul/storage/known_members_file.py.
+The file itself is handled by pyconsul/gossip/pool/known_members_file.py.
 """
 
 from __future__ import annotations

@@ -10,9 +10,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.gossip.known_members import Restored, parse_endpoint
 from pyconsul.gossip.member import ALIVE, FAILED, Member, normal_address
+from pyconsul.system.clock import Random
 
 
 class Target(msgspec.Struct, frozen=True):

@@ -10,15 +10,15 @@ import logging
 import math
 from collections.abc import Callable
 
-from pyconsul.clock import Clock, Random
 from pyconsul.errors import ApplyError, CallerError, PyconsulError
-from pyconsul.fsm.commands import Deregister, Register
 from pyconsul.local.differences import blocked, done, mark_differences, next_command
 from pyconsul.local.state import LocalState
-from pyconsul.log import pairs
-from pyconsul.records.catalog import Node
+from pyconsul.model.catalog import Node
 from pyconsul.server.backend import ConsensusApi, ReadMode
-from pyconsul.tasks import in_steps
+from pyconsul.state.fsm.commands import Deregister, Register
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import in_steps
 
 SECONDS = 60.0
 NODES = 128

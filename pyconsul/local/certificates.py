@@ -12,12 +12,12 @@ from collections.abc import Callable
 
 import msgspec
 
-from pyconsul.clock import Clock, Random
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
-from pyconsul.records.authority import Certificate
+from pyconsul.model.authority import Certificate
 from pyconsul.server.authority import AuthorityApi, computed
 from pyconsul.state.watch import Handle, Wake, Watches
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
 
 RENEW_FROM, RENEW_UNTIL = 0.6, 0.9
 """The part of its lifetime after which a certificate is renewed, chosen at random between these."""

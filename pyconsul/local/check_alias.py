@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pyconsul.local.definitions import CheckDefinition, Result
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Check
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check
 
 
 def alias_result(alias: CheckDefinition, found: bool, checks: Iterable[Check]) -> Result:

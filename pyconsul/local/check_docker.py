@@ -9,11 +9,11 @@ from urllib.parse import quote
 
 import msgspec
 
-from pyconsul.libraries import load
 from pyconsul.local.check_script import STATUSES, Output
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.local.docker_api import versions
-from pyconsul.records.catalog import CRITICAL
+from pyconsul.model.catalog import CRITICAL
+from pyconsul.system.libraries import load
 
 if TYPE_CHECKING:
     import aiohttp

@@ -9,10 +9,10 @@ from contextlib import suppress
 from functools import cache
 
 from pyconsul.codec.utf8 import to_text
-from pyconsul.libraries import load
 from pyconsul.local.definitions import CheckDefinition, Result
-from pyconsul.pem import checking
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.system.libraries import load
+from pyconsul.system.pem import checking
 
 READ_BYTES_MAX = 1_048_576
 """So much of an answer's body is read, and each of its headers may be so long."""

@@ -12,12 +12,12 @@ from urllib.parse import unquote
 
 from pyconsul.codec import protobuf
 from pyconsul.errors import DecodeError
-from pyconsul.libraries import load
 from pyconsul.local.check_sockets import address_of, close
 from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.net.dial import dial_error_text
-from pyconsul.pem import checking
-from pyconsul.records.catalog import CRITICAL, PASSING
+from pyconsul.system.libraries import load
+from pyconsul.system.pem import checking
 
 if TYPE_CHECKING:
     from h2.connection import H2Connection

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.local.check_script import run_program
 from pyconsul.local.definitions import CheckDefinition, Result
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 
 ON_THE_WAY = ("activating", "deactivating", "maintenance")
 

@@ -10,7 +10,6 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
 
-from pyconsul.clock import Random
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import CallerError
@@ -20,8 +19,9 @@ from pyconsul.local.check_http2 import run_grpc, run_h2ping
 from pyconsul.local.check_script import run_script
 from pyconsul.local.check_sockets import run_tcp, run_udp
 from pyconsul.local.definitions import CheckDefinition, Result
-from pyconsul.records.catalog import CRITICAL, WARNING
-from pyconsul.tasks import errors_logged
+from pyconsul.model.catalog import CRITICAL, WARNING
+from pyconsul.system.clock import Random
+from pyconsul.system.tasks import errors_logged
 
 INTERVAL_SECONDS_MIN = 1.0
 SCRIPTS_ARE_OFF = (

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.definitions import CheckDefinition, Result
-from pyconsul.processes import StartError, running
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.system.processes import StartError, running
 
 STATUSES = {0: PASSING, 1: WARNING}
 """Status by exit code. All other codes are critical."""

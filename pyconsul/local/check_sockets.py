@@ -8,8 +8,8 @@ import socket
 
 from pyconsul.codec.host_port import split_host_port
 from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.net.dial import dial_error_text
-from pyconsul.records.catalog import CRITICAL, PASSING
 
 CLOSE_SECONDS = 1.0
 

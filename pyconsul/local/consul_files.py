@@ -10,14 +10,14 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.archive.catalog_records import service_from
-from pyconsul.archive.state_reader import Fields
 from pyconsul.codec import json
 from pyconsul.codec.fields import Reader, an_object
-from pyconsul.codec.record_fields import CHECK_OF_SERVICE
 from pyconsul.errors import DecodeError
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.files import SavedCheck, SavedReport, SavedService
+from pyconsul.model.record_fields import CHECK_OF_SERVICE
+from pyconsul.state.archive.catalog_records import service_from
+from pyconsul.state.archive.state_reader import Fields
 
 _read_definition = Reader(CHECK_OF_SERVICE, strict=False)
 

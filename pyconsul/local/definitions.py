@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.errors import CallerError
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Check
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check
 
 STATUSES = (PASSING, WARNING, CRITICAL)
 OUTPUT_BYTES_MAX = 4096

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.fsm.commands import Deregister, Register
 from pyconsul.local.state import LocalState
-from pyconsul.records.catalog import CONSUL_SERVICE, SERF_CHECK_ID, Check, Node
+from pyconsul.model.catalog import CONSUL_SERVICE, SERF_CHECK_ID, Check, Node
 from pyconsul.state.catalog import Catalog, same
-from pyconsul.tasks import in_steps
+from pyconsul.state.fsm.commands import Deregister, Register
+from pyconsul.system.tasks import in_steps
 
 
 async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> None:

@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Collection
 
 from pyconsul.codec.pattern import Pattern
-from pyconsul.codec.user_event import EVENT_PREFIX, UserEvent, decode_user_event
 from pyconsul.errors import DecodeError, OverBudgetError
+from pyconsul.model.user_event import EVENT_PREFIX, UserEvent, decode_user_event
 from pyconsul.state.watch import Handle, Wake, Watches
 
 EVENTS_KEPT_MAX = 256

@@ -20,7 +20,7 @@ import msgspec
 
 from pyconsul.errors import DecodeError, StorageError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
 from pyconsul.storage.files import Files, Guard, amend_file, read_part, replace_file
 
 FILE_BYTES_MAX = 1_048_576

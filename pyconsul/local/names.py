@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 
 from pyconsul.codec.dns_label import undiscoverable
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
 
 
 def warn_of_names(service: Service, logger: logging.Logger) -> None:

@@ -15,7 +15,6 @@ from functools import partial
 
 import msgspec
 
-from pyconsul.clock import Clock, Random
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, PyconsulError, StorageError
 from pyconsul.local.catalog_sync import CatalogSync
@@ -25,12 +24,13 @@ from pyconsul.local.definitions import CheckDefinition, LocalCheck, Result
 from pyconsul.local.files import LocalFiles, SavedCheck, SavedReport
 from pyconsul.local.names import warn_of_names
 from pyconsul.local.state import LocalState
-from pyconsul.log import pairs
-from pyconsul.records.catalog import CRITICAL, Node, Service
+from pyconsul.model.catalog import CRITICAL, Node, Service
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
 from pyconsul.storage.in_order import in_order
-from pyconsul.tasks import errors_logged, in_steps
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import errors_logged, in_steps
 
 REAP_SECONDS = 30.0
 

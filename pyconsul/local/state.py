@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from pyconsul.clock import Random
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.errors import CallerError
 from pyconsul.local.alarms import Alarms
@@ -24,8 +23,9 @@ from pyconsul.local.definitions import (
     LocalCheck,
     cut_output,
 )
-from pyconsul.records.catalog import CRITICAL, PASSING, Check, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Service
 from pyconsul.state.watch import Handle, Wake, Watches
+from pyconsul.system.clock import Random
 
 NODE_MAINTENANCE = "_node_maintenance"
 SERVICE_MAINTENANCE = "_service_maintenance:"

@@ -14,12 +14,12 @@ from collections import deque
 from collections.abc import Callable
 from typing import BinaryIO
 
-from pyconsul.clock import SystemClock
 from pyconsul.config.runtime_config import LogConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs.journal import is_journal, priority, with_priority
 from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import LEVELS, json_line, parse_level, text_line
+from pyconsul.system.clock import SystemClock
 
 if sys.platform != "win32":
     import syslog

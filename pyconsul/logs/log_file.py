@@ -6,10 +6,10 @@ import math
 import os
 from pathlib import Path
 
-from pyconsul.clock import Clock
-from pyconsul.descriptors import from_reserve
 from pyconsul.errors import ConfigError
-from pyconsul.oserrors import go_error
+from pyconsul.system.clock import Clock
+from pyconsul.system.descriptors import from_reserve
+from pyconsul.system.oserrors import go_error
 
 DEFAULT_STEM = "consul"
 FUTURE_NS = 1e9

@@ -16,7 +16,7 @@ from pathlib import Path
 from types import CodeType, FrameType
 from typing import NamedTuple
 
-from pyconsul.log import pairs
+from pyconsul.system.log import pairs
 
 BEAT_SECONDS = 0.025
 LIMIT_SECONDS = 0.05

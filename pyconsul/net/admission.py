@@ -8,8 +8,8 @@ import asyncio
 import logging
 
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.descriptors import is_reserved
-from pyconsul.log import pairs
+from pyconsul.system.descriptors import is_reserved
+from pyconsul.system.log import pairs
 
 NO_DESCRIPTORS = "too many open files: raise the limit for this process (ulimit -n, LimitNOFILE)"
 TOLD_EVERY_SECONDS = 10.0

@@ -12,7 +12,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.admission import peer_of
 from pyconsul.net.frames import FrameReader
 from pyconsul.net.silence import end_when_silent
-from pyconsul.turns import Turns
+from pyconsul.system.time_slices import Turns
 
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
 """Past this, ``send`` refuses: the peer does not keep up, and memory is bounded."""

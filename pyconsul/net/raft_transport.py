@@ -11,10 +11,10 @@ import logging
 from collections.abc import Callable
 
 from pyconsul.errors import DecodeError, RpcError
-from pyconsul.log import pairs
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialler
 from pyconsul.net.frames import RAFT_PROTOCOL
+from pyconsul.system.log import pairs
 
 REDIAL_SECONDS_MAX = 1.0
 REDIAL_SECONDS_MIN = 0.05

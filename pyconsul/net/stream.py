@@ -13,7 +13,7 @@ from typing import TypeVar
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError
 from pyconsul.net.admission import are_descriptors_short
-from pyconsul.tasks import Tasks
+from pyconsul.system.tasks import Tasks
 
 T = TypeVar("T")
 

@@ -1,7 +1,7 @@
 """TLS between a transport and a protocol, with handshakes that take turns.
 
 A step of a handshake takes up to a millisecond of processor time. asyncio would do those of a thousand clients in one
-iteration of the event loop. Here they share the time that ``turns.py`` gives to work of others.
+iteration of the event loop. Here they share the time that ``system/time_slices.py`` gives to work of others.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, cast
 
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, address_of, are_descriptors_short
 from pyconsul.net.direct import DirectWriter
-from pyconsul.turns import Turns
+from pyconsul.system.time_slices import Turns
 
 RECORD_BYTES_MAX = 16_384
 """A record holds up to so much: one read takes it whole."""

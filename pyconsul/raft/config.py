@@ -7,8 +7,8 @@ from collections.abc import Iterable
 import msgspec
 
 from pyconsul.errors import CallerError, ConfigError, DecodeError
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import CONFIG, Configuration, Entry, Server
+from pyconsul.system.invariant import invariant
 
 
 class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):

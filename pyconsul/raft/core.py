@@ -19,9 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from pyconsul.clock import Random
 from pyconsul.errors import CallerError, NotLeaderError, OverloadedError
-from pyconsul.invariant import invariant
 from pyconsul.raft import on_append, on_config, on_read, on_snapshot, on_vote
 from pyconsul.raft.config import (
     Change,
@@ -62,6 +60,8 @@ from pyconsul.raft.messages import (
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.quorum import majority, reached
 from pyconsul.raft.role import LEADER, Role
+from pyconsul.system.clock import Random
+from pyconsul.system.invariant import invariant
 
 TERM_STEP_MAX = 1 << 20
 """By so much a message raises the term at most: ten days of one failed election after another. Terms are finite, and

@@ -16,8 +16,8 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import Entry, Position, SnapshotMeta
+from pyconsul.system.invariant import invariant
 
 _term_of = attrgetter("term")
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from pyconsul.clock import Random
 from pyconsul.raft.messages import ReadIndexReply, ReadIndexRequest, ReadState
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.role import Role
+from pyconsul.system.clock import Random
 
 if TYPE_CHECKING:
     from pyconsul.raft.core import Raft

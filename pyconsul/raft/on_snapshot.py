@@ -9,11 +9,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyconsul.errors import PeerError
-from pyconsul.invariant import invariant
 from pyconsul.raft import on_append, on_config
 from pyconsul.raft.config import Configurations, configurations_in
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta, SnapshotReply
 from pyconsul.raft.progress import Progress, SendState
+from pyconsul.system.invariant import invariant
 
 if TYPE_CHECKING:
     from pyconsul.raft.core import Raft

@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 from pyconsul.errors import PyconsulError
 from pyconsul.net.rpc import Reply
 from pyconsul.server import rpc_methods
-from pyconsul.tasks import Tasks
+from pyconsul.system.tasks import Tasks
 
 
 def send(reply: Reply, result: object) -> None:

@@ -14,23 +14,23 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import IO, Any, NamedTuple
 
-from pyconsul.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter, Meta
-from pyconsul.archive.state_reader import Row, StateReader
-from pyconsul.archive.state_writer import write_state
-from pyconsul.clock import Clock, random_uuid
 from pyconsul.config.authority import normal_names
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.fsm.commands import RestoreEnd, RestorePiece
-from pyconsul.fsm.state_stream import decode_rows, encode_rows
 from pyconsul.server.authority import first_authority
 from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
 from pyconsul.server.secondary.own_data import is_unconfirmed, keeps_own_data
 from pyconsul.state.acl import BOOTSTRAP
+from pyconsul.state.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter, Meta
+from pyconsul.state.archive.state_reader import Row, StateReader
+from pyconsul.state.archive.state_writer import write_state
+from pyconsul.state.fsm.commands import RestoreEnd, RestorePiece
+from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
 from pyconsul.state.store import AUTHORITY, MARKS
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import GentleWriter, free
-from pyconsul.turns import Turns
+from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.time_slices import Turns
 
 READ_BYTES = 16_384
 """So much of a packed archive is read at once: up to a thousand times as much when it is unpacked."""

@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import msgspec
 
-from pyconsul.clock import Clock, random_uuid
 from pyconsul.config.authority import AuthoritySettings, check_config, normal_names, read_settings, shown
 from pyconsul.errors import RetryError
-from pyconsul.fsm.commands import AuthoritySet, TombstoneReap
-from pyconsul.log import pairs
-from pyconsul.records.authority import PROVIDER, Authority, Certificate, Root
+from pyconsul.model.authority import PROVIDER, Authority, Certificate, Root
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.spiffe import SERVICE, Host, SpiffeId
+from pyconsul.state.fsm.commands import AuthoritySet, TombstoneReap
+from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.log import pairs
 
 if TYPE_CHECKING:
     from types import ModuleType

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from pyconsul.model.authority import Certificate
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.records.authority import Certificate
 from pyconsul.server import rpc_methods
 from pyconsul.server.answering import Answering
 from pyconsul.server.authority import CertificateAuthority

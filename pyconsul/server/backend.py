@@ -13,15 +13,15 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from pyconsul.errors import PyconsulError
-from pyconsul.fsm.commands import Command, R
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.keys import KeyOperation
-from pyconsul.records.acl import Token
-from pyconsul.records.autopilot import AutopilotState
-from pyconsul.records.catalog import Coordinate
-from pyconsul.records.replication import ReplicationStatus
-from pyconsul.records.session import Session
+from pyconsul.gossip.pool.keys import KeyOperation
+from pyconsul.model.acl import Token
+from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.catalog import Coordinate
+from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.session import Session
 from pyconsul.server.leaderless import Leaderless
+from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.store import Store
 
 T = TypeVar("T")
@@ -128,7 +128,8 @@ class ConsensusApi(Protocol):
         """Replicates a command. ``by``: who wants it, for the history of keys (``records.history.Author`` in msgpack).
 
         ``done`` is called exactly once on the event loop, never before this call returns. It gets the result
-        (fsm/commands.py), an ApplyError or a RetryError. The error's ``forwarded`` is True if another server raised it.
+        (state/fsm/commands.py), an ApplyError or a RetryError. The error's ``forwarded`` is True if another server
+        raised it.
         """
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:

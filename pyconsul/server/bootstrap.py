@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 import msgspec
 
-from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.raft.messages import Configuration, Server
+from pyconsul.server.tags import ServerInfo
 
 
 class Wait(msgspec.Struct, frozen=True):

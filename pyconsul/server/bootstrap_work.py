@@ -9,9 +9,7 @@ from collections.abc import Callable
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError, RpcError
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.resolve import split_host_port
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.log import pairs
+from pyconsul.gossip.pool.resolve import split_host_port
 from pyconsul.net.method import Method
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server import rpc_methods
@@ -20,7 +18,9 @@ from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.membership import Membership
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.tasks import Tasks
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 PEERS_TRIES = 6
 PEERS_SECONDS = 2.0

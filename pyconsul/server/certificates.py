@@ -20,9 +20,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.errors import CallerError
-from pyconsul.pem import WITHOUT_PASSPHRASE, blocks_in
-from pyconsul.records.authority import Certificate, Root
+from pyconsul.model.authority import Certificate, Root
 from pyconsul.server.spiffe import Host
+from pyconsul.system.pem import WITHOUT_PASSPHRASE, blocks_in
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.config.runtime_config import KeyHistory, Limits, Ports, RaftTiming, default
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
 
 TICK_SECONDS = 0.05
 """One tick of the consensus core at ``raft_multiplier`` 1."""

@@ -12,9 +12,9 @@ from pyconsul.net.frames import RAFT_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.net.rpc import RpcServer
-from pyconsul.oserrors import errno_text
 from pyconsul.server import rpc_methods
 from pyconsul.server.config import ServerConfig
+from pyconsul.system.oserrors import errno_text
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_REQUEST
 

@@ -12,7 +12,6 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from pyconsul.clock import Clock, Random
 from pyconsul.errors import (
     NoLeaderError,
     NotLeaderError,
@@ -20,20 +19,21 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.fsm import commands
-from pyconsul.fsm.commands import Command, R
-from pyconsul.fsm.signature import signature, signed_at, signed_like
+from pyconsul.model.session import Session
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.role import LEADER
-from pyconsul.records.session import Session
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.server.holding import Holding
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.readers import Readers
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import Command, R
+from pyconsul.state.fsm.signature import signature, signed_at, signed_like
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock, Random
 
 A = TypeVar("A")
 T = TypeVar("T")

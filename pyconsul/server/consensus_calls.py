@@ -6,13 +6,13 @@ from collections.abc import Callable
 from functools import partial
 
 from pyconsul.errors import CallerError, DecodeError, NotLeaderError
-from pyconsul.fsm import commands
-from pyconsul.fsm.signature import signed_like
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.answering import send
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.signature import signed_like
 
 
 class ConsensusCalls:

@@ -13,9 +13,7 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
-from pyconsul.clock import Clock, Random
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import Role
 from pyconsul.server import leaving
@@ -45,7 +43,9 @@ from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.effects import StateGivenUp, StateReplaced
 from pyconsul.storage.raft_storage import RaftStorage
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics
 
 LOOK_SECONDS = 0.2

@@ -7,9 +7,9 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pyconsul.errors import PyconsulError
-from pyconsul.fsm.commands import Command, CoordinateBatch
-from pyconsul.log import pairs
-from pyconsul.records.catalog import Coordinate
+from pyconsul.model.catalog import Coordinate
+from pyconsul.state.fsm.commands import Command, CoordinateBatch
+from pyconsul.system.log import pairs
 
 PERIOD_SECONDS = 2.5
 """Who tells a coordinate finds it in the catalog within three seconds."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from pyconsul.clock import Clock, Random
 from pyconsul.errors import NoLeaderError
+from pyconsul.system.clock import Clock, Random
 
 RETRY_SECONDS = 0.1
 """Pause before a leader that could not be reached, or that says it is none, is asked again."""

@@ -16,9 +16,9 @@ from weakref import WeakKeyDictionary
 
 from pyconsul.acl.jwt_config import JwtConfig
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.libraries import load
 from pyconsul.net.proxy import proxy_for
-from pyconsul.pem import checking
+from pyconsul.system.libraries import load
+from pyconsul.system.pem import checking
 
 if TYPE_CHECKING:
     import ssl

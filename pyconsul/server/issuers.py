@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from pyconsul.acl.jwt_config import JwtConfig, invalid_method
 from pyconsul.acl.kubernetes import KubernetesConfig
-from pyconsul.pem import blocks_in
+from pyconsul.system.pem import blocks_in
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePublicKey

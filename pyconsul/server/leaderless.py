@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.quorum import majority
+from pyconsul.server.tags import ServerInfo
 
 SERVER_PORT = 8300
 LOST = 'If they are lost for good, see "When most servers are lost" in docs/reference/repair.md.'

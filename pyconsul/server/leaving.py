@@ -6,10 +6,10 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from pyconsul.clock import Clock
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 HANDED_OVER_SECONDS_MAX = 2.0
 REMOVED_SECONDS_MAX = 5.0

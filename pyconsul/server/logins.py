@@ -10,10 +10,10 @@ from pyconsul.acl.binding import Facts
 from pyconsul.acl.jwt_config import JwtConfig, read_jwt_config
 from pyconsul.acl.kubernetes import account_path, read_kubernetes_config, service_account, service_name
 from pyconsul.errors import CallerError
-from pyconsul.libraries import load
-from pyconsul.records.acl import AuthMethod
+from pyconsul.model.acl import AuthMethod
 from pyconsul.server.identity_providers import ask, keys_of
 from pyconsul.server.issuers import public_key
+from pyconsul.system.libraries import load
 
 
 async def identify(method: AuthMethod, bearer: str, now: float) -> Facts:

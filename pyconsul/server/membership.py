@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, Member
-from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.gossip_pool.server_tags import SERVER_ROLE, ServerInfo, parse_server
+from pyconsul.gossip.pool.config import SERVER_ROLE
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.raft.messages import Configuration
 from pyconsul.server.leadership.reconcile import MemberView
+from pyconsul.server.tags import ServerInfo, parse_server
 
 NEW_LEADER = "consul:new-leader"
 """The gossip event by which a new leader makes itself known."""

@@ -7,20 +7,20 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import cast
 
-from pyconsul.clock import Clock
 from pyconsul.errors import CallerError, LeadershipLostError, NotLeaderError, RetryError
-from pyconsul.fsm.commands import AclBootstrap
+from pyconsul.model.acl import Token
+from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.replication import ReplicationStatus
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.config import RemoveServer
-from pyconsul.records.acl import Token
-from pyconsul.records.autopilot import AutopilotState
-from pyconsul.records.replication import ReplicationStatus
 from pyconsul.server import rpc_methods
 from pyconsul.server.answering import Answering, send
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import RemovePeerRequest
+from pyconsul.state.fsm.commands import AclBootstrap
 from pyconsul.storage.text_file import TextFile
+from pyconsul.system.clock import Clock
 
 CHANGE_SECONDS_MAX = 10.0
 """How long a removal waits for its turn and for its commitment."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, Protocol
 
-from pyconsul.records.catalog import Health
-from pyconsul.records.prepared_query import PreparedQuery
+from pyconsul.model.catalog import Health
+from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.server.backend import KeyringAnswer
 
 

@@ -11,17 +11,17 @@ from typing import Any
 
 from pyconsul.errors import NotYetError, PyconsulError, RpcError
 from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND
-from pyconsul.fsm.commands import Command, FormatSet, NodeOp, R, Txn, encode
-from pyconsul.fsm.first_release import encode_for_first_release
-from pyconsul.fsm.needs import Need, needed, newest, without_dispensable
-from pyconsul.fsm.signature import signed_like
-from pyconsul.fsm.since import COMMANDS
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.server_tags import ServerInfo
+from pyconsul.model.catalog import Node
 from pyconsul.net.ask_format import ask_format
-from pyconsul.records.catalog import Node
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.fsm.commands import Command, FormatSet, NodeOp, R, Txn, encode
+from pyconsul.state.fsm.first_release import encode_for_first_release
+from pyconsul.state.fsm.needs import Need, needed, newest, without_dispensable
+from pyconsul.state.fsm.signature import signed_like
+from pyconsul.state.fsm.since import COMMANDS
 
 ASK_SECONDS = 10.0
 """How often servers that state no format are asked again: they may have been upgraded."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from pyconsul.log import pairs
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.role import Role
 from pyconsul.server.consensus import Consensus
+from pyconsul.system.log import pairs
 
 OLD_LEADER_SECONDS = 1.0
 """How long requests on their way to a leader that was replaced may still be answered by it."""

@@ -20,15 +20,15 @@ from pyconsul.errors import (
     RpcError,
 )
 from pyconsul.formats import FIRST, SECOND, THIRD
+from pyconsul.model.acl import Token
+from pyconsul.model.authority import Certificate
+from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.session import Session
 from pyconsul.net.dial import Dialler
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import Older, RpcClient
-from pyconsul.records.acl import Token
-from pyconsul.records.authority import Certificate
-from pyconsul.records.autopilot import AutopilotState
-from pyconsul.records.replication import ReplicationStatus
-from pyconsul.records.session import Session
 
 
 class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -39,7 +39,7 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 APPLY = Method[bytes, bytes]("apply", FIRST)
-"""Argument: an encoded command. Result: its result (fsm/commands.py)."""
+"""Argument: an encoded command. Result: its result (state/fsm/commands.py)."""
 
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FIRST)
 """Argument: the session's id."""

@@ -20,12 +20,12 @@ from pyconsul.acl.resolver import (
     UnknownTokenError,
 )
 from pyconsul.acl.rules import rules_of
-from pyconsul.clock import Clock
 from pyconsul.errors import CallerError
-from pyconsul.records.acl import Policy, Token
+from pyconsul.model.acl import Policy, Token
 from pyconsul.server.backend import result_of
 from pyconsul.state.acl import ACL
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock
 from pyconsul.telemetry.metrics import Metrics, ShortTimes
 from pyconsul.telemetry.names import ACL_RESOLVE
 

@@ -10,7 +10,7 @@ import msgspec
 
 from pyconsul.acl.identities import node_policy, service_policy
 from pyconsul.errors import ApplyError
-from pyconsul.records.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
+from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import Marks, Table
 from pyconsul.state.watch import Watches

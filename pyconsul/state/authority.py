@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from pyconsul.records.authority import Authority, Root
+from pyconsul.model.authority import Authority, Root
 from pyconsul.state.watch import Watches
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyconsul.records.autopilot import AutopilotConfig
+from pyconsul.model.autopilot import AutopilotConfig
 from pyconsul.state.watch import Watches
 
 

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import msgspec
 
-from pyconsul.records.catalog import Check, Coordinate, Node, Service
+from pyconsul.model.catalog import Check, Coordinate, Node, Service
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import Marks, Table
 from pyconsul.state.watch import Watches

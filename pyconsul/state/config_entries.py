@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import Marks, Table
 from pyconsul.state.watch import Watches

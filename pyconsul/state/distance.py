@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable
 from typing import Protocol, TypeVar
 
-from pyconsul.records.catalog import Coordinate, Node
+from pyconsul.model.catalog import Coordinate, Node
 from pyconsul.state.catalog import Catalog
 
 

@@ -9,7 +9,7 @@ from typing import Any, Union
 
 import msgspec
 
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
 
 
 class SessionCreated(msgspec.Struct, frozen=True):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from pyconsul.records.catalog import CRITICAL, PASSING, Check, Health, Service
-from pyconsul.records.prepared_query import ServiceQuery
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Health, Service
+from pyconsul.model.prepared_query import ServiceQuery
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.distance import nearest_first
 

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
-from pyconsul.records.catalog import Node
-from pyconsul.records.txn import CheckOp, KVOp, KVResult, OpError, OpResult, TxnOp
+from pyconsul.model.catalog import Node
+from pyconsul.model.txn import CheckOp, KVOp, KVResult, OpError, OpResult, TxnOp
 from pyconsul.state import txn
 from pyconsul.state.catalog import Row
 from pyconsul.state.registration import Registration

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from pyconsul.records.history import Change, HistoryRow
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.history import Change, HistoryRow
+from pyconsul.model.kv import KVEntry
 from pyconsul.state.history_pages import PAGE_BYTES, Page, Tree, change_of, pack, unpack, weight
 from pyconsul.state.sorted_map import Slice
 

@@ -8,10 +8,10 @@ from itertools import islice
 
 import msgspec
 
-from pyconsul.invariant import invariant
-from pyconsul.records.history import Change
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.history import Change
+from pyconsul.model.kv import KVEntry
 from pyconsul.state.sorted_map import Slice
+from pyconsul.system.invariant import invariant
 
 VALUE_MAX = 64 * 1024
 """Larger values are not kept."""

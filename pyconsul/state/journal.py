@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from pyconsul.invariant import invariant
+from pyconsul.system.invariant import invariant
 
 Undo = Callable[[Any, Any], None]
 """undo(key, old): puts the row back as it was; ``old`` None: there was none."""

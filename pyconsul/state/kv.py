@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import attrgetter
 
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 from pyconsul.state.effects import Effect, TombstonesLeft
 from pyconsul.state.history import History
 from pyconsul.state.journal import Journal

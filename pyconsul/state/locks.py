@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 from pyconsul.state.kv import KVTable
 from pyconsul.state.sessions import SessionTable
 

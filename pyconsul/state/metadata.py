@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
 
 PAIRS_MAX = 64
 KEY_BYTES_MAX = 128

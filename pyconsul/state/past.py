@@ -13,13 +13,13 @@ from typing import NamedTuple
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError
-from pyconsul.invariant import invariant
-from pyconsul.records.history import Change
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.history import Change
+from pyconsul.model.kv import KVEntry
 from pyconsul.state.history import cleaned
 from pyconsul.state.history_pages import Page, Tree
 from pyconsul.state.sorted_map import Slice
 from pyconsul.state.store import Store
+from pyconsul.system.invariant import invariant
 
 MaySee = Callable[[bytes], bool]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.errors import ApplyError
-from pyconsul.records.prepared_query import PreparedQuery
+from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import Marks, Table
 from pyconsul.state.templates import rendered

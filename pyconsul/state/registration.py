@@ -12,8 +12,8 @@ import msgspec
 
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
-from pyconsul.records.catalog import CRITICAL, SERF_CHECK_ID, Check, Coordinate, Node, Service
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Check, Coordinate, Node, Service
+from pyconsul.model.session import Session
 from pyconsul.state.catalog import NODES, SERVICES, Catalog, connect_name, same
 from pyconsul.state.metadata import service_meta_error
 from pyconsul.state.sessions import SessionTable, checks_of

@@ -11,7 +11,7 @@ from itertools import islice
 import msgspec
 
 from pyconsul.errors import ApplyError
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
 from pyconsul.state.effects import Effect, SessionCreated, SessionEnded
 from pyconsul.state.journal import Journal
 from pyconsul.state.kv import KVTable

@@ -12,7 +12,7 @@ import msgspec
 
 from pyconsul.errors import ApplyError
 from pyconsul.formats import FIRST, SECOND
-from pyconsul.records.txn import TxnOp, TxnResult
+from pyconsul.model.txn import TxnOp, TxnResult
 from pyconsul.state import txn
 from pyconsul.state.acl import AclTables
 from pyconsul.state.authority import AuthorityTable

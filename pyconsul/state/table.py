@@ -7,8 +7,8 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from sortedcontainers import SortedDict
 
-from pyconsul.invariant import invariant
 from pyconsul.state.journal import Journal
+from pyconsul.system.invariant import invariant
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

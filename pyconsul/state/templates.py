@@ -10,7 +10,7 @@ import msgspec
 from pyconsul.codec.interpolation import interpolate
 from pyconsul.codec.pattern import Pattern
 from pyconsul.errors import DecodeError
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 
 BY_PREFIX = "name_prefix_match"
 PATTERNS_MAX = 64

@@ -15,10 +15,9 @@ import msgspec
 
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
-from pyconsul.invariant import invariant
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.kv import KVEntry
-from pyconsul.records.txn import (
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.kv import KVEntry
+from pyconsul.model.txn import (
     CheckOp,
     CheckResult,
     KVOp,
@@ -35,6 +34,7 @@ from pyconsul.state.catalog import Catalog, Row
 from pyconsul.state.kv import KVTable
 from pyconsul.state.locks import Locks
 from pyconsul.state.registration import Registration
+from pyconsul.system.invariant import invariant
 
 KV_READS = frozenset({"get", "get-or-empty", "get-tree", "check-index", "check-session", "check-not-exists"})
 KV_WRITES = frozenset({"set", "cas", "lock", "unlock", "delete", "delete-tree", "delete-cas"})

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from pyconsul.descriptors import from_reserve
 from pyconsul.errors import DiskFullError, StorageError
+from pyconsul.system.descriptors import from_reserve
 
 FULL = (errno.ENOSPC, errno.EDQUOT)
 FORBIDDEN = (errno.EACCES, errno.EPERM)

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from pyconsul.work_thread import WorkThread
+from pyconsul.system.work_thread import WorkThread
 
 Result = TypeVar("Result")
 

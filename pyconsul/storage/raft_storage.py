@@ -15,7 +15,6 @@ import msgspec
 from msgspec import structs
 
 from pyconsul.errors import CorruptionError, LockedError, StorageError
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import NOTHING, Entry, HardState, SnapshotMeta
 from pyconsul.storage.files import PID_BYTES, Files, Guard, Progress, read_part
 from pyconsul.storage.history_files import HistoryFiles
@@ -25,6 +24,7 @@ from pyconsul.storage.snapshot_file import NAME, SnapshotDamage, SnapshotInfo, U
 from pyconsul.storage.snapshots import SnapshotStore
 from pyconsul.storage.terms import UNKNOWN
 from pyconsul.storage.wal import Wal
+from pyconsul.system.invariant import invariant
 
 LOCK = "lock"
 SNAPSHOTS = "snapshots"

@@ -13,8 +13,8 @@ from zlib import crc32
 
 import msgspec
 
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import NOTHING, Entry, HardState, Position
+from pyconsul.system.invariant import invariant
 
 MAGIC = b"PYCWAL\r\n"
 VERSION = 1

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 from pyconsul.errors import CorruptionError, DecodeError, DiskFullError, RetryError
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import SnapshotMeta
 from pyconsul.storage.files import Files, Guard, read_part, write_all
 from pyconsul.storage.large_files import SYNC_BYTES, free
@@ -28,6 +27,7 @@ from pyconsul.storage.snapshot_file import (
     verify,
     verify_in_steps,
 )
+from pyconsul.system.invariant import invariant
 
 KEEP = 2
 RECEIVED = "received"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import Entry
+from pyconsul.system.invariant import invariant
 
 UNKNOWN = -1  # the term of a base that is no longer stored
 

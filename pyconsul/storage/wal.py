@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from pyconsul.errors import DiskFullError
-from pyconsul.invariant import invariant
 from pyconsul.raft.messages import NORMAL, Entry, HardState
 from pyconsul.storage import stored_data
 from pyconsul.storage.files import Files, Guard, write_all
@@ -29,6 +28,7 @@ from pyconsul.storage.segment import (
     encode_batch,
 )
 from pyconsul.storage.terms import UNKNOWN, Terms
+from pyconsul.system.invariant import invariant
 
 CLOSED = -1
 

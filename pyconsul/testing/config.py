@@ -11,7 +11,7 @@ from pyconsul.api.limits import HttpSettings
 from pyconsul.codec.duration import SECOND
 from pyconsul.config.build import read
 from pyconsul.config.runtime_config import HttpConfig, Limits, RuntimeConfig, passed_on
-from pyconsul.http.settings import ServerSettings
+from pyconsul.net.http.settings import ServerSettings
 
 Settings = RuntimeConfig | HttpSettings
 

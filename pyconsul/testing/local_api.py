@@ -8,11 +8,11 @@ from typing import Any
 from pyconsul.api import own_requests
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec import json
-from pyconsul.http.request import Request
-from pyconsul.http.response import Answer, Response
 from pyconsul.local.events import EventBuffer
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Response
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.config import Settings, apply_settings, config_of
 from pyconsul.testing.local_backend import LocalBackend
 

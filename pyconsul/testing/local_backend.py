@@ -21,30 +21,16 @@ from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.limits import HttpSettings
-from pyconsul.clock import Clock, SystemClock, random_uuid, system_random
 from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ApplyError, CallerError, NoLeaderError, PyconsulError
 from pyconsul.formats import FORMAT
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import (
-    AclBootstrap,
-    AutopilotConfigSet,
-    Command,
-    CoordinateBatch,
-    R,
-    Register,
-    SessionDestroy,
-)
-from pyconsul.fsm.signature import signed
-from pyconsul.http.server import HttpServer
 from pyconsul.local.certificates import ServiceCertificates
 from pyconsul.local.events import EventBuffer
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
-from pyconsul.net.loop import loop_factory
-from pyconsul.records.acl import Token
-from pyconsul.records.autopilot import DEFAULTS, AutopilotServer, AutopilotState
-from pyconsul.records.catalog import (
+from pyconsul.model.acl import Token
+from pyconsul.model.autopilot import DEFAULTS, AutopilotServer, AutopilotState
+from pyconsul.model.catalog import (
     CONSUL_SERVICE,
     PASSING,
     SERF_ALIVE_OUTPUT,
@@ -55,8 +41,10 @@ from pyconsul.records.catalog import (
     Node,
     Service,
 )
-from pyconsul.records.replication import ReplicationStatus
-from pyconsul.records.session import Session
+from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.session import Session
+from pyconsul.net.http.server import HttpServer
+from pyconsul.net.loop import loop_factory
 from pyconsul.server.authority import CertificateAuthority
 from pyconsul.server.backend import KeyringAnswer, MemberInfo, RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.server.leaderless import Leaderless
@@ -65,7 +53,19 @@ from pyconsul.server.leadership.lock_delays import LockDelays
 from pyconsul.server.leadership.session_timers import SessionTimers
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.effects import SessionCreated, SessionEnded
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import (
+    AclBootstrap,
+    AutopilotConfigSet,
+    Command,
+    CoordinateBatch,
+    R,
+    Register,
+    SessionDestroy,
+)
+from pyconsul.state.fsm.signature import signed
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock, SystemClock, random_uuid, system_random
 from pyconsul.testing.config import Settings, agent_config, apply_settings, config_of
 from pyconsul.version import CONSUL_API_VERSION
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.http.server import HttpServer
+from pyconsul.net.http.server import HttpServer
 from pyconsul.net.loop import loop_factory
 from pyconsul.testing.config import Settings
 from pyconsul.testing.local_backend import LocalBackend, LocalServer, local_server

@@ -20,9 +20,9 @@ from pyconsul.api.context import Api
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.waiting import in_task
 from pyconsul.client.blocking import Client
-from pyconsul.clock import SystemClock
-from pyconsul.http.request import Request
-from pyconsul.http.response import Answer, Response, text_response
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Response, text_response
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import Settings, apply_settings
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import Running, running_in_thread

@@ -29,10 +29,10 @@ from time import thread_time
 from types import TracebackType
 from typing import Any, TypeVar
 
-from pyconsul.clock import SystemClock, system_random
 from pyconsul.gossip.member import ALIVE
 from pyconsul.logs.loop_watch import MESSAGE as BLOCKED
-from pyconsul.records.catalog import SERF_CHECK_ID
+from pyconsul.model.catalog import SERF_CHECK_ID
+from pyconsul.system.clock import SystemClock, system_random
 
 T = TypeVar("T")
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from linear import Operation, explained
 
-from pyconsul.clock import SystemClock
+from pyconsul.system.clock import SystemClock
 
 CLOCK = SystemClock()
 

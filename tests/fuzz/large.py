@@ -7,7 +7,6 @@ from collections.abc import Callable
 
 import msgpack
 
-from pyconsul.archive.container import ArchiveWriter, Meta
 from pyconsul.codec.expression import EXPRESSION_MAX
 from pyconsul.gossip.dialect import pack
 from pyconsul.gossip.lzw import CLEAR, compress
@@ -16,6 +15,7 @@ from pyconsul.gossip.messages import STATE_ALIVE, Alive, NodeState, PushPull, Pu
 from pyconsul.gossip.packet import COMPRESS_HEAD, add_compression, make_compound
 from pyconsul.gossip.serf_messages import Query, SerfState, encode_tags
 from pyconsul.net.frames import frame
+from pyconsul.state.archive.container import ArchiveWriter, Meta
 
 MEGABYTE = 1024 * 1024
 ADDRESS = bytes((10, 0, 0, 1))

@@ -17,26 +17,15 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.doubts import doubts_in
 from pyconsul.acl.rules import parse_document, rules_in
 from pyconsul.api.query import Query
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec import json
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.pattern import Pattern
-from pyconsul.codec.query_fields import PREPARED_QUERY
-from pyconsul.codec.record_fields import HEALTH
-from pyconsul.codec.user_event import EVENT_PREFIX
 from pyconsul.codec.utf8 import to_text
-from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
-from pyconsul.consul_rpc.caller import CallingConnection
-from pyconsul.consul_rpc.endpoints import Endpoints
-from pyconsul.consul_rpc.large_replies import LargeReplies
-from pyconsul.consul_rpc.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
 from pyconsul.dns.directory import OwnDirectory
 from pyconsul.dns.responder import QuestionTimes, Responder
 from pyconsul.dns.wire import read_records
 from pyconsul.errors import DecodeError
-from pyconsul.fsm import commands
-from pyconsul.fsm.state_stream import read_snapshot
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.lzw import decompress
 from pyconsul.gossip.merger import PAUSE
@@ -45,24 +34,35 @@ from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN
-from pyconsul.http.protocol import HttpProtocol
 from pyconsul.local.events import EventBuffer
+from pyconsul.model.catalog import Check, Health, Node, Service
+from pyconsul.model.prepared_query import PreparedQuery
+from pyconsul.model.query_fields import PREPARED_QUERY
+from pyconsul.model.record_fields import HEALTH
+from pyconsul.model.user_event import EVENT_PREFIX
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL
+from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage, Configuration, HardState, Server
-from pyconsul.records.catalog import Check, Health, Node, Service
-from pyconsul.records.prepared_query import PreparedQuery
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.large_replies import LargeReplies
+from pyconsul.rpc.consul.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.client import CallingConnection
 from pyconsul.server.archives import Archives
 from pyconsul.server.rpc_methods import APPLY
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.state_stream import read_snapshot
 from pyconsul.state.store import Store
 from pyconsul.state.templates import rendered
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
-from pyconsul.turns import Turns
 
 Turn = Callable[[], None]
 Target = Callable[[bytes, Turn], None]

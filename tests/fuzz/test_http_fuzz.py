@@ -16,7 +16,7 @@ import uvloop
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from pyconsul.http.server import HttpServer
+from pyconsul.net.http.server import HttpServer
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
 

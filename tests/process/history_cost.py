@@ -17,18 +17,18 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.clock import SystemClock, random_uuid, system_random
 from pyconsul.config.runtime_config import KeyHistory, default
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.signature import signed
-from pyconsul.records.catalog import Node
-from pyconsul.records.history import Author
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import Node
+from pyconsul.model.history import Author
+from pyconsul.model.session import Session
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.signature import signed
 from pyconsul.state.past import Past
 from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock, random_uuid, system_random
 
 BY = msgspec.msgpack.encode(Author("", "", "127.0.0.1", "kv"))
 WRITES, TOGETHER, ROUNDS = 5000, 64, 12

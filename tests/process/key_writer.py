@@ -6,7 +6,7 @@ import threading
 
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
-from pyconsul.clock import seeded_random
+from pyconsul.system.clock import seeded_random
 
 
 class Writer:

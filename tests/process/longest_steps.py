@@ -33,8 +33,13 @@ from access import MANAGEMENT
 from pyconsul import Server
 from pyconsul.acl.rules import parse_rules
 from pyconsul.agent.garbage import spare_the_loop
-from pyconsul.clock import SystemClock
-from pyconsul.fsm.commands import (
+from pyconsul.model.acl import Policy, Token
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.model.session import Session
+from pyconsul.net.loop import loop_factory
+from pyconsul.server.consensus import Consensus
+from pyconsul.state.fsm.commands import (
     AclSet,
     Command,
     CoordinateBatch,
@@ -44,13 +49,8 @@ from pyconsul.fsm.commands import (
     Register,
     SessionCreate,
 )
-from pyconsul.net.loop import loop_factory
-from pyconsul.records.acl import Policy, Token
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
-from pyconsul.records.session import Session
-from pyconsul.server.consensus import Consensus
 from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.processes import HTTP_PORT, AddressBlock, is_too_long
 
 NODES, ON_EACH, SERVICES = 5_000, 5, 500

@@ -15,15 +15,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from pyconsul.agent import telemetry
-from pyconsul.clock import SystemClock
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local import certificates, services
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.relay import primary_tokens
+from pyconsul.rpc.forwarding import primary_tokens
 from pyconsul.server import authority, identity_providers
 from pyconsul.server.leadership import access_work, history_work
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.secondary import primary
+from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry import formats
 from pyconsul_cli.main import main
 

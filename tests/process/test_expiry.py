@@ -28,7 +28,7 @@ from cryptography import x509
 from shifted_clock import ShiftedClock
 from test_logins import Issuer, Provider
 
-from pyconsul.clock import random_uuid
+from pyconsul.system.clock import random_uuid
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, closing_agents, wait_for
 
 MINUTE, HOUR, DAY = 60, 3600, 86400

@@ -14,15 +14,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.keyring import Keyring, format_key
 from pyconsul.gossip.member import Member
+from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check, reconnect_timeout_by_tag, scarecrow
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import Timings
-from pyconsul.gossip_pool.config import GossipConfig, lan_merge_check, reconnect_timeout_by_tag, scarecrow
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.version import BUILD_TAG
 
 FAST = Timings(

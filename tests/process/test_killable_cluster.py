@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import pyconsul
-from pyconsul.http_client.errors import StatusError
+from pyconsul.client.http.errors import StatusError
 from pyconsul.testing import TestCluster
 from pyconsul.testing.processes import wait_for
 

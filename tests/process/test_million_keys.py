@@ -13,8 +13,8 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from pyconsul.archive.container import ArchiveWriter, Meta
-from pyconsul.archive.kinds import KEY
+from pyconsul.state.archive.container import ArchiveWriter, Meta
+from pyconsul.state.archive.kinds import KEY
 from pyconsul.testing.processes import CLOCK, HTTP_PORT, AgentProcess, run_command, wait_for, whole_cluster
 
 KEYS = 1_000_000

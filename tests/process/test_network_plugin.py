@@ -20,20 +20,20 @@ import dns.rrset
 import netns
 import pytest
 
-from pyconsul.clock import SystemClock, system_random
-from pyconsul.docker_network.helper import Helper, Options
-from pyconsul.docker_network.host_resolver import HostResolver
-from pyconsul.docker_network.links import LinkError
-from pyconsul.docker_network.name_server import ADDRESS
-from pyconsul.docker_network.name_servers import NameServers
-from pyconsul.docker_network.paths import Paths
-from pyconsul.docker_network.segments import Segments
-from pyconsul.docker_network.trials import Place, find_problems_with_names
-from pyconsul.http_client.settings import Settings
-from pyconsul.overlay.records import HOSTS_VNI
-from pyconsul.overlay.view import View
+from pyconsul.client.http.settings import Settings
+from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.testing.memory_server import server
 from pyconsul.testing.processes import wait_for
+from pyconsul_cli.docker_network.helper import Helper, Options
+from pyconsul_cli.docker_network.host_resolver import HostResolver
+from pyconsul_cli.docker_network.links import LinkError
+from pyconsul_cli.docker_network.name_server import ADDRESS
+from pyconsul_cli.docker_network.name_servers import NameServers
+from pyconsul_cli.docker_network.overlay.records import HOSTS_VNI
+from pyconsul_cli.docker_network.overlay.view import View
+from pyconsul_cli.docker_network.paths import Paths
+from pyconsul_cli.docker_network.segments import Segments
+from pyconsul_cli.docker_network.trials import Place, find_problems_with_names
 
 VNI = 0x700001
 MACHINE = (

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.clock import seeded_random
+from pyconsul.system.clock import seeded_random
 from pyconsul.testing.processes import AgentProcess, wait_for, whole_cluster
 
 KEYS = 40

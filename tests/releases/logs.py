@@ -23,17 +23,17 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.formats import FORMAT, RELEASES
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.signature import signed
+from pyconsul.model.acl import WEAK, AuthMethod, BindingRule, Policy, Role, Rule, Token
+from pyconsul.model.authority import Authority, Root
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.history import Author
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery, Template
+from pyconsul.model.session import ServiceCheckRef, Session
 from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Configuration, Entry, HardState, Server, SnapshotMeta
-from pyconsul.records.acl import WEAK, AuthMethod, BindingRule, Policy, Role, Rule, Token
-from pyconsul.records.authority import Authority, Root
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.config_entry import ConfigEntry
-from pyconsul.records.history import Author
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery, Template
-from pyconsul.records.session import ServiceCheckRef, Session
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.signature import signed
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 

@@ -1,7 +1,7 @@
 """The types of arguments and the base classes of exceptions, as lines of ``offers``.
 
     pyconsul.client.locks AsyncLock.acquire(timeout_s: builtins.float)
-    pyconsul.client.locks InUseError(pyconsul.http_client.errors.ClientError, builtins.Exception)
+    pyconsul.client.locks InUseError(pyconsul.client.http.errors.ClientError, builtins.Exception)
 
 An argument has a line for each member of a union. This module imports nothing of pyconsul until it is asked, so it also
 describes the sources of a release.

@@ -12,7 +12,6 @@ import heapq
 import itertools
 from collections.abc import Callable, Iterable
 
-from pyconsul.clock import seeded_random
 from pyconsul.errors import PeerError
 from pyconsul.gossip.context import Datagram, GossipEvent, OpenStream
 from pyconsul.gossip.core import GossipCore
@@ -24,6 +23,7 @@ from pyconsul.gossip.serf_messages import encode_tags
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, Timings
+from pyconsul.system.clock import seeded_random
 
 PORT = 8301
 SYN_RETRY = 1.0

@@ -11,12 +11,12 @@ from msgspec import structs
 from votes import Votes
 from world import Violation, World
 
-from pyconsul.fsm import commands
-from pyconsul.fsm.signature import without_signature
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import NORMAL, AnyMessage, Entry, Ready
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.effects import SessionEnded
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.signature import without_signature
 from pyconsul.state.store import Store
 
 if TYPE_CHECKING:

@@ -16,12 +16,12 @@ from pyconsul.agent.joining import RetryJoin, rejoin
 from pyconsul.agent.server_agent import Agent
 from pyconsul.errors import StorageError
 from pyconsul.gossip.context import GossipEvent
-from pyconsul.gossip_pool.config import GossipConfig, lan_merge_check
-from pyconsul.gossip_pool.pool import GossipPool
-from pyconsul.gossip_pool.server_tags import server_tags
+from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.membership import Membership
-from pyconsul.tasks import Tasks
+from pyconsul.server.tags import server_tags
+from pyconsul.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from sim_gossip_judge import GossipJudge

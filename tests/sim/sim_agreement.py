@@ -9,7 +9,7 @@ from sim_clients import KEYS
 from world import IO, Process, Violation
 
 from pyconsul.errors import PyconsulError
-from pyconsul.records.catalog import PASSING, SERF_CHECK_ID
+from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.past import Past

@@ -10,11 +10,11 @@ from linear import Operation
 from world import IO, current_process
 
 from pyconsul.errors import ApplyError, LeadershipLostError, NoLeaderError, OverloadedError, PyconsulError, RpcError
-from pyconsul.fsm import commands
-from pyconsul.fsm.commands import AnyCommand
-from pyconsul.records.catalog import Node as CatalogNode
+from pyconsul.model.catalog import Node as CatalogNode
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import AnyCommand
 
 if TYPE_CHECKING:
     from sim_cluster import Cluster

@@ -11,7 +11,7 @@ from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.gossip.member import Node as Record
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_SUSPECT
-from pyconsul.gossip_pool.pool import GossipPool
+from pyconsul.gossip.pool.pool import GossipPool
 
 if TYPE_CHECKING:
     from judge import Judge

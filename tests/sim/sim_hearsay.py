@@ -9,9 +9,9 @@ from sim_gossip import Gossip
 from world import IO, Process
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
-from pyconsul.gossip_pool.server_tags import ServerInfo, parse_server, server_tags
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.reconcile import MemberView
+from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 if TYPE_CHECKING:
     from sim_cluster import Cluster

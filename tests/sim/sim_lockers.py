@@ -10,9 +10,9 @@ from sim_clients import EXTERNAL, Clients, sleep
 from world import IO
 
 from pyconsul.errors import PyconsulError
-from pyconsul.fsm import commands
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.state.fsm import commands
 
 if TYPE_CHECKING:
     from sim_cluster import Cluster

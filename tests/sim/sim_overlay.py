@@ -13,15 +13,15 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from pyconsul.clock import Random, seeded_random
 from pyconsul.docker.damage import Change
 from pyconsul.errors import PyconsulError, RetryError
-from pyconsul.overlay.changes import Container
-from pyconsul.overlay.changes import subnet6 as choose_subnet6
-from pyconsul.overlay.keeper import EngineError, Keeper, LocalNetwork
-from pyconsul.overlay.records import Network
-from pyconsul.overlay.view import HOSTS, View
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul.system.clock import Random, seeded_random
+from pyconsul_cli.docker_network.overlay.changes import Container
+from pyconsul_cli.docker_network.overlay.changes import subnet6 as choose_subnet6
+from pyconsul_cli.docker_network.overlay.keeper import EngineError, Keeper, LocalNetwork
+from pyconsul_cli.docker_network.overlay.records import Network
+from pyconsul_cli.docker_network.overlay.view import HOSTS, View
 
 T = TypeVar("T")
 POOL = IPv4Network("10.77.0.0/16")

@@ -19,9 +19,8 @@ from sim_sockets import SimSocket
 from world import THREAD, current_process
 
 from pyconsul.errors import RpcError
-from pyconsul.fsm import commands
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.gossip_pool import pool
+from pyconsul.gossip.pool import pool
+from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
 from pyconsul.net.dial import Dialler
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
@@ -30,8 +29,9 @@ from pyconsul.server import connections, consensus_server, rpc_methods
 from pyconsul.server.leadership import autopilot_work, leader_loop
 from pyconsul.server.replication import opening, raft_loop, snapshot_work
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter, Freeing, Item
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import stored_data
-from pyconsul.storage.known_members_file import MemberSnapshotFile
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.telemetry.metrics import Count
 

@@ -16,12 +16,12 @@ from world import IO
 
 from pyconsul.acl.resolver import UnknownTokenError
 from pyconsul.errors import PyconsulError
-from pyconsul.fsm import commands
-from pyconsul.records.acl import ServiceIdentity, Token
+from pyconsul.model.acl import ServiceIdentity, Token
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.fsm import commands
 
 if TYPE_CHECKING:
     from sim_cluster import Cluster

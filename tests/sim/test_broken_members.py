@@ -14,9 +14,9 @@ from sim_setting import MEMBERS
 from pyconsul.agent.server_agent import Agent
 from pyconsul.gossip.member import Node
 from pyconsul.gossip.messages import Dead, Suspect
+from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.serf import Serf
 from pyconsul.gossip.swim import Swim
-from pyconsul.gossip_pool.pool import GossipPool
 
 Patch = pytest.MonkeyPatch
 BUGS: dict[str, Callable[[Patch], None]] = {}

@@ -18,8 +18,6 @@ from sim_setting import HEARSAY
 from world import SimFiles
 
 from pyconsul.errors import DiskFullError, RpcError, StorageError
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.state_stream import write_snapshot
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft import on_read
 from pyconsul.raft.core import Raft
@@ -34,6 +32,8 @@ from pyconsul.server.replication import disk_writer, ticks
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tokens import TokenResolver
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.snapshots import SnapshotStore
 

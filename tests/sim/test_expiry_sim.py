@@ -19,16 +19,16 @@ from sim_surroundings import surroundings
 from world import IO
 
 from pyconsul.agent.server_agent import Agent
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AutopilotConfigSet
 from pyconsul.gossip import known_members, queries, user_events
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.gossip.timings import LAN
+from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.raft.messages import Configuration, HardState, Server, SnapshotMeta
-from pyconsul.records.autopilot import DEFAULTS
 from pyconsul.server.replication import recovery
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AutopilotConfigSet
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 

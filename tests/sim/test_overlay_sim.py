@@ -9,8 +9,8 @@ from itertools import combinations
 import pytest
 from sim_overlay import NAMES, Host, World
 
-from pyconsul.overlay.changes import forget_host
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul_cli.docker_network.overlay.changes import forget_host
 
 SEEDS = 200
 ACTIONS = 40

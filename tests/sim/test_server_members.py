@@ -13,7 +13,7 @@ from sim_surroundings import surroundings
 from world import IO
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
-from pyconsul.records.catalog import CRITICAL, SERF_CHECK_ID
+from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID
 
 SEED = 2
 FIVE_SERVERS_SEED = 0

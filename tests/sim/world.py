@@ -285,7 +285,7 @@ class Process:
         self.on_crash: Callable[[bool], None] = _ignore_crash
         self._offset = world.random.uniform(0, 1000)
 
-    # The server's clock (pyconsul.clock.Clock)
+    # The server's clock (pyconsul.system.clock.Clock)
 
     def monotonic(self) -> float:
         return self._offset + self.world.now * self.rate

@@ -26,7 +26,6 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.clock import seeded_random
 from pyconsul.errors import PyconsulError
 from pyconsul.raft.config import AddNonVoter, AddVoter, Change, DemoteVoter, RaftConfig, RemoveServer
 from pyconsul.raft.core import Raft
@@ -52,6 +51,7 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
+from pyconsul.system.clock import seeded_random
 
 STORIES = sorted((Path(__file__).parent / "raft").glob("*.txt"))
 RECORD = os.environ.get("RECORD") == "1"

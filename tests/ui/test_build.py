@@ -1,4 +1,4 @@
-"""What is committed in pyconsul/ui/dist is what the sources in ui/ give."""
+"""What is committed in pyconsul/api/ui/dist is what the sources in ui/ give."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 SOURCES = ROOT / "ui"
-DIST = ROOT / "pyconsul" / "ui" / "dist"
+DIST = ROOT / "pyconsul" / "api" / "ui" / "dist"
 COMPRESSED = {".gz", ".br"}
 DEADLINE_S = 110
 
@@ -45,7 +45,7 @@ def test_the_built_page_is_up_to_date(workshop: Path, tmp_path: Path) -> None:
     built = run("node", "build.mjs", str(tmp_path / "dist"), folder=workshop)
     assert built.returncode == 0, built.stderr
     fresh, kept = files_below(tmp_path / "dist"), files_below(DIST)
-    assert sorted(fresh) == sorted(kept), "run `npm ci && npm run build` in ui/ and commit pyconsul/ui/dist"
+    assert sorted(fresh) == sorted(kept), "run `npm ci && npm run build` in ui/ and commit pyconsul/api/ui/dist"
     for name, content in fresh.items():
         # Compressed bytes depend on the version of zlib; what is in them does not.
         if Path(name).suffix not in COMPRESSED:
@@ -70,7 +70,7 @@ def test_all_of_the_page_goes_into_a_wheel() -> None:
 
 
 LOAD = """
-from pyconsul.ui.files import DIST, BuiltFiles
+from pyconsul.api.ui.files import DIST, BuiltFiles
 page = BuiltFiles("/ui/", "dc1").find("").body.decode()
 print(DIST)
 print("\\n".join(part.split('"')[0] for part in page.split('="/ui/')[1:]))
@@ -101,7 +101,7 @@ def test_an_installed_wheel_serves_the_page_without_node(tmp_path: Path) -> None
     )
     assert loaded.returncode == 0, loaded.stderr
     place, *names = loaded.stdout.split()
-    assert Path(place) == target / "pyconsul" / "ui" / "dist"
+    assert Path(place) == target / "pyconsul" / "api" / "ui" / "dist"
     assert files_below(Path(place)) == files_below(DIST)
     assert all((Path(place) / name).is_file() for name in names if name.startswith("assets/"))
     assert (Path(place) / "licenses.txt").stat().st_size > 1000

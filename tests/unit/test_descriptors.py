@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul import descriptors
 from pyconsul.storage.files import Files
+from pyconsul.system import descriptors
 
 
 @pytest.fixture

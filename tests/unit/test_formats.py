@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.formats import FORMAT, RELEASES, format_of
-from pyconsul.gossip_pool.server_tags import client_tags, parse_server, server_tags
+from pyconsul.server.tags import client_tags, parse_server, server_tags
 from pyconsul.version import VERSION
 
 

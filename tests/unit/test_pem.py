@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import pkcs12
 
 from pyconsul.errors import ConfigError
-from pyconsul.pem import trust, use_certificate
+from pyconsul.system.pem import trust, use_certificate
 from pyconsul_cli.certificates import Made, create_authority, create_certificate
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyconsul.net.loop import loop_factory
-from pyconsul.processes import running
+from pyconsul.system.processes import running
 
 LIMIT_S = 30.0
 

@@ -6,7 +6,7 @@ import logging
 import pytest
 
 from pyconsul.errors import StorageError
-from pyconsul.tasks import Tasks, errors_logged
+from pyconsul.system.tasks import Tasks, errors_logged
 
 
 async def test_all_have_ended_after_stop() -> None:

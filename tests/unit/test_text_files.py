@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.errors import ConfigError
-from pyconsul.text_files import read_data, read_text
+from pyconsul.system.text_files import read_data, read_text
 
 
 def test_a_text_and_its_bytes(tmp_path: Path) -> None:

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from pyconsul.system.time_slices import TURN_SECONDS, Turns
 from pyconsul.testing.clocks import SetClock
-from pyconsul.turns import TURN_SECONDS, Turns
 
 
 class Worker:

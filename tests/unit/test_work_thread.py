@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from pyconsul.work_thread import WorkThread
+from pyconsul.system.work_thread import WorkThread
 
 DEADLINE_S = 20
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 from pyconsul.agent.embedded import Server
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
 from pyconsul_cli.backups.places import Folder, chosen
 from pyconsul_cli.backups.plan import ours
 from pyconsul_cli.command import CommandError, Context, failing

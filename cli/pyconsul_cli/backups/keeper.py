@@ -9,9 +9,9 @@ from typing import Any
 
 from pyconsul.client.aio import LoopTransport
 from pyconsul.client.client import AsyncClient
+from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.times import format_time
-from pyconsul.http_client.errors import ClientError
-from pyconsul.records.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
+from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
 from pyconsul_cli.backups.places import Place, chosen
 from pyconsul_cli.backups.plan import OLD_AFTER, is_old, ours, taken_at, too_many, wait_s
 from pyconsul_cli.backups.taking import Taken, take

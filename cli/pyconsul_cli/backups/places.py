@@ -10,8 +10,8 @@ from functools import partial
 from typing import Any, BinaryIO, Protocol, TypeVar
 from urllib.parse import urlsplit
 
-from pyconsul.oserrors import go_error
 from pyconsul.storage.large_files import GentleWriter
+from pyconsul.system.oserrors import go_error
 from pyconsul_cli.backups.plan import ours
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.extras import how_to_install

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
+from pyconsul.client.http.client import Client
 from pyconsul.errors import DecodeError
-from pyconsul.http_client.client import Client
 from pyconsul_cli.backups.places import Place
 from pyconsul_cli.backups.plan import name_at
 from pyconsul_cli.command import CommandError, failing

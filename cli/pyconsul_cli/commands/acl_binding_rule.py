@@ -11,7 +11,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 LIST = "/v1/acl/binding-rules"
 PATH = "/v1/acl/binding-rule"

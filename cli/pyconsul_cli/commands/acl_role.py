@@ -25,7 +25,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 LIST = LISTS["role"]
 PATH = "/v1/acl/role"

@@ -8,11 +8,11 @@ import subprocess
 import time
 from contextlib import suppress
 
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.environment import resolve
+from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.environment import resolve
-from pyconsul.http_client.errors import ClientError
-from pyconsul.oserrors import errno_text
+from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.command import Command, CommandError, Context
 from pyconsul_cli.handlers import die_with_us
 from pyconsul_cli.own_program import own_program

@@ -41,7 +41,7 @@ def read(context: Context) -> int:
 
 
 def list_names(context: Context) -> int:
-    from pyconsul.codec.config_fields import ONLY_NAMES
+    from pyconsul.model.config_fields import ONLY_NAMES
 
     kind, expression = context.flags.string("kind"), context.flags.string("filter")
     if not kind:
@@ -81,10 +81,10 @@ def _cas(context: Context) -> list[tuple[str, str]]:
 def _entry(context: Context, file: str) -> tuple[dict[str, Any], str]:
     """The entry in a file of HCL or JSON, or on the standard input, and its kind and name. Raises CommandError."""
     from pyconsul.api.mesh.config_kinds import decode
-    from pyconsul.codec.config_fields import ONLY_NAMES
     from pyconsul.codec.hcl import mend_comments, parse_hcl
     from pyconsul.codec.json_text import parse_json, the_object
     from pyconsul.config.schema import plain
+    from pyconsul.model.config_fields import ONLY_NAMES
 
     text = read_text(
         context, file if file == "-" else f"@{file}", "Failed to load data: Failed to read file", mend_comments

@@ -5,15 +5,15 @@ from __future__ import annotations
 import os
 import time
 
+from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
-from pyconsul.http_client.errors import ClientError
 from pyconsul_cli.command import Command, CommandError, Context, to_bytes
 from pyconsul_cli.output import to_json
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 SECOND_NS = 1_000_000_000
 DURATION_MIN_NS = 10 * SECOND_NS

@@ -10,9 +10,9 @@ from pyconsul_cli.commands.kv_get import read_keys
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from pyconsul.client.http.client import Client
     from pyconsul.docker.damage import Change, Damage
     from pyconsul.docker.look import Look
-    from pyconsul.http_client.client import Client
 
 DAMAGED = 2
 SECOND_NS = 1_000_000_000

@@ -17,7 +17,7 @@ def run(context: Context) -> int:
     from pyconsul.errors import PyconsulError
 
     with needing_extra():
-        from pyconsul.docker_network.helper import Helper, Options
+        from pyconsul_cli.docker_network.helper import Helper, Options
 
     context.no_arguments()
     if os.geteuid() != 0:

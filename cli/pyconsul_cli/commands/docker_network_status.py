@@ -11,15 +11,15 @@ from pyconsul_cli.extras import needing_extra
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.client import Client
-    from pyconsul.overlay.view import View
+    from pyconsul.client.http.client import Client
+    from pyconsul_cli.docker_network.overlay.view import View
 
 PROBLEMS = 2
 SOCKETS = tuple(flag for flag in FLAGS if flag.name in ("engine", "socket"))
 
 
 def status(context: Context) -> int:
-    from pyconsul.overlay.health import find_problems
+    from pyconsul_cli.docker_network.overlay.health import find_problems
 
     context.no_arguments()
     view = _read(context.client())
@@ -45,7 +45,7 @@ def _problems_here(context: Context) -> list[str]:
     import socket
     from pathlib import Path
 
-    from pyconsul.docker_network.installation import DAEMON, SERVICE, names_are_asked_for
+    from pyconsul_cli.docker_network.installation import DAEMON, SERVICE, names_are_asked_for
 
     problems = []
     with socket.socket(socket.AF_UNIX) as plugin:
@@ -67,10 +67,10 @@ def _problems_with_names(context: Context) -> list[str]:
     import asyncio
 
     from pyconsul.errors import PyconsulError
-    from pyconsul.overlay.keeper import EngineAwayError
+    from pyconsul_cli.docker_network.overlay.keeper import EngineAwayError
 
     with needing_extra():
-        from pyconsul.docker_network.trials import find_problems_with_names, look_at_places
+        from pyconsul_cli.docker_network.trials import find_problems_with_names, look_at_places
     try:
         return find_problems_with_names(*asyncio.run(look_at_places(context.flags.string("engine"))))
     except EngineAwayError:
@@ -82,7 +82,7 @@ def _problems_with_names(context: Context) -> list[str]:
 def forget(context: Context) -> int:
     from msgspec import json
 
-    from pyconsul.overlay.changes import Refused, forget_host
+    from pyconsul_cli.docker_network.overlay.changes import Refused, forget_host
 
     if len(context.args) != 1:
         raise CommandError("This command takes one argument: the name of a host", with_help=True)
@@ -103,7 +103,7 @@ def forget(context: Context) -> int:
 def _read(client: Client) -> View:
     from pyconsul.docker.look import decode_entries
     from pyconsul.errors import DecodeError
-    from pyconsul.overlay.view import PREFIX, View
+    from pyconsul_cli.docker_network.overlay.view import PREFIX, View
 
     answer = read_keys(client, PREFIX, [("recurse", "")])
     try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.http_client.errors import ClientError, StatusError
+from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul_cli.command import Command, CommandError, Context, to_bytes
 
 TYPE_CHECKING = False
@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from typing import Any
 
-    from pyconsul.http_client.client import Client
-    from pyconsul.http_client.settings import Settings
+    from pyconsul.client.http.client import Client
+    from pyconsul.client.http.settings import Settings
     from pyconsul_cli.checkup import Datacenters, Seen
 
 OPEN = 2
@@ -144,9 +144,9 @@ def _port(configured: object, default: int) -> int:
 
 
 def _client(address: str, scheme: str, port: int, token: str = "") -> Client:
+    from pyconsul.client.http.client import Client
+    from pyconsul.client.http.settings import Settings
     from pyconsul.codec.host_port import join_host_port
-    from pyconsul.http_client.client import Client
-    from pyconsul.http_client.settings import Settings
 
     client = Client(Settings(f"{scheme}://{join_host_port(address, port)}", token))
     client.settings.verify = False
@@ -191,8 +191,8 @@ def _end_of_certificate(address: str, port: int, first: bytes = b"") -> datetime
 
     from cryptography import x509
 
-    from pyconsul.http_client.dial import connect_tcp
-    from pyconsul.http_client.errors import Failure
+    from pyconsul.client.http.dial import connect_tcp
+    from pyconsul.client.http.errors import Failure
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

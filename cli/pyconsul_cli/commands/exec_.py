@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 
+from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, Flag
-from pyconsul.http_client.errors import ClientError
 from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.event import FILTER_FLAGS, read_filters
 from pyconsul_cli.output import to_json
@@ -13,7 +13,7 @@ from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 SECOND_NS = 1_000_000_000
 SESSION_TTL_S = 15

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.go_flags import BOOL, Flag
-from pyconsul.http_client.errors import ClientError
 from pyconsul_cli.command import Command, CommandError, Context
 
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Any
 
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 RELAY_MAX = 5
 PATH = "/v1/operator/keyring"

@@ -8,7 +8,7 @@ from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 
 def run(context: Context) -> int:

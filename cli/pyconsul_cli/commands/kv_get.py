@@ -12,7 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from pyconsul.http_client.client import Answer, Client, Query
+    from pyconsul.client.http.client import Answer, Client, Query
 
 LABEL_WIDTH = 17
 EXACT = "To keep its exact bytes:\n    pyconsul kv get -base64 {} | base64 -d > FILE"

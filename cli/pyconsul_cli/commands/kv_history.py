@@ -5,8 +5,8 @@ from __future__ import annotations
 from base64 import b64decode
 from contextlib import contextmanager
 
+from pyconsul.client.http.errors import StatusError
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
-from pyconsul.http_client.errors import StatusError
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.kv_get import one_key_argument
 from pyconsul_cli.terminal import is_binary, one_line, visible

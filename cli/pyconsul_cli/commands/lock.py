@@ -9,12 +9,12 @@ import subprocess
 import threading
 
 from pyconsul.client.blocking import Lock
+from pyconsul.client.http.errors import ClientError
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError
 from pyconsul.client.requests import Requests
 from pyconsul.client.threads import ThreadTransport
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
-from pyconsul.http_client.errors import ClientError
-from pyconsul.oserrors import ending
+from pyconsul.system.oserrors import ending
 from pyconsul_cli.command import Command, CommandError, Context, failing
 from pyconsul_cli.handlers import StartError, children, die_with_us, end, start
 from pyconsul_cli.signals import on_end_signals

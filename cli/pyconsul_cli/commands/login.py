@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import PAIRS, STRING, Flag
-from pyconsul.oserrors import go_error
-from pyconsul.text_files import read_text
+from pyconsul.system.oserrors import go_error
+from pyconsul.system.text_files import read_text
 from pyconsul_cli.acl_flags import json_body
 from pyconsul_cli.command import Command, CommandError, Context, failing
 

@@ -7,7 +7,7 @@ from pyconsul_cli.command import Command, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 NODE_CHECK = "_node_maintenance"
 SERVICE_CHECK = "_service_maintenance:"

@@ -7,7 +7,7 @@ from pyconsul_cli.command import CLIENT_FLAGS, Command, CommandError, Context, f
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.http_client.settings import Settings
+    from pyconsul.client.http.settings import Settings
 
 REMOTE = tuple(flag for flag in CLIENT_FLAGS if flag.name != "http-addr")
 
@@ -48,7 +48,7 @@ def run(context: Context) -> int:
 
 def _remote(context: Context, address: str) -> Settings:
     """The variables CONSUL_… are about the agent here only."""
-    from pyconsul.http_client.environment import resolve
+    from pyconsul.client.http.environment import resolve
 
     texts = {flag.name: context.flags.string(f"remote-{flag.name}") for flag in REMOTE}
     with failing(f"Error in the settings for {address}"):

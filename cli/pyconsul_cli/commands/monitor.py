@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http.errors import RequestError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul.http_client.errors import RequestError
 from pyconsul_cli.command import Command, CommandError, Context, failing
 from pyconsul_cli.signals import on_end_signals
 

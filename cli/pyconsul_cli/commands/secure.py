@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from typing import Any
 
+    from pyconsul.client.http.client import Client
     from pyconsul.codec.go_flags import ParsedFlags
-    from pyconsul.http_client.client import Client
     from pyconsul_cli.secured import Cluster, Datacenter, SecuredFolder
 
 NAME_MAX = 63
@@ -166,7 +166,7 @@ def _renew(context: Context, folder: SecuredFolder) -> int:
 def _rotate(context: Context, folder: SecuredFolder) -> int:
     from contextlib import ExitStack
 
-    from pyconsul.http_client.errors import ClientError
+    from pyconsul.client.http.errors import ClientError
     from pyconsul_cli.commands.keygen import new_key
     from pyconsul_cli.commands.keyring import replace_keys
     from pyconsul_cli.secured_files import GOSSIP_KEY
@@ -204,9 +204,9 @@ def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> li
 
 def _agent(context: Context, folder: SecuredFolder, part: Datacenter | None = None) -> Client:
     """The first server that answers, by default of the primary datacenter. Raises CommandError."""
-    from pyconsul.http_client.client import Client
-    from pyconsul.http_client.environment import resolve
-    from pyconsul.http_client.errors import ClientError
+    from pyconsul.client.http.client import Client
+    from pyconsul.client.http.environment import resolve
+    from pyconsul.client.http.errors import ClientError
 
     errors = []
     for host in part.hosts if part is not None else folder.cluster.hosts:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
-from pyconsul.oserrors import go_error
+from pyconsul.system.oserrors import go_error
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
 from pyconsul_cli.progress import Progress
 
@@ -11,7 +11,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import BinaryIO
 
-    from pyconsul.http_client.client import Answer, Client
+    from pyconsul.client.http.client import Answer, Client
 
 PATH = "/v1/snapshot"
 KVDEPTH = 2
@@ -47,7 +47,7 @@ def download(client: Client, file: BinaryIO, progress: Progress) -> None:
 
 def upload(client: Client, file: BinaryIO, progress: Progress) -> Answer:
     """Returns when all servers have the new state. Raises ClientError."""
-    from pyconsul.http_client.http1 import FileBody
+    from pyconsul.client.http.http1 import FileBody
     from pyconsul_cli.progress import shown_size
 
     def told(sent: int) -> None:

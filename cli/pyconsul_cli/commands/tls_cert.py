@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
-from pyconsul.oserrors import go_error
+from pyconsul.system.oserrors import go_error
 from pyconsul_cli.command import Command, CommandError, Context
 from pyconsul_cli.commands.tls_ca import REPEAT
 

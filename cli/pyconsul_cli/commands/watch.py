@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import time
 
+from pyconsul.client.http.errors import ClientError, SettingsError
+from pyconsul.client.http.watch import NO_NEWS, Watch
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_bool
-from pyconsul.http_client.errors import ClientError, SettingsError
-from pyconsul.http_client.watch import NO_NEWS, Watch
-from pyconsul.oserrors import ending
+from pyconsul.system.oserrors import ending
 from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
 from pyconsul_cli.handlers import StartError, children, end, start
 from pyconsul_cli.output import to_json
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from types import FrameType
     from typing import Any
 
-    from pyconsul.http_client.client import Client
+    from pyconsul.client.http.client import Client
 
 SECOND_NS = 1_000_000_000
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import StatusError
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.consul_rpc.unserved import KINDS, unserved
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.errors import StatusError
+from pyconsul.rpc.consul.unserved import KINDS, unserved
 from pyconsul.version import BUILD_MARK
 from pyconsul_cli.command import CommandError
 

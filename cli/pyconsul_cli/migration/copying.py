@@ -6,7 +6,7 @@ import asyncio
 import time
 from typing import Literal, NamedTuple
 
-from pyconsul.http_client.errors import ClientError, RequestError, StatusError
+from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul_cli.migration.compare import Changes, Pair, batches, difference, written_by_others
 from pyconsul_cli.migration.side import Content, Side, mark_value
 from pyconsul_cli.progress import Progress

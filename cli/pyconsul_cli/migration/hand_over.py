@@ -19,11 +19,11 @@ from collections.abc import Callable, Sequence
 from copy import copy
 from typing import Any, BinaryIO
 
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.settings import Settings
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.errors import ClientError
-from pyconsul.http_client.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.migration.beforehand import LEFT, Cluster, demand, look, what_would_stop

@@ -7,7 +7,7 @@ import threading
 import time
 from select import select
 
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.migration.copying import Copying, Plan
 from pyconsul_cli.migration.side import Side

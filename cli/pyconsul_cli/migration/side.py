@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 
 from pyconsul.client.aio import LoopTransport
+from pyconsul.client.http.errors import AnswerError, ClientError
+from pyconsul.client.http.settings import Settings
 from pyconsul.client.requests import Requests, encode, objects
-from pyconsul.http_client.errors import AnswerError, ClientError
-from pyconsul.http_client.settings import Settings
 from pyconsul_cli.migration.compare import MARK, TRANSACTION_BYTES_MAX, Changes, Pair, lasting
 
 ANSWER_S = 300.0

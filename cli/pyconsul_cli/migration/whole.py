@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import time
 
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.migration.compare import difference

@@ -9,7 +9,7 @@ from pyconsul.acl.hashes import policy_hash, role_hash, token_hash
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.times import format_time
 from pyconsul.config.runtime_config import AclConfig
-from pyconsul.records.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
+from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
 from pyconsul.state.acl import AclTables
 from pyconsul.state.table import Table
 

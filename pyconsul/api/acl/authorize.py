@@ -15,7 +15,7 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader, a_list
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import Response, json_response
+from pyconsul.net.http.response import Response, json_response
 
 QUESTIONS_MAX = 64
 

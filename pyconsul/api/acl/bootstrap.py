@@ -9,15 +9,15 @@ from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.clock import random_uuid
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.fields import TEXT, Field, Reader
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError
-from pyconsul.http.response import Response, json_response
-from pyconsul.records.acl import Token
-from pyconsul.records.replication import ReplicationStatus
+from pyconsul.model.acl import Token
+from pyconsul.model.replication import ReplicationStatus
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
+from pyconsul.system.clock import random_uuid
 
 _NEVER_NS = -62135596800 * SECOND
 _NOTHING = ReplicationStatus("", "", 0, 0, 0, 0, 0, "")

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyconsul.api.acl.shared import refused
 from pyconsul.codec.quote import quote
-from pyconsul.records.acl import NodeIdentity, ServiceIdentity
+from pyconsul.model.acl import NodeIdentity, ServiceIdentity
 from pyconsul.state.table import Table
 
 _name = re.compile(r"[a-z0-9]([a-z0-9_-]{0,254}[a-z0-9])?")

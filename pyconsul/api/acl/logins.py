@@ -28,16 +28,16 @@ from pyconsul.api.acl.shared import (
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route, needs
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.clock import random_uuid
 from pyconsul.codec import json
-from pyconsul.codec.acl_fields import AUTH_METHOD, BINDING_RULE, LOGIN
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import Answer, Response, json_response
-from pyconsul.records.acl import AuthMethod, BindingRule, Token
+from pyconsul.model.acl import AuthMethod, BindingRule, Token
+from pyconsul.model.acl_fields import AUTH_METHOD, BINDING_RULE, LOGIN
+from pyconsul.net.http.response import Answer, Response, json_response
 from pyconsul.server.issuers import check_issuer
 from pyconsul.server.logins import identify
 from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, TOKENS, AclTables
+from pyconsul.system.clock import random_uuid
 
 _method_name = re.compile(r"[A-Za-z0-9_-]{1,128}")
 

@@ -27,15 +27,15 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, needs
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.api.warning_head import warning_head
-from pyconsul.clock import random_uuid
-from pyconsul.codec.acl_fields import POLICY
 from pyconsul.codec.percent import unescape
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError
-from pyconsul.http.response import Response, json_response
-from pyconsul.records.acl import Policy, Rule
+from pyconsul.model.acl import Policy, Rule
+from pyconsul.model.acl_fields import POLICY
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.acl import POLICIES, AclTables
+from pyconsul.system.clock import random_uuid
 
 _name = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)?")
 LONG_RULES = 16_384

@@ -22,13 +22,13 @@ from pyconsul.api.acl.shared import (
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route, needs
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.clock import random_uuid
-from pyconsul.codec.acl_fields import ROLE
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
-from pyconsul.http.response import Response, json_response
-from pyconsul.records.acl import Role
+from pyconsul.model.acl import Role
+from pyconsul.model.acl_fields import ROLE
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.acl import ROLES, AclTables
+from pyconsul.system.clock import random_uuid
 
 _name = re.compile(r"[A-Za-z0-9_-]{1,256}")
 

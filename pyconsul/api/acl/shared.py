@@ -18,11 +18,11 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import Field, Reader
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import AclDelete, AclSet
-from pyconsul.http.response import JSON_HEAD, Answer, Response, json_bytes, text_response
-from pyconsul.records.acl import AclRecord
+from pyconsul.model.acl import AclRecord
+from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_bytes, text_response
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.acl import AclTables
+from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.state.store import Store
 
 T = TypeVar("T", bound=AclRecord)

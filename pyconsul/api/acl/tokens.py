@@ -27,14 +27,14 @@ from pyconsul.api.call import Call
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, needs
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.clock import random_uuid
-from pyconsul.codec.acl_fields import TOKEN
 from pyconsul.codec.duration import MINUTE, format_duration
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
-from pyconsul.http.response import Answer, json_response
-from pyconsul.records.acl import Token
+from pyconsul.model.acl import Token
+from pyconsul.model.acl_fields import TOKEN
+from pyconsul.net.http.response import Answer, json_response
 from pyconsul.state.acl import TOKENS, AclTables
+from pyconsul.system.clock import random_uuid
 
 CLONE = "/clone"
 

@@ -19,13 +19,13 @@ from pyconsul.api.sight import Sight
 from pyconsul.codec.fields import TEXT, Field, Reader, a_map
 from pyconsul.codec.filters import Filters, Test
 from pyconsul.codec.numbers import parse_bool
-from pyconsul.codec.record_fields import AGENT_CHECK, CHECK
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import EMPTY, Response, json_response
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules
 from pyconsul.local.state import UNKNOWN_CHECK, UNKNOWN_SERVICE, valid_status
-from pyconsul.records.catalog import CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check
+from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check
+from pyconsul.model.record_fields import AGENT_CHECK, CHECK
+from pyconsul.net.http.response import EMPTY, Response, json_response
 from pyconsul.state.catalog import Catalog
 
 T = TypeVar("T")

@@ -14,11 +14,11 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Local, Route, needs
 from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.codec.check_definition import NO_DEFINITION
 from pyconsul.codec.fields import as_dict
-from pyconsul.http.response import Response, json_response, reason_head
 from pyconsul.local.definitions import LocalCheck
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
+from pyconsul.model.check_definition import NO_DEFINITION
+from pyconsul.net.http.response import Response, json_response, reason_head
 
 PLAIN_HEAD = b"Content-Type: text/plain\r\n"
 MAINTENANCE = "maintenance"

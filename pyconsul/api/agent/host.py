@@ -12,7 +12,7 @@ from typing import Any
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Local, Route
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.http.response import Response, json_response
+from pyconsul.net.http.response import Response, json_response
 
 KIBIBYTE = 1024
 NANOSECONDS = 1_000_000_000

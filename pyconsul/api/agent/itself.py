@@ -10,9 +10,9 @@ from pyconsul.api.sight import Sight
 from pyconsul.api.warning_head import warning_head
 from pyconsul.codec.fields import shower, shown
 from pyconsul.codec.filters import Filters
-from pyconsul.codec.record_fields import MEMBER
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.http.response import EMPTY, Response, json_response
+from pyconsul.model.record_fields import MEMBER
+from pyconsul.net.http.response import EMPTY, Response, json_response
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 show_member = shower("Member", MEMBER)

@@ -9,7 +9,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Local, Route
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
-from pyconsul.http.response import JSON_HEAD, Response, StreamedResponse, json_response, reason_head
+from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse, json_response, reason_head
 from pyconsul.telemetry.formats import as_objects, as_prometheus
 from pyconsul.telemetry.metrics import Metrics
 

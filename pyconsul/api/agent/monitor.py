@@ -9,9 +9,9 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Local, Route
 from pyconsul.api.schemas import TEXT
 from pyconsul.errors import CallerError
-from pyconsul.http.response import StreamedResponse
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.logs.log_lines import parse_level
+from pyconsul.net.http.response import StreamedResponse
 
 DEFAULT_LEVEL = "INFO"
 

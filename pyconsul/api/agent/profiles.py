@@ -20,7 +20,7 @@ from pyconsul.api.endpoint import Local, Route, SlowHandler
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.pprof import Frame, Stack, encode_profile
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import Response
+from pyconsul.net.http.response import Response
 
 BETWEEN_SAMPLES_SECONDS = 0.01
 SWITCH_SECONDS, USUAL_SWITCH_SECONDS = 0.00001, sys.getswitchinterval()

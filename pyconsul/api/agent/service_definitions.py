@@ -12,12 +12,12 @@ from pyconsul.api.agent.sidecar import sidecar_fields
 from pyconsul.api.catalog.as_json import WEIGHT_MAX, service_of
 from pyconsul.api.catalog.service_kinds import kind_errors, sidecar_of
 from pyconsul.codec.fields import a_map
-from pyconsul.codec.record_fields import NO_PROXY
 from pyconsul.errors import CallerError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import EMPTY_CHECK, INVALID_CHECK, CheckDefinition, check_rules
 from pyconsul.local.state import valid_status
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
+from pyconsul.model.record_fields import NO_PROXY
 from pyconsul.state.metadata import service_meta_error
 
 NO_ADDRESS = ("0.0.0.0", "::", "[::]")

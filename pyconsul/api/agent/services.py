@@ -27,12 +27,12 @@ from pyconsul.api.sight import Sight
 from pyconsul.api.waiting import Wait, Wake, Watched, wait_seconds
 from pyconsul.codec.fields import a_map, as_dict
 from pyconsul.codec.filters import Filters
-from pyconsul.codec.record_fields import SERVICE, read_service
 from pyconsul.errors import CallerError
-from pyconsul.http.response import EMPTY, Answer, Response, json_response, text_response
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import UNKNOWN_SERVICE
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
+from pyconsul.model.record_fields import SERVICE, read_service
+from pyconsul.net.http.response import EMPTY, Answer, Response, json_response, text_response
 
 SHOWN = (
     "Kind", "ID", "Service", "Tags", "Meta", "Port", "Address", "SocketPath", "TaggedAddresses", "Weights",

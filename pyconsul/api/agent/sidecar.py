@@ -11,10 +11,10 @@ from typing import Any
 from pyconsul.api.catalog.service_kinds import LOCALHOST
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.codec.record_fields import NO_PROXY
 from pyconsul.errors import CallerError
 from pyconsul.local.state import SIDECAR_SUFFIX
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
+from pyconsul.model.record_fields import NO_PROXY
 from pyconsul.state.catalog import CONNECT_PROXY
 
 PORTS = range(21000, 21256)

@@ -9,7 +9,7 @@ from pyconsul.api.endpoint import Local, Route
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import Response, text_response
+from pyconsul.net.http.response import Response, text_response
 
 NAMES = {
     name: name for name in ("default", "agent", "agent_recovery", "replication", "config_file_service_registration")

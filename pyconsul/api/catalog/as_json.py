@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 
 from pyconsul.codec.fields import shower
-from pyconsul.codec.record_fields import CHECK, INSTANCE, NODE, SERVICE
-from pyconsul.records.catalog import CRITICAL, Check, Health, Node, Service
+from pyconsul.model.catalog import CRITICAL, Check, Health, Node, Service
+from pyconsul.model.record_fields import CHECK, INSTANCE, NODE, SERVICE
 
 WEIGHT_MAX = 65535
 

@@ -18,8 +18,8 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import NUMBER, NUMBERS, Field, Reader, nested, properties
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.errors import CallerError
-from pyconsul.http.response import EMPTY, JSON_HEAD, Response, json_response
-from pyconsul.records.catalog import Coordinate
+from pyconsul.model.catalog import Coordinate
+from pyconsul.net.http.response import EMPTY, JSON_HEAD, Response, json_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.store import Store
 

@@ -23,10 +23,10 @@ from pyconsul.api.schemas import list_of, ref
 from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
-from pyconsul.codec.record_fields import CHECK, HEALTH
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.records.catalog import PASSING, Check, Health, Service
-from pyconsul.records.config_entry import INGRESS
+from pyconsul.model.catalog import PASSING, Check, Health, Service
+from pyconsul.model.config_entry import INGRESS
+from pyconsul.model.record_fields import CHECK, HEALTH
 from pyconsul.state.store import Store
 
 

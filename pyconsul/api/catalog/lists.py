@@ -31,10 +31,10 @@ from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec import json
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.filters import Filters
-from pyconsul.codec.record_fields import INSTANCE, NODE, SERVICE
-from pyconsul.records.catalog import Instance, Node, Service
+from pyconsul.model.catalog import Instance, Node, Service
+from pyconsul.model.record_fields import INSTANCE, NODE, SERVICE
 from pyconsul.state.store import Store
-from pyconsul.turns import PART_ROWS
+from pyconsul.system.time_slices import PART_ROWS
 
 NO_SERVICES: dict[str, Any] = {}
 NO_NODE = b'{"Node":null,"Services":null}'

@@ -24,30 +24,30 @@ from pyconsul.api.schemas import ANY_OBJECT, TEXT, list_of, ref
 from pyconsul.api.sight import SeenStore, Sight, without_token
 from pyconsul.api.steps import Steps, answer_around, answer_in_steps, listed, search, shown
 from pyconsul.api.waiting import Wake, Watched
-from pyconsul.clock import random_uuid
 from pyconsul.codec import json
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.go_numbers import parse_bool, parse_int
-from pyconsul.codec.query_fields import PREPARED_QUERY
-from pyconsul.codec.record_fields import HEALTH
 from pyconsul.codec.utf8 import to_text
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.fsm.commands import PreparedQueryDelete, PreparedQuerySet
-from pyconsul.http.response import JSON_HEAD, Answer, Response, json_response, text_response
-from pyconsul.records.catalog import Health
-from pyconsul.records.prepared_query import HIDDEN, PreparedQuery
+from pyconsul.model.catalog import Health
+from pyconsul.model.prepared_query import HIDDEN, PreparedQuery
+from pyconsul.model.query_fields import PREPARED_QUERY
+from pyconsul.model.record_fields import HEALTH
+from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response, text_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.server.tokens import judged
 from pyconsul.state.execution import Asker, candidates, fitting, in_order
+from pyconsul.state.fsm.commands import PreparedQueryDelete, PreparedQuerySet
 from pyconsul.state.metadata import wanted_meta_error
 from pyconsul.state.prepared_queries import PREPARED_QUERIES
 from pyconsul.state.store import Store
 from pyconsul.state.templates import rendered
+from pyconsul.system.clock import random_uuid
+from pyconsul.system.time_slices import PART_ROWS
 from pyconsul.telemetry.names import PREPARED_QUERY_EXECUTE, PREPARED_QUERY_EXPLAIN
-from pyconsul.turns import PART_ROWS
 
 NOT_FOUND = "Query not found"
 NO_UUID = "failed prepared query lookup: index error: UUID must be 36 characters"

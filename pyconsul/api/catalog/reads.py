@@ -18,8 +18,8 @@ from pyconsul.api.sight import SeenStore
 from pyconsul.api.steps import Steps, answer_in_steps, search, shown
 from pyconsul.api.waiting import Wake, Watched
 from pyconsul.errors import CallerError
-from pyconsul.http.response import Answer, Response, json_bytes
-from pyconsul.records.catalog import Node, Service
+from pyconsul.model.catalog import Node, Service
+from pyconsul.net.http.response import Answer, Response, json_bytes
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.distance import nearest_first
 from pyconsul.state.kept import SHARE_MAX

@@ -23,12 +23,12 @@ from pyconsul.api.keys.txn_limits import excess
 from pyconsul.api.schemas import DONE
 from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
-from pyconsul.codec.record_fields import CHECK, INDEXES, NAMESPACE, NODE, SERVICE
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.fsm.commands import Command, Deregister, Register
-from pyconsul.http.response import TRUE, Response
-from pyconsul.records.catalog import Check
-from pyconsul.records.txn import NodeOp
+from pyconsul.model.catalog import Check
+from pyconsul.model.record_fields import CHECK, INDEXES, NAMESPACE, NODE, SERVICE
+from pyconsul.model.txn import NodeOp
+from pyconsul.net.http.response import TRUE, Response
+from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.txn import node_error, service_error
 
 WRITE_REQUEST = Field("WriteRequest", "", ANY)

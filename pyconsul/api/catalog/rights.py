@@ -8,9 +8,9 @@ import msgspec
 
 from pyconsul.acl.resolver import PERMISSION_DENIED, Resolved
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import Deregister, Register
-from pyconsul.records.catalog import Check, Node
+from pyconsul.model.catalog import Check, Node
 from pyconsul.state.catalog import Catalog, same
+from pyconsul.state.fsm.commands import Deregister, Register
 
 Needed = tuple[str, str | bytes]
 """A right, and the name of the resource."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.codec.quote import quote
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
 from pyconsul.state.catalog import CONNECT_PROXY
 
 GATEWAYS = {"mesh-gateway": True, "terminating-gateway": True, "ingress-gateway": False, "api-gateway": False}

@@ -22,13 +22,13 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import Field, Schema, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.codec.filters import Filters
-from pyconsul.codec.record_fields import CHECK, HEALTH, NODE, SERVICE
-from pyconsul.http.response import Response, text_response
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Check, Health, Node, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check, Health, Node, Service
+from pyconsul.model.record_fields import CHECK, HEALTH, NODE, SERVICE
+from pyconsul.net.http.response import Response, text_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.catalog import CONNECT_PROXY, Catalog
 from pyconsul.state.store import Store
-from pyconsul.turns import part_by_part
+from pyconsul.system.time_slices import part_by_part
 
 LIST = list_of(ANY_OBJECT)
 SHOWN_OF_NODES = ("ID", "Node", "Address", "TaggedAddresses", "Meta")

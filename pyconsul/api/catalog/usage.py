@@ -14,11 +14,11 @@ from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.steps import Steps, answer_in_steps
 from pyconsul.codec import json
-from pyconsul.http.response import Response, json_response
-from pyconsul.records.catalog import CONSUL_SERVICE, Service
+from pyconsul.model.catalog import CONSUL_SERVICE, Service
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
-from pyconsul.turns import part_by_part
+from pyconsul.system.time_slices import part_by_part
 
 NATIVE = "connect-native"
 

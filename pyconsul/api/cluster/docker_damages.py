@@ -14,7 +14,7 @@ from pyconsul.api.endpoint import PageRead, Route
 from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec.duration import SECOND
-from pyconsul.http.response import Response, json_response
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ from pyconsul.codec.fields import DURATION, FLAG, TEXT, UNSIGNED, Field, Reader
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError, DecodeError
-from pyconsul.fsm.commands import AutopilotConfigSet
-from pyconsul.http.response import Response, json_response
-from pyconsul.records.autopilot import DEFAULTS, AutopilotServer
+from pyconsul.model.autopilot import DEFAULTS, AutopilotServer
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
+from pyconsul.state.fsm.commands import AutopilotConfigSet
 
 NEITHER = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove"
 BOTH = "Must specify only one of ?id or ?address"

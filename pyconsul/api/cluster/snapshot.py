@@ -12,7 +12,7 @@ from pyconsul.api.endpoint import STREAM, Read, Route, Write
 from pyconsul.api.reading import read_head
 from pyconsul.api.warning_head import warning_head
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.http.response import Response, StreamedResponse
+from pyconsul.net.http.response import Response, StreamedResponse
 
 if TYPE_CHECKING:
     from pyconsul.server.archives import Archives

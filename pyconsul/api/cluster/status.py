@@ -9,7 +9,7 @@ from pyconsul.api.params import age_allowed, cached_as, consistency
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, TEXTS
 from pyconsul.codec import json
 from pyconsul.errors import CallerError
-from pyconsul.http.response import Response, json_bytes, json_response, text_response
+from pyconsul.net.http.response import Response, json_bytes, json_response, text_response
 from pyconsul.server.leaderless import Leaderless
 
 

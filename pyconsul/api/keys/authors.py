@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.api.call import Call
-from pyconsul.records.history import Author
+from pyconsul.model.history import Author
 
 BY_KEY, BY_TXN, BY_SESSION, BY_UNDO = "kv", "txn", "session", "undo"
 """The ways to change a key."""

@@ -20,20 +20,20 @@ from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.api.warning_head import unlogged_head
 from pyconsul.codec import json
-from pyconsul.codec.json import encode_entries
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import format_time
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.fsm.commands import HistoryForget, KVOp, Txn
-from pyconsul.http.large_answers import in_parts
-from pyconsul.http.response import JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
-from pyconsul.records.history import Author
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.history import Author
+from pyconsul.model.kv import KVEntry
+from pyconsul.model.kv_json import encode_entries
+from pyconsul.net.http.large_answers import in_parts
+from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
+from pyconsul.state.fsm.commands import HistoryForget, KVOp, Txn
 from pyconsul.state.past import TOO_LARGE, Known, NotKeptError, Past, Place, Restored, Shown, Undo, behind
-from pyconsul.work_thread import WorkThread
+from pyconsul.system.work_thread import WorkThread
 
 T = TypeVar("T")
 

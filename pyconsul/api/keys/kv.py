@@ -18,23 +18,15 @@ from pyconsul.api.reading import answer_read, read_head
 from pyconsul.api.schemas import DONE, TEXTS, list_of, ref
 from pyconsul.api.sight import Sight, filtered_head
 from pyconsul.api.waiting import Wake, Watched
-from pyconsul.codec.json import encode, encode_entries, encode_keys, shown_kv
+from pyconsul.codec.json import encode, encode_keys
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.fsm.commands import Command, KVCas, KVDelete, KVDeleteCas, KVDeleteTree, KVLock, KVSet, KVUnlock
-from pyconsul.http.large_answers import in_parts
-from pyconsul.http.response import (
-    FALSE,
-    JSON_HEAD,
-    RAW_HEAD,
-    TRUE,
-    Answer,
-    Deferred,
-    Response,
-    StreamedResponse,
-)
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul.model.kv_json import encode_entries, shown_kv
+from pyconsul.net.http.large_answers import in_parts
+from pyconsul.net.http.response import FALSE, JSON_HEAD, RAW_HEAD, TRUE, Answer, Deferred, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
+from pyconsul.state.fsm.commands import Command, KVCas, KVDelete, KVDeleteCas, KVDeleteTree, KVLock, KVSet, KVUnlock
 from pyconsul.state.kv import cut_names
 from pyconsul.state.store import Store
 

@@ -15,17 +15,17 @@ from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import DONE, TEXT, list_of, ref
 from pyconsul.api.steps import answer_in_steps, listed
 from pyconsul.api.waiting import Wake, Watched, in_task
-from pyconsul.clock import random_uuid
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.fields import Reader, shower
-from pyconsul.codec.record_fields import INDEXES, SESSION
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.fsm.commands import SessionCreate, SessionDestroy
-from pyconsul.http.response import TRUE, Answer, Response, json_response, text_response
-from pyconsul.records.catalog import SERF_CHECK_ID
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import SERF_CHECK_ID
+from pyconsul.model.record_fields import INDEXES, SESSION
+from pyconsul.model.session import Session
+from pyconsul.net.http.response import TRUE, Answer, Response, json_response, text_response
 from pyconsul.server.backend import ReadMeta
+from pyconsul.state.fsm.commands import SessionCreate, SessionDestroy
 from pyconsul.state.store import Store
+from pyconsul.system.clock import random_uuid
 from pyconsul.telemetry.names import SESSION_RENEW
 
 LOCK_DELAY_DEFAULT_NS = 15 * SECOND

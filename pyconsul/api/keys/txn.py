@@ -29,14 +29,15 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import BYTES, UNSIGNED, Field, Kind, Reader, a_list, nested, shower
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.go_numbers import UINT64_MAX
-from pyconsul.codec.record_fields import CHECK, NAMESPACE, NODE, PARTITION, SERVICE
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
-from pyconsul.http.large_answers import in_parts
-from pyconsul.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
-from pyconsul.records.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
+from pyconsul.model.kv_json import shown_kv
+from pyconsul.model.record_fields import CHECK, NAMESPACE, NODE, PARTITION, SERVICE
+from pyconsul.model.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
+from pyconsul.net.http.large_answers import in_parts
+from pyconsul.net.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
+from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
 from pyconsul.state.txn import is_plain, is_read, precheck
 from pyconsul.telemetry.names import TXN_READ
 
@@ -197,7 +198,7 @@ def _encoded(results: list[OpResult]) -> bytes:
 
 def _shown(result: OpResult) -> dict[str, object]:
     if isinstance(result, KVResult):
-        return {"KV": json.shown_kv(result.entry)}
+        return {"KV": shown_kv(result.entry)}
     if isinstance(result, NodeResult):
         return {"Node": show_node(result.node)}
     if isinstance(result, CheckResult):

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pyconsul.records.catalog import CRITICAL, Check
-from pyconsul.records.session import Session
-from pyconsul.records.txn import CheckOp, KVOp, NodeOp, OpError, ServiceOp, TxnOp
+from pyconsul.model.catalog import CRITICAL, Check
+from pyconsul.model.session import Session
+from pyconsul.model.txn import CheckOp, KVOp, NodeOp, OpError, ServiceOp, TxnOp
 from pyconsul.state.store import Store
 
 KEYS_MAX = 12_000

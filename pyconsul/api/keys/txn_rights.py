@@ -8,17 +8,7 @@ from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import Resolved
 from pyconsul.api.catalog.rights import Needed, for_check, for_node
 from pyconsul.api.sight import Sight
-from pyconsul.records.txn import (
-    CheckResult,
-    KVOp,
-    KVResult,
-    NodeOp,
-    NodeResult,
-    OpError,
-    OpResult,
-    ServiceOp,
-    TxnOp,
-)
+from pyconsul.model.txn import CheckResult, KVOp, KVResult, NodeOp, NodeResult, OpError, OpResult, ServiceOp, TxnOp
 from pyconsul.state.catalog import Catalog
 
 _FILTERED = ("get", "get-or-empty", "get-tree")

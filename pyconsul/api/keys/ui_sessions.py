@@ -19,10 +19,10 @@ from pyconsul.api.sight import Sight
 from pyconsul.api.steps import answer_in_steps, shown
 from pyconsul.codec.fields import as_dict
 from pyconsul.codec.utf8 import to_text
-from pyconsul.http.response import Response
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
+from pyconsul.net.http.response import Response
 from pyconsul.server.backend import ReadMode
-from pyconsul.turns import part_by_part
+from pyconsul.system.time_slices import part_by_part
 
 HELD_KEYS_MAX = 100
 """So many keys are listed for each session; a page shows no more."""

@@ -15,9 +15,9 @@ from pyconsul.api.catalog.reads import AnyOf, CatalogRead, read_records
 from pyconsul.api.mesh.lookup import Fields, find_in
 from pyconsul.api.mesh.resolved_config import TRANSPARENT, Asking, Resolved, Upstream, resolved
 from pyconsul.api.waiting import Wake, Watched
-from pyconsul.codec.config_fields import whole
-from pyconsul.codec.record_fields import PROXY, in_order
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
+from pyconsul.model.config_fields import whole
+from pyconsul.model.record_fields import PROXY, in_order
 from pyconsul.state.catalog import CONNECT_PROXY
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store

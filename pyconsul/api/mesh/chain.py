@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 
 from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
 from pyconsul.api.mesh.lookup import Fields, Find
-from pyconsul.codec.config_fields import whole
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.go_hash import integer, structure, text
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
+from pyconsul.model.config_fields import whole
 
 ROUTER, SPLITTER, RESOLVER = "service-router", "service-splitter", "service-resolver"
 HASHING = ("ring_hash", "maglev")

@@ -9,7 +9,7 @@ from pyconsul.api.mesh.chain import RESOLVER, ROUTER, SPLITTER, ChainError, Want
 from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
 from pyconsul.api.mesh.lookup import Fields, Find, find_in
 from pyconsul.codec.quote import quote
-from pyconsul.records.config_entry import INGRESS, INTENTIONS
+from pyconsul.model.config_entry import INGRESS, INTENTIONS
 from pyconsul.state.config_entries import ConfigEntries
 
 RULES = (ROUTER, SPLITTER, RESOLVER)

@@ -14,14 +14,14 @@ from pyconsul.api.mesh.config_kinds import entry_of, refuse, shown
 from pyconsul.api.mesh.config_rules.references import against_delete, against_write
 from pyconsul.api.schemas import ANY_OBJECT, DONE
 from pyconsul.codec import json
-from pyconsul.codec.config_fields import check_kind
 from pyconsul.codec.fields import TEXT, Field, Reader, an_object
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.fsm.commands import ConfigEntryDelete, ConfigEntrySet
-from pyconsul.http.response import Response, json_response
+from pyconsul.model.config_fields import check_kind
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
+from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 from pyconsul.state.store import Store
 
 

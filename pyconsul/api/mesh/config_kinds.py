@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.mesh.config_rules.parts import Errors, meta, together
-from pyconsul.codec.config_fields import ONLY_NAMES, check_kind, read, whole
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.records.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.config_fields import ONLY_NAMES, check_kind, read, whole
 
 _NOT_KEPT = ("Kind", "Name", "CreateIndex", "ModifyIndex")
 

@@ -15,17 +15,17 @@ from pyconsul.api.params import blocking_options
 from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.waiting import Wait, Wake, Watched, in_task, wait_seconds
-from pyconsul.archive.authority_records import root_to
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.fields import FLAG, OBJECT, TEXT, Field, Reader
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.codec.times import format_time
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.http.response import Answer, Deferred, Response, json_response
 from pyconsul.local.certificates import HeldCertificate, ServiceCertificates
-from pyconsul.records.authority import PROVIDER, Root
+from pyconsul.model.authority import PROVIDER, Root
+from pyconsul.net.http.response import Answer, Deferred, Response, json_response
 from pyconsul.server.backend import ReadMeta
+from pyconsul.state.archive.authority_records import root_to
 from pyconsul.state.store import Store
 
 PEM_HEAD = b"Content-Type: application/pem-certificate-chain\r\n"

@@ -15,10 +15,10 @@ from pyconsul.api.mesh.connect_ca import RootRead, check_enabled
 from pyconsul.api.mesh.lookup import find_in
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
-from pyconsul.codec.config_fields import from_record
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.fields import OBJECT, TEXT, Field, Reader
 from pyconsul.errors import CallerError, DecodeError
+from pyconsul.model.config_fields import from_record
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store
 

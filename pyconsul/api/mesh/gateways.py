@@ -12,8 +12,8 @@ from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.api.sight import SeenStore
 from pyconsul.codec import json
-from pyconsul.records.catalog import CONSUL_SERVICE
-from pyconsul.records.config_entry import INGRESS, TERMINATING, ConfigEntry
+from pyconsul.model.catalog import CONSUL_SERVICE
+from pyconsul.model.config_entry import INGRESS, TERMINATING, ConfigEntry
 from pyconsul.state.store import Store
 
 

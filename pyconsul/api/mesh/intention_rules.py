@@ -7,7 +7,7 @@ from typing import Any
 
 from pyconsul.api.context import Api
 from pyconsul.api.sight import SeenStore
-from pyconsul.records.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.state.store import Store
 
 Source = dict[str, Any]

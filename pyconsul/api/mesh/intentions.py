@@ -26,18 +26,18 @@ from pyconsul.api.mesh.config_rules.references import against_write
 from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.api.mesh.intention_rules import Rule, Source, all_rules, in_order, rules_for, verdict
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.clock import random_uuid
 from pyconsul.codec import json
-from pyconsul.codec.config_fields import from_record, read
 from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.fsm.commands import ConfigEntryDelete, ConfigEntrySet
-from pyconsul.http.response import Response, json_response
-from pyconsul.records.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.config_fields import from_record, read
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
+from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 from pyconsul.state.store import Store
+from pyconsul.system.clock import random_uuid
 
 Change = Callable[[list[Source]], list[Source] | None]
 """New sources of a destination; None: nothing to change."""

@@ -22,8 +22,8 @@ from pyconsul.api.sight import SeenStore
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
-from pyconsul.records.catalog import Service
-from pyconsul.records.config_entry import INGRESS
+from pyconsul.model.catalog import Service
+from pyconsul.model.config_entry import INGRESS
 from pyconsul.state.catalog import CONNECT_PROXY
 from pyconsul.state.store import Store
 

@@ -10,13 +10,13 @@ import msgspec
 from pyconsul.acl.builtin import BUILT_IN, MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.acl.rules import has_capital_levels
-from pyconsul.clock import Clock, random_uuid
-from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet
-from pyconsul.log import pairs
-from pyconsul.records.acl import Token
+from pyconsul.model.acl import Token
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.patience import Patience
 from pyconsul.state.acl import TOKENS, AclTables
+from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
+from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.log import pairs
 
 LOOK_SECONDS = 60.0
 """How often it looks for expired tokens."""

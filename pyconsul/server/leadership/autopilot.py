@@ -14,7 +14,7 @@ import msgspec
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import DecodeError
 from pyconsul.gossip import member
-from pyconsul.records.autopilot import DEFAULTS, AutopilotServer, AutopilotState
+from pyconsul.model.autopilot import DEFAULTS, AutopilotServer, AutopilotState
 
 ALIVE, LEFT, FAILED, NONE = "alive", "left", "failed", "none"
 _STATUS_NAMES = {member.ALIVE: ALIVE, member.LEAVING: LEFT, member.LEFT: LEFT, member.FAILED: FAILED}

@@ -5,16 +5,16 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from pyconsul.clock import Clock
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
+from pyconsul.model.autopilot import AutopilotServer, AutopilotState
 from pyconsul.raft.config import AddVoter, RemoveServer
-from pyconsul.records.autopilot import AutopilotServer, AutopilotState
 from pyconsul.server.config import HEARTBEAT_TICKS
 from pyconsul.server.leadership.autopilot import NONE, Autopilot, Policy, policy_of, status_name
 from pyconsul.server.membership import Membership, by_id
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 FIRST_LOOK_SECONDS = 0.5
 """A new leader first hears its followers."""

@@ -8,11 +8,9 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
 
-from pyconsul.clock import Clock
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
-from pyconsul.records.autopilot import AutopilotState
-from pyconsul.records.replication import ReplicationStatus
+from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.replication import ReplicationStatus
 from pyconsul.server.authority import CertificateAuthority
 from pyconsul.server.bootstrap_work import BootstrapWork
 from pyconsul.server.config import ServerConfig
@@ -29,7 +27,9 @@ from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
 from pyconsul.server.secondary.own_data_work import examine_own_data, record_secondary
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.effects import Effect, StateReplaced
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 
 class LeaderDuties:

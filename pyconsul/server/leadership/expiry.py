@@ -10,15 +10,15 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterable
 
-from pyconsul.clock import Clock
 from pyconsul.errors import LeadershipLostError, PyconsulError
-from pyconsul.fsm.commands import Command, RestoreEnd, SessionDestroy, TombstoneReap
-from pyconsul.log import pairs
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
 from pyconsul.server.leadership.lock_delays import LockDelays
 from pyconsul.server.leadership.session_timers import SessionTimers
 from pyconsul.state.effects import Effect, SessionCreated, SessionEnded, TombstonesLeft
+from pyconsul.state.fsm.commands import Command, RestoreEnd, SessionDestroy, TombstoneReap
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 TOMBSTONE_SECONDS = 15 * 60
 TOMBSTONE_GRANULARITY_SECONDS = 30

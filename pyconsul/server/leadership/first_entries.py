@@ -6,10 +6,10 @@ import logging
 from collections.abc import Sequence
 
 from pyconsul.errors import PyconsulError
-from pyconsul.fsm.commands import ConfigEntrySet
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.patience import Patience
+from pyconsul.state.fsm.commands import ConfigEntrySet
 
 
 async def write_first_entries(consensus: ConsensusApi, entries: Sequence[ConfigEntry], logger: logging.Logger) -> None:

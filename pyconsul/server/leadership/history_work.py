@@ -5,15 +5,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable
 
-from pyconsul.clock import Clock
 from pyconsul.config.runtime_config import KeyHistory
 from pyconsul.formats import THIRD
-from pyconsul.fsm.commands import HistoryKeep
-from pyconsul.log import pairs
-from pyconsul.records.catalog import CONSUL_SERVICE
+from pyconsul.model.catalog import CONSUL_SERVICE
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.patience import Patience
+from pyconsul.state.fsm.commands import HistoryKeep
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 LOOK_SECONDS = 10.0
 """Between two looks, it may take more space than it should."""

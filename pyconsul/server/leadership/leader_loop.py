@@ -7,15 +7,11 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from pyconsul.clock import Clock
 from pyconsul.errors import PyconsulError, RetryError
-from pyconsul.fsm.commands import AutopilotConfigSet, Command
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.log import pairs
+from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.raft.config import AddNonVoter, AddVoter
 from pyconsul.raft.config import RemoveServer as RemovePeer
-from pyconsul.records.autopilot import DEFAULTS
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.leadership.autopilot_work import FIRST_LOOK_SECONDS, NEWCOMER_LOOK_SECONDS, AutopilotWork
 from pyconsul.server.leadership.reconcile import (
@@ -31,6 +27,10 @@ from pyconsul.server.leadership.reconcile import (
 )
 from pyconsul.server.membership import Membership
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.fsm.commands import AutopilotConfigSet, Command
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 RECONCILE_SECONDS = 60.0
 ONE_NODE = (

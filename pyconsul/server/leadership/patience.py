@@ -7,7 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pyconsul.errors import NotYetError, PyconsulError
-from pyconsul.log import pairs
+from pyconsul.system.log import pairs
 
 AGAIN_SECONDS = 0.5
 UPGRADE_SECONDS = 5.0

@@ -9,11 +9,8 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
-from pyconsul.fsm.commands import Deregister, Register
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.raft.messages import Configuration, Server
-from pyconsul.records.catalog import (
+from pyconsul.model.catalog import (
     CONSUL_SERVICE,
     CRITICAL,
     PASSING,
@@ -25,6 +22,9 @@ from pyconsul.records.catalog import (
     Node,
     Service,
 )
+from pyconsul.raft.messages import Configuration, Server
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.state.store import Store
 
 

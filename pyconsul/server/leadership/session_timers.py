@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import DecodeError
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
 
 TTL_MULTIPLIER = 2
 

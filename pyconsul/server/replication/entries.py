@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyconsul.fsm.apply import StateMachine, from_newer_version
 from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Entry
+from pyconsul.state.fsm.apply import StateMachine, from_newer_version
 
 
 def apply_entry(machine: StateMachine, entry: Entry) -> None:

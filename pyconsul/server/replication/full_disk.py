@@ -11,13 +11,13 @@ import logging
 from pathlib import Path
 
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.server import rpc_methods
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import RpcPool
-from pyconsul.tasks import Tasks
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 FULL_LEADER = "no space left on device: writes are refused until there is space or another leader, reads still work"
 FULL_FOLLOWER = "no space left on device: this server falls behind until there is space"

@@ -6,14 +6,14 @@ import asyncio
 import logging
 from typing import NamedTuple
 
-from pyconsul.clock import Clock, Random
-from pyconsul.fsm.apply import StateMachine
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
 from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS, ServerConfig
 from pyconsul.server.replication.recovery import log_progress, open_storage
 from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.system.clock import Clock, Random
 
 
 class Opened(NamedTuple):

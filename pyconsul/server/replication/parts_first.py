@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from pyconsul.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy, Txn
-from pyconsul.records.catalog import CRITICAL, Check
-from pyconsul.records.session import Session
-from pyconsul.records.txn import CheckOp, ServiceOp, TxnOp
+from pyconsul.model.catalog import CRITICAL, Check
+from pyconsul.model.session import Session
+from pyconsul.model.txn import CheckOp, ServiceOp, TxnOp
 from pyconsul.state.acl import AUTH_METHODS, TOKENS
+from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy, Txn
 from pyconsul.state.store import Store
 
 ENDING = frozenset({AclDelete, Deregister, Register})

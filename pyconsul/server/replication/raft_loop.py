@@ -14,7 +14,6 @@ from typing import Any, Generic
 
 import msgspec
 
-from pyconsul.clock import Clock
 from pyconsul.errors import (
     DecodeError,
     LeadershipLostError,
@@ -24,9 +23,6 @@ from pyconsul.errors import (
     PyconsulError,
     StorageError,
 )
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import Command, R, encode
-from pyconsul.log import pairs
 from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import (
@@ -47,6 +43,10 @@ from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.raft_times import RaftTimes
 from pyconsul.server.replication.snapshot_work import SnapshotWork
 from pyconsul.server.replication.ticks import Ticks
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import Command, R, encode
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 
 FULL_DISK_SECONDS = 1.0

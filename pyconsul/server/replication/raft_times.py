@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pyconsul.fsm import commands as c
 from pyconsul.raft.role import LEADER, Role
+from pyconsul.state.fsm import commands as c
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics, Sample
 

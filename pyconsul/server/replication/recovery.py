@@ -10,15 +10,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from pyconsul.clock import Clock
 from pyconsul.errors import ConfigError, DiskFullError
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.log import pairs
 from pyconsul.raft.messages import Configuration, SnapshotMeta
 from pyconsul.server.replication.entries import apply_entry
 from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.peers_file import PeersFile
 from pyconsul.storage.raft_storage import RaftStorage, Recovered
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 
 def open_storage(open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str) -> RaftStorage:

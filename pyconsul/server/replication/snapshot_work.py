@@ -12,16 +12,16 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from pyconsul.clock import Clock
 from pyconsul.config.runtime_config import RaftTiming
 from pyconsul.errors import DecodeError, DiskFullError, PyconsulError, StorageError
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.log import pairs
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
 from pyconsul.server.replication.snapshot_rule import is_due_by_bytes, is_due_by_entries
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
-from pyconsul.tasks import Tasks
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from pyconsul.server.replication.raft_loop import RaftLoop

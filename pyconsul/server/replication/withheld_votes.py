@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 
-from pyconsul.clock import Clock
-from pyconsul.log import pairs
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 AFTER_SECONDS = 5.0
 """An ordinary election is over by then."""

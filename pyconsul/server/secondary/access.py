@@ -9,16 +9,16 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from pyconsul.acl.hashes import policy_hash, role_hash, token_hash
-from pyconsul.archive.acl_records import policy_from, role_from, token_from
 from pyconsul.codec.times import unpack_time
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import AclDelete, AclSet
-from pyconsul.log import pairs
-from pyconsul.records.acl import AclRecord, Token
+from pyconsul.model.acl import AclRecord, Token
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary, as_fields
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
-from pyconsul.tasks import in_steps
+from pyconsul.state.archive.acl_records import policy_from, role_from, token_from
+from pyconsul.state.fsm.commands import AclDelete, AclSet
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import in_steps
 
 READ_AT_ONCE = 250
 WRITTEN_AT_ONCE = 32

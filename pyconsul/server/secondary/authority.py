@@ -7,15 +7,15 @@ from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
-from pyconsul.archive.authority_records import root_from
-from pyconsul.clock import Clock
 from pyconsul.config.authority import AuthoritySettings, read_settings, shown
 from pyconsul.errors import DecodeError
-from pyconsul.records.authority import Authority, Root
+from pyconsul.model.authority import Authority, Root
 from pyconsul.server.authority import CertificateAuthority, computed, retired
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary, as_fields
 from pyconsul.server.secondary.replicator import Replicator
+from pyconsul.state.archive.authority_records import root_from
+from pyconsul.system.clock import Clock
 
 RENEW_AFTER = 0.5
 """The part of its lifetime after which the certificate that signs is followed by another."""

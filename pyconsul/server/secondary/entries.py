@@ -9,16 +9,16 @@ from typing import Any
 
 import msgpack
 
-from pyconsul.archive.config_entry_records import config_entry_from
-from pyconsul.codec.config_fields import KINDS
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
-from pyconsul.log import pairs
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_fields import KINDS
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary
-from pyconsul.tasks import in_steps
+from pyconsul.state.archive.config_entry_records import config_entry_from
+from pyconsul.state.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import in_steps
 
 WRITTEN_AT_ONCE = 32
 """Others write, too."""

@@ -6,8 +6,6 @@ import logging
 
 from pyconsul.errors import PyconsulError
 from pyconsul.formats import RELEASES, THIRD
-from pyconsul.fsm.commands import FormatSet
-from pyconsul.log import pairs
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import NORMAL
 from pyconsul.server.authority import CertificateAuthority
@@ -15,6 +13,8 @@ from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.secondary.replicator import AGAIN_SECONDS_MAX
 from pyconsul.server.secondary.work import SecondaryWork
+from pyconsul.state.fsm.commands import FormatSet
+from pyconsul.system.log import pairs
 
 SECONDARY = FormatSet(THIRD, RELEASES[THIRD])
 """The data of a secondary datacenter has at least the format of the first version that knew of such."""

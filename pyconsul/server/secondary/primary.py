@@ -7,8 +7,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
 
-from pyconsul.archive.state_reader import Fields
 from pyconsul.codec.duration import SECOND
+from pyconsul.state.archive.state_reader import Fields
 
 ASK_SECONDS = 10.0
 FOLLOW_SECONDS = 300.0

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from pyconsul.clock import Clock
 from pyconsul.errors import PyconsulError
-from pyconsul.log import pairs
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 BURST = 5
 """So many rounds may follow each other at once; then there is one in ``ROUND_SECONDS``."""

@@ -6,14 +6,14 @@ import logging
 from collections.abc import Coroutine, Iterator
 from typing import Any
 
-from pyconsul.clock import Clock
 from pyconsul.codec.duration import SECOND
-from pyconsul.records.replication import POLICIES, TOKENS, ReplicationStatus
+from pyconsul.model.replication import POLICIES, TOKENS, ReplicationStatus
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.access import POLICY, ROLE, TOKEN, AccessRound
 from pyconsul.server.secondary.entries import EntriesRound
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replicator import Progress, Replicator
+from pyconsul.system.clock import Clock
 
 KINDS = (POLICY, ROLE, TOKEN)
 

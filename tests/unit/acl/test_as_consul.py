@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.acl.rules import NOTHING, RulesError, has_capital_levels, parse_rules
-from pyconsul.records.acl import Policy
+from pyconsul.model.acl import Policy
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
 

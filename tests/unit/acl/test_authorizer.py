@@ -12,7 +12,7 @@ from pyconsul.acl.authorizer import ALLOW_ALL, DENY_ALL, MANAGE_ALL, Authorizer
 from pyconsul.acl.resolver import ANONYMOUS_ID, Resolved
 from pyconsul.acl.rules import NOTHING, parse_rules
 from pyconsul.errors import CallerError
-from pyconsul.records.acl import Rule
+from pyconsul.model.acl import Rule
 
 ORDER = ("deny", "read", "list", "write")
 

@@ -8,10 +8,10 @@ import pytest
 
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.rules import parse_rules, rules_of
-from pyconsul.clock import SystemClock
-from pyconsul.fsm.commands import AclSet
-from pyconsul.records.acl import Policy, Rule
+from pyconsul.model.acl import Policy, Rule
 from pyconsul.server.leadership.access_work import AccessWork
+from pyconsul.state.fsm.commands import AclSet
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalConsensus
 
 WEB = 'service "web" { policy = "write" intentions = "write" }'

@@ -7,7 +7,7 @@ import pytest
 
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.rules import NOTHING, RulesError, parse_rules, rules_of
-from pyconsul.records.acl import FOLLOWS, WEAK, Policy, Rule
+from pyconsul.model.acl import FOLLOWS, WEAK, Policy, Rule
 
 
 def key(name: str, level: str, *, prefix: bool = False, claim: str = "") -> Rule:

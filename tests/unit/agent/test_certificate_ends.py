@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.agent.certificate_ends import DAY_SECONDS, ending_soon, warn_of_ends
-from pyconsul.clock import SystemClock
+from pyconsul.system.clock import SystemClock
 from pyconsul_cli.certificates import create_authority
 
 

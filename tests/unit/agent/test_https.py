@@ -22,9 +22,9 @@ from pyconsul.config.build import load
 from pyconsul.config.runtime_config import TlsPart
 from pyconsul.config.tls_context import accepting, dialling
 from pyconsul.errors import ConfigError
-from pyconsul.fsm.commands import KVSet
 from pyconsul.net.admission import ClientLimit, Refusals
 from pyconsul.net.tls import TlsServer
+from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.local_backend import LocalBackend, local_server
 from pyconsul.testing.processes import AddressBlock
 from pyconsul_cli.certificates import Made, create_authority, create_certificate

@@ -8,8 +8,8 @@ from typing import get_args
 
 import pytest
 
-from pyconsul.fsm.commands import AnyCommand
 from pyconsul.raft.messages import AnyMessage
+from pyconsul.state.fsm.commands import AnyCommand
 
 RARELY_NEEDED = {
     "cryptography",
@@ -20,7 +20,7 @@ RARELY_NEEDED = {
     "pyconsul.codec.expression",
     "pyconsul.docker",
     "pyconsul.server.archives",
-    "pyconsul.ui",
+    "pyconsul.api.ui",
     "re2",
     "tarfile",
     "tempfile",

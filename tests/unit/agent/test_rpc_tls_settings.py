@@ -12,7 +12,6 @@ import pytest
 from msgspec.structs import replace
 
 from pyconsul.agent.rpc_tls import secure_calls, secure_port
-from pyconsul.clock import SystemClock
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import dialling
@@ -26,6 +25,7 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.server.certificates import certify, new_key, new_request, new_root
+from pyconsul.system.clock import SystemClock
 from pyconsul_cli import certificates
 
 NOTHING, READS, ALL = "nothing", "reads", "all"

@@ -15,7 +15,7 @@ from pyconsul.agent.start_rules import check_after_banner, check_before_banner
 from pyconsul.config.build import load, validate_files
 from pyconsul.errors import PyconsulError
 from pyconsul.local.files import LocalFiles
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
 from pyconsul.testing.processes import AddressBlock
 from pyconsul_cli.certificates import create_authority
 from pyconsul_cli.command import Io

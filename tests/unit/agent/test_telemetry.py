@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pyconsul.agent.telemetry import Telemetry, naming_of
-from pyconsul.clock import SystemClock
 from pyconsul.config.runtime_config import TelemetryConfig
+from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry.names import RAFT_APPLY, RAFT_PEERS
 
 LOGGER = logging.getLogger("test.telemetry")

@@ -9,9 +9,9 @@ import pytest
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.codec import json
-from pyconsul.fsm.commands import AclSet
-from pyconsul.http.response import StreamedResponse
-from pyconsul.records.acl import Policy, Token
+from pyconsul.model.acl import Policy, Token
+from pyconsul.net.http.response import StreamedResponse
+from pyconsul.state.fsm.commands import AclSet
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
 

@@ -13,8 +13,8 @@ import pytest
 
 from pyconsul.api.app import App
 from pyconsul.config.runtime_config import LogConfig
-from pyconsul.http.server import HttpServer
 from pyconsul.logs.agent_log import AgentLog
+from pyconsul.net.http.server import HttpServer
 from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC, RAFT_PEERS
 from pyconsul.testing.local_backend import LocalBackend, local_server
 

@@ -13,9 +13,13 @@ from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.waiting import Wait
-from pyconsul.clock import SystemClock
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.fsm.commands import (
+from pyconsul.local.events import EventBuffer
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Deferred, Response
+from pyconsul.state.fsm.commands import (
     ConfigEntrySet,
     Deregister,
     KVDelete,
@@ -26,11 +30,7 @@ from pyconsul.fsm.commands import (
     SessionDestroy,
     Txn,
 )
-from pyconsul.http.request import Request
-from pyconsul.http.response import Deferred, Response
-from pyconsul.local.events import EventBuffer
-from pyconsul.records.catalog import CRITICAL, PASSING, Check, Node, Service
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 

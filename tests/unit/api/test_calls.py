@@ -9,7 +9,7 @@ from pyconsul.api.endpoint import Endpoint
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.api.routes import ROUTES
-from pyconsul.http.response import Deferred
+from pyconsul.net.http.response import Deferred
 from pyconsul.testing.local_api import LocalApi
 
 

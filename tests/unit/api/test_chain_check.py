@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pyconsul.fsm.commands import ConfigEntrySet
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.state.fsm.commands import ConfigEntrySet
 from pyconsul.testing.local_api import LocalApi
 
 

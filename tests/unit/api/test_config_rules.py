@@ -10,9 +10,9 @@ import pytest
 
 from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import ConfigEntrySet
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.certificates import new_key, new_root
+from pyconsul.state.fsm.commands import ConfigEntrySet
 from pyconsul.testing.local_api import LocalApi
 
 Fields = dict[str, Any]

@@ -12,14 +12,14 @@ from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, OwnRead
 from pyconsul.api.routes import ROUTES
-from pyconsul.clock import SystemClock
-from pyconsul.http.request import Request
-from pyconsul.http.response import Response
 from pyconsul.local.events import EventBuffer
-from pyconsul.relay.client_side import ClientRpc, HttpExchange
-from pyconsul.relay.routes import client_routes
-from pyconsul.relay.server_list import ServerList
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response
+from pyconsul.rpc.forwarding.client_side import ClientRpc, HttpExchange
+from pyconsul.rpc.forwarding.routes import client_routes
+from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.tokens import TokenResolver
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 

@@ -6,9 +6,9 @@ import uuid
 
 import pytest
 
-from pyconsul.codec.user_event import EVENT_PREFIX, UserEvent, encode_user_event
 from pyconsul.errors import OverBudgetError
 from pyconsul.local.events import EventBuffer, concerns
+from pyconsul.model.user_event import EVENT_PREFIX, UserEvent, encode_user_event
 
 SERVICES = {"web": ["v1", "blue"], "web-admin": [], "db": ["v2"]}
 

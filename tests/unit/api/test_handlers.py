@@ -14,7 +14,6 @@ import pytest
 from pyconsul.api.call import token_of
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.query import Flags, Query
-from pyconsul.clock import SystemClock
 from pyconsul.codec.filters import Filters
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import (
@@ -26,12 +25,13 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.fsm.commands import Command, KVSet, R
-from pyconsul.http.request import Request
-from pyconsul.http.response import Response
 from pyconsul.local.events import EventBuffer
-from pyconsul.records.catalog import Node
+from pyconsul.model.catalog import Node
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response
 from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.commands import Command, KVSet, R
+from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.config import agent_config

@@ -22,22 +22,22 @@ from pyconsul.api.call import Call, Terms
 from pyconsul.api.context import Api, KeptBody
 from pyconsul.api.keys.kv import KeysRead, ListRead
 from pyconsul.api.query import Query
-from pyconsul.clock import SystemClock
 from pyconsul.codec import json as wire
 from pyconsul.errors import ApplyError
-from pyconsul.fsm.commands import CoordinateBatch, PreparedQuerySet, Register, SessionCreate
-from pyconsul.http.large_answers import one_value
-from pyconsul.http.request import Request
-from pyconsul.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.local.events import EventBuffer
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.model.session import Session
+from pyconsul.net.http.large_answers import one_value
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state import sorted_map
+from pyconsul.state.fsm.commands import CoordinateBatch, PreparedQuerySet, Register, SessionCreate
 from pyconsul.state.kept import ENTRY_BYTES, SHARE_MAX, Kept
 from pyconsul.state.sorted_map import Block
 from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 
@@ -233,7 +233,7 @@ async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypat
         api.resolver = cast(Any, object())
     at_once = await whole(App(api).handle(Request(b"GET", target.encode())))
     api.kept = memory()
-    monkeypatch.setattr("pyconsul.turns.PART_ROWS", 4)
+    monkeypatch.setattr("pyconsul.system.time_slices.PART_ROWS", 4)
     monkeypatch.setattr("pyconsul.api.steps.PART_ROWS", 4)
     answer = App(api).handle(Request(b"GET", target.encode()))
     assert not isinstance(answer, Response) or isinstance(answer, StreamedResponse) or at_once.status != 200
@@ -277,7 +277,7 @@ async def test_a_long_list_is_made_step_by_step(
     """However many keys there are, and whatever part of them is shown."""
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
     monkeypatch.setattr("pyconsul.api.keys.kv.WHOLE_ENTRIES", 64)
-    monkeypatch.setattr("pyconsul.http.large_answers.PART_ROWS", 64)
+    monkeypatch.setattr("pyconsul.net.http.large_answers.PART_ROWS", 64)
     looked: set[Block[Any]] = set()
     names = vars(Block)["names"].fget
 

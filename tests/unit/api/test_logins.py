@@ -16,9 +16,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from pyconsul.fsm.commands import AclSet
-from pyconsul.pem import use_pem
 from pyconsul.server.certificates import new_key, new_root
+from pyconsul.state.fsm.commands import AclSet
+from pyconsul.system.pem import use_pem
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
 from pyconsul_cli.certificates import create_authority, create_certificate

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.api.pages import PageRules
-from pyconsul.http.head import Tail
+from pyconsul.net.http.head import Tail
 
 BROWSER = "Accept-Language: en\r\nUser-Agent: Mozilla/5.0\r\n"
 LOCAL = "Host: localhost:8500\r\n" + BROWSER

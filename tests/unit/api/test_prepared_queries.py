@@ -8,7 +8,7 @@ from test_rights import guarded_site
 
 from pyconsul.api.call import Call, Terms
 from pyconsul.api.catalog.prepared_queries import client_address
-from pyconsul.records.catalog import Health, Node, Service
+from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.server.others import FoundElsewhere
 from pyconsul.testing.local_api import LocalApi
 

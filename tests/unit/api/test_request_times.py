@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.api.request_times import RequestTimes
 from pyconsul.api.routes import ROUTES
-from pyconsul.http.request import Request
+from pyconsul.net.http.request import Request
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC
 

@@ -15,8 +15,8 @@ from pyconsul.acl.resolver import ANONYMOUS_ID, Resolved, UnknownTokenError
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.routes import ROUTES
-from pyconsul.http.request import Request
-from pyconsul.http.response import Response
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
 

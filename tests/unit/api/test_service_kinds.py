@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from pyconsul.api.catalog.service_kinds import GATEWAYS, error_list, kind_errors
-from pyconsul.records.catalog import Service
+from pyconsul.model.catalog import Service
 
 DB = {"DestinationType": "", "DestinationName": "db", "Datacenter": "", "LocalBindPort": 9}
 EMPTY = {"DestinationType": "", "DestinationName": "", "Datacenter": ""}

@@ -12,10 +12,10 @@ from typing import Any
 import msgpack
 import pytest
 
-from pyconsul.archive import kinds
-from pyconsul.archive.container import ArchiveWriter, Meta
-from pyconsul.descriptors import memory_file
-from pyconsul.http.response import StreamedResponse
+from pyconsul.net.http.response import StreamedResponse
+from pyconsul.state.archive import kinds
+from pyconsul.state.archive.container import ArchiveWriter, Meta
+from pyconsul.system.descriptors import memory_file
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyconsul.api.keys.txn_limits import KEYS_MAX, KEYS_PER_RECORD
-from pyconsul.records.catalog import PASSING, Check, Node, Service
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import PASSING, Check, Node, Service
+from pyconsul.model.session import Session
 from pyconsul.state.store import Store
 from pyconsul.testing.local_api import LocalApi
 

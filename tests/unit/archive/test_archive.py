@@ -11,13 +11,13 @@ import consul_format
 import msgpack
 import pytest
 
-from pyconsul.archive.container import ArchiveReader, ArchiveWriter, Meta
-from pyconsul.archive.state_reader import StateReader
-from pyconsul.archive.state_writer import write_state
-from pyconsul.codec.record_fields import PROXY
 from pyconsul.codec.times import unpack_time
 from pyconsul.errors import DecodeError
-from pyconsul.records.catalog import Node, Service
+from pyconsul.model.catalog import Node, Service
+from pyconsul.model.record_fields import PROXY
+from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta
+from pyconsul.state.archive.state_reader import StateReader
+from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.store import MARKS, NODES, SERVICES, Contents, Store
 from pyconsul.testing.local_api import LocalApi
 

@@ -15,7 +15,7 @@ from typing import ClassVar
 import pytest
 from canned_agent import Run
 
-from pyconsul.pem import use_pem
+from pyconsul.system.pem import use_pem
 from pyconsul.testing.memory_server import server
 from pyconsul_cli.backups.places import Folder
 from pyconsul_cli.backups.plan import is_old, name_at, taken_at, too_many, wait_s

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from canned_agent import CannedAgent, Run
 
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from canned_agent import Run
 
-from pyconsul.docker_network import installation
-from pyconsul.docker_network.installation import changes_to_install
 from pyconsul_cli.commands import docker_network_install
+from pyconsul_cli.docker_network import installation
+from pyconsul_cli.docker_network.installation import changes_to_install
 
 UNIT = "etc/systemd/system/pyconsul-docker-network.service"
 DAEMON = "etc/docker/daemon.json"

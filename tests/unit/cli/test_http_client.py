@@ -13,13 +13,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.dial import LOST_S, connect_tcp
-from pyconsul.http_client.environment import resolve
-from pyconsul.http_client.errors import Failure, RequestError, SettingsError, StatusError
-from pyconsul.http_client.http1 import _parse_head
-from pyconsul.http_client.settings import Settings
-from pyconsul.http_client.urls import encode_query, escape_path
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.dial import LOST_S, connect_tcp
+from pyconsul.client.http.environment import resolve
+from pyconsul.client.http.errors import Failure, RequestError, SettingsError, StatusError
+from pyconsul.client.http.http1 import _parse_head
+from pyconsul.client.http.settings import Settings
+from pyconsul.client.http.urls import encode_query, escape_path
 from pyconsul_cli.certificates import create_authority, create_certificate
 
 Serve = Callable[..., str]

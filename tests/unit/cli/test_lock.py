@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.http_client.client import Client
-from pyconsul.http_client.settings import Settings
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_thread import running_local_server
 
 LOCAL_PATHS = os.pathsep.join(path for path in sys.path if path)

@@ -20,7 +20,7 @@ from hypothesis import strategies as some
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
 from pyconsul.client.client import settings_of
-from pyconsul.http_client.client import Client as HttpClient
+from pyconsul.client.http.client import Client as HttpClient
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server

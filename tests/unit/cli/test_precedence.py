@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.client.client import settings_of
-from pyconsul.http_client.environment import resolve
+from pyconsul.client.http.environment import resolve
 from pyconsul_cli.certificates import create_authority
 
 SOURCES = ["-token-file", "-token", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN"]

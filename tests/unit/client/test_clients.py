@@ -23,11 +23,11 @@ from pyconsul.client import txn
 from pyconsul.client.acl import AsyncAcl
 from pyconsul.client.blocking import Acl, Kv, Services
 from pyconsul.client.client import settings_of
+from pyconsul.client.http.errors import RequestError, StatusError
 from pyconsul.client.kv import AsyncKv, Change
 from pyconsul.client.locks import ConflictError, InUseError, NotAcquired
 from pyconsul.client.services import AsyncServices
 from pyconsul.client.txn import TransactionError
-from pyconsul.http_client.errors import RequestError, StatusError
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server

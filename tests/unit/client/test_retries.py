@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import pytest
 
 from pyconsul.client.client import AsyncClient
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.kv import AsyncKv
 from pyconsul.client.locks import LOCK_FLAGS, AsyncLock
 from pyconsul.client.requests import PermissionDenied, Requests
 from pyconsul.client.threads import run
 from pyconsul.client.transport import Call, Helper, Transport
-from pyconsul.http_client.client import Answer
-from pyconsul.http_client.errors import ClientError, RequestError, StatusError
 
 TRUE = Answer(200, {"x-consul-index": "5"}, b"true")
 NO_LEADER = Answer(500, {}, b"No cluster leader")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.codec.config_fields import from_record, read, to_record
+from pyconsul.model.config_fields import from_record, read, to_record
 
 
 @pytest.mark.parametrize(

@@ -9,12 +9,12 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.fields import DURATION, FLAG, INTEGER, TEXT, TEXTS, Field, Reader, as_dict, or_null, shower
-from pyconsul.codec.record_fields import AGENT_CHECK, AGENT_SERVICE, CHECK, EVENT, NODE, SERVICE, SESSION
-from pyconsul.codec.user_event import UserEvent
 from pyconsul.errors import DecodeError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.record_fields import AGENT_CHECK, AGENT_SERVICE, CHECK, EVENT, NODE, SERVICE, SESSION
+from pyconsul.model.session import Session
+from pyconsul.model.user_event import UserEvent
 
 
 @pytest.mark.parametrize(

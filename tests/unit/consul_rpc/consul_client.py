@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from pyconsul.consul_rpc.yamux import DATA, FIN, HEADER, SYN, WINDOW, header
+from pyconsul.rpc.wire.yamux import DATA, FIN, HEADER, SYN, WINDOW, header
 
 
 def pack(value: Any) -> bytes:

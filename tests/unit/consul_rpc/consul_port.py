@@ -7,16 +7,16 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from pyconsul.acl.resolver import Resolver
-from pyconsul.clock import SystemClock, seeded_random
-from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt
-from pyconsul.consul_rpc.elsewhere import Elsewhere
-from pyconsul.consul_rpc.endpoints import Endpoints
-from pyconsul.consul_rpc.large_replies import LargeReplies
-from pyconsul.consul_rpc.neighbours import Neighbours
-from pyconsul.consul_rpc.port import protocols
 from pyconsul.net.held_bytes import BYTES_MAX, HeldBytes
 from pyconsul.net.listener import Listener
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.large_replies import LargeReplies
+from pyconsul.rpc.consul.port import protocols
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend

@@ -11,17 +11,17 @@ import msgpack
 import pytest
 from consul_client import request_for
 
-from pyconsul.clock import SystemClock, seeded_random
-from pyconsul.consul_rpc.answers import Answering, Answers
-from pyconsul.consul_rpc.auto_encrypt import AutoEncrypt, CertificateAnswers
-from pyconsul.consul_rpc.calls import Call
-from pyconsul.consul_rpc.endpoints import Endpoints
-from pyconsul.relay.server_side import ForwardedHttp
-from pyconsul.relay.tokens import RemoteTokens, TokenRules
+from pyconsul.rpc.consul.answers import Answering, Answers
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, CertificateAnswers
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
+from pyconsul.rpc.wire.calls import Call
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
-from pyconsul.turns import Turns
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from consul_client import CallError, ConsulClient
 
-from pyconsul.consul_rpc.calls import pack, unpack_all
+from pyconsul.rpc.wire.calls import pack, unpack_all
 
 CUT = "服务不可用".encode()[1:].decode("utf-8", "surrogateescape")
 

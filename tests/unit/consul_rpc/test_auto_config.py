@@ -16,19 +16,19 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509 import DNSName, SubjectAlternativeName, load_pem_x509_certificate
 from test_access import MANAGEMENT
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec.protobuf import read, text
 from pyconsul.config.introductions import check_introductions
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.consul_rpc.auto_encrypt import CONFIGURE, AutoEncrypt, CertificateAnswers
-from pyconsul.consul_rpc.calls import Call
-from pyconsul.consul_rpc.endpoints import Endpoints
 from pyconsul.errors import ConfigError
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, AutoEncrypt, CertificateAnswers
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.calls import Call
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
-from pyconsul.turns import Turns
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 PUBLIC = KEY.public_key().public_bytes(

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.consul_rpc.calls import VALUES_MAX, Call, CallReader, encode_answer, pack
 from pyconsul.errors import DecodeError
+from pyconsul.rpc.wire.calls import VALUES_MAX, Call, CallReader, encode_answer, pack
 
 scalars = (
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats(allow_nan=False) | st.text(max_size=300)

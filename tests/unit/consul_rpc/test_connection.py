@@ -9,9 +9,9 @@ import msgpack
 import pytest
 from consul_client import CallError, ConsulClient
 
-from pyconsul.consul_rpc.calls import pack
-from pyconsul.consul_rpc.yamux import DATA, RST, SYN, WINDOW, header
 from pyconsul.net.held_bytes import HeldBytes
+from pyconsul.rpc.wire.calls import pack
+from pyconsul.rpc.wire.yamux import DATA, RST, SYN, WINDOW, header
 
 
 def entry(key: str, value: bytes = b"", **more: Any) -> dict[str, Any]:

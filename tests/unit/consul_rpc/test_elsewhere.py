@@ -19,18 +19,18 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Everywhere
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.routes import ROUTES
-from pyconsul.clock import seeded_random
-from pyconsul.consul_rpc import shown
-from pyconsul.consul_rpc.argument import Argument
-from pyconsul.consul_rpc.elsewhere import WAYS, Elsewhere, Way
-from pyconsul.consul_rpc.endpoints import ENDPOINTS, told_by
-from pyconsul.consul_rpc.methods import METHODS
-from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.http.request import Request
-from pyconsul.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.dial import Dialler
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Deferred, Response, StreamedResponse
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, told_by
+from pyconsul.rpc.consul.methods import METHODS
+from pyconsul.rpc.federation import responses
+from pyconsul.rpc.federation.forward import WAYS, Elsewhere, Way
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "api"))
@@ -205,7 +205,7 @@ async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[Se
 
 
 async def test_a_long_answer_is_translated_in_steps() -> None:
-    steps = asyncio.create_task(shown.all_over_wan({"Nodes": [{"Node": "n"}] * 1000, "Index": 5}))
+    steps = asyncio.create_task(responses.all_over_wan({"Nodes": [{"Node": "n"}] * 1000, "Index": 5}))
     await asyncio.sleep(0)
     assert not steps.done()
     assert await steps == {"Nodes": [{"Node": "n"}] * 1000, "Index": 5}

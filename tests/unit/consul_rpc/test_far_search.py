@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from pyconsul.clock import seeded_random
-from pyconsul.consul_rpc.far_search import FarSearch
-from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.errors import DecodeError, RpcError
+from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery, Target
 from pyconsul.net.dial import Dialler
-from pyconsul.records.prepared_query import Failover, PreparedQuery, ServiceQuery, Target
+from pyconsul.rpc.federation.search import FarSearch
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.system.clock import seeded_random
 
 NODE = {"Node": "n", "Address": "10.0.0.1", "TaggedAddresses": {"wan": "192.0.2.1"}}
 INSTANCE = {"Node": NODE, "Service": {"ID": "web", "Service": "web"}, "Checks": None}

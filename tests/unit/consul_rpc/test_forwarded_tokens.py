@@ -17,29 +17,30 @@ from test_subscription import MANAGEMENT, PATH, Follower, asked, changes
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.own_requests import response_of
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec.protobuf import text
-from pyconsul.consul_rpc import grpc_caller, subscription
-from pyconsul.consul_rpc.config_entries import packed_argument
-from pyconsul.consul_rpc.elsewhere import Elsewhere
-from pyconsul.consul_rpc.far_search import FarSearch
-from pyconsul.consul_rpc.grpc import GrpcConnection
-from pyconsul.consul_rpc.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
-from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.http.request import Request
+from pyconsul.model.acl import Policy, Token
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery
 from pyconsul.net.admission import Refusals
 from pyconsul.net.dial import Dialler
-from pyconsul.records.acl import Policy, Token
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.prepared_query import Failover, PreparedQuery, ServiceQuery
+from pyconsul.net.http.request import Request
+from pyconsul.rpc.consul import subscription
+from pyconsul.rpc.consul.config_entries import packed_argument
+from pyconsul.rpc.consul.grpc import GrpcConnection
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.federation.search import FarSearch
+from pyconsul.rpc.wire import grpc_client
+from pyconsul.rpc.wire.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.tags import ServerInfo
 from pyconsul.server.tokens import forwarded_secret
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
-from pyconsul.turns import Turns
 
 LOCAL, GLOBAL = "local-secret", "global-secret"
 READS = 'node_prefix "" { policy = "read" } service "%s" { policy = "read" }'
@@ -232,7 +233,7 @@ async def test_a_slow_reader_holds_up_no_other_and_takes_no_memory(federation: F
 async def test_streams_share_connections_which_close_after_the_last(
     federation: Federation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(grpc_caller, "STREAMS_MAX", 4)
+    monkeypatch.setattr(grpc_client, "STREAMS_MAX", 4)
     watches = federation.far.backend.consensus.store.watches
     before = len(watches)
     streams = [federation.neighbours.stream("dc2", subscription.SUBSCRIBE, asked("public")) for _ in range(10)]

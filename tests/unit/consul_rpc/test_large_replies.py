@@ -10,10 +10,10 @@ import pytest
 from consul_client import CallError, ConsulClient
 from consul_port import Port, served_port
 
-from pyconsul.consul_rpc import large_replies
-from pyconsul.consul_rpc.calls import pack
-from pyconsul.consul_rpc.yamux import DATA, SYN, WINDOW, header
-from pyconsul.fsm.commands import KVSet
+from pyconsul.rpc.consul import large_replies
+from pyconsul.rpc.wire.calls import pack
+from pyconsul.rpc.wire.yamux import DATA, SYN, WINDOW, header
+from pyconsul.state.fsm.commands import KVSet
 
 LIMIT, VALUE, KEYS = 6 * 1024 * 1024, 100_000, 20
 LIST = {"Key": "large/0/"}

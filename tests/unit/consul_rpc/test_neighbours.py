@@ -9,15 +9,15 @@ import pytest
 from consul_client import CallError, ConsulClient
 from consul_port import Port, served_port
 
-from pyconsul.clock import seeded_random
-from pyconsul.consul_rpc import caller
-from pyconsul.consul_rpc import neighbours as module
-from pyconsul.consul_rpc.neighbours import Neighbours
-from pyconsul.consul_rpc.yamux import STREAM_IDS, OpeningSession
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.net.dial import Dialler
+from pyconsul.rpc.wire import client as caller
+from pyconsul.rpc.wire import router as module
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.wire.yamux import STREAM_IDS, OpeningSession
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 
 

@@ -14,23 +14,23 @@ from consul_port import served_port
 
 from pyconsul.api.app import App
 from pyconsul.api.own_requests import response_of
-from pyconsul.clock import SystemClock, seeded_random
-from pyconsul.consul_rpc.answers import Answers
-from pyconsul.consul_rpc.calls import Call
-from pyconsul.consul_rpc.elsewhere import Elsewhere
-from pyconsul.consul_rpc.endpoints import Endpoints
-from pyconsul.consul_rpc.neighbours import Neighbours
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.http.request import Request
+from pyconsul.model.acl import Token
 from pyconsul.net.dial import Dialler
-from pyconsul.records.acl import Token
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.net.http.request import Request
+from pyconsul.rpc.consul.answers import Answers
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.calls import Call
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.tags import ServerInfo
 from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
-from pyconsul.turns import Turns
 
 SECRET = "11111111-2222-3333-4444-555555555555"
 

@@ -18,16 +18,13 @@ from two_datacenters import MANAGEMENT, PrimaryInMemory
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_ID, UnknownTokenError
 from pyconsul.api.acl.as_json import show_policy, show_role, show_token
-from pyconsul.archive.authority_records import authority_from, authority_to
-from pyconsul.clock import SystemClock, random_uuid, seeded_random
-from pyconsul.consul_rpc.calls import as_sent, pack
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import AclDelete, AclSet, ConfigEntrySet
-from pyconsul.records.acl import AclRecord, Policy, Role, Token
-from pyconsul.records.authority import Authority
-from pyconsul.records.config_entry import ConfigEntry
-from pyconsul.relay.primary_tokens import SecondaryResolver, ask_primary
-from pyconsul.relay.tokens import RemoteTokens
+from pyconsul.model.acl import AclRecord, Policy, Role, Token
+from pyconsul.model.authority import Authority
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, ask_primary
+from pyconsul.rpc.forwarding.tokens import RemoteTokens
+from pyconsul.rpc.wire.calls import as_sent, pack
 from pyconsul.server import certificates
 from pyconsul.server.secondary.access import POLICY, ROLE, TOKEN, AccessRound, Kind
 from pyconsul.server.secondary.authority import SecondaryAuthority
@@ -36,6 +33,9 @@ from pyconsul.server.secondary.primary import Primary, as_fields
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.server.tokens import judged
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.archive.authority_records import authority_from, authority_to
+from pyconsul.state.fsm.commands import AclDelete, AclSet, ConfigEntrySet
+from pyconsul.system.clock import SystemClock, random_uuid, seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul.testing.memory_server import MovableClock

@@ -15,8 +15,8 @@ from h2.events import DataReceived, StreamEnded, TrailersReceived
 from h2.settings import SettingCodes
 
 from pyconsul.codec.protobuf import integer, read, sized, text
-from pyconsul.consul_rpc import subscription
-from pyconsul.consul_rpc.single_answers import HAND_OVER
+from pyconsul.rpc.consul import subscription
+from pyconsul.rpc.consul.single_answers import HAND_OVER
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
 
 PEERINGS = "/hashicorp.consul.internal.peering.PeeringService"

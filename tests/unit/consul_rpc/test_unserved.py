@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.consul_rpc.unserved import KINDS, unserved
+from pyconsul.rpc.consul.unserved import KINDS, unserved
 
 
 def test_config_entries_tell() -> None:

@@ -14,7 +14,7 @@ from consul_client import CallError, ConsulClient, pack
 sys.path.append(str(Path(__file__).parents[3] / "compat/consul_calls"))
 from conversation import STEPS
 
-from pyconsul.consul_rpc.methods import METHODS
+from pyconsul.rpc.consul.methods import METHODS
 
 OTHERS: list[Any] = [None, 2**63, "\udcff", [["x"]], {"x": 1}]
 PARTS = ("ACLToken", "Auth", "AuthMethod", "BindingRule", "Check", "Config", "Intention", "Policy", "Query", "Role")

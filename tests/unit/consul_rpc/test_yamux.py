@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.consul_rpc.yamux import (
+from pyconsul.errors import DecodeError
+from pyconsul.rpc.wire.yamux import (  # fmt: skip
     ACK,
     DATA,
     FIN,
@@ -21,8 +22,7 @@ from pyconsul.consul_rpc.yamux import (
     WINDOW_BYTES,
     Session,
     header,
-)  # fmt: skip
-from pyconsul.errors import DecodeError
+)
 
 
 class Frames:

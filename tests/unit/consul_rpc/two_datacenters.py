@@ -7,16 +7,16 @@ from typing import Any
 
 import msgpack
 
-from pyconsul.clock import SystemClock, seeded_random
-from pyconsul.consul_rpc.answers import Answers
-from pyconsul.consul_rpc.calls import Call
-from pyconsul.consul_rpc.endpoints import Endpoints
 from pyconsul.errors import CallerError, RpcError
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.rpc.consul.answers import Answers
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.calls import Call
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
-from pyconsul.turns import Turns
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 

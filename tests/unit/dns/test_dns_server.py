@@ -11,7 +11,6 @@ import dns.message
 import dns.rcode
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.config.interfaces import has_ipv6
 from pyconsul.dns import server as module
 from pyconsul.dns import wire
@@ -19,6 +18,7 @@ from pyconsul.dns.any_address import IS_SUPPORTED
 from pyconsul.dns.directory import Asked, Done, OwnDirectory
 from pyconsul.dns.server import LARGE_ANSWERS_MAX, WAITING_MAX, DnsServer, LargeAnswers
 from pyconsul.dns.settings import DnsSettings
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 
 HOST = "127.0.0.1"

@@ -12,12 +12,12 @@ import dns.rcode
 import dns.rrset
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.dns.directory import OwnDirectory
 from pyconsul.dns.responder import QuestionTimes, Responder
 from pyconsul.dns.settings import DnsSettings
-from pyconsul.fsm.commands import Register
-from pyconsul.records.catalog import Node, Service
+from pyconsul.model.catalog import Node, Service
+from pyconsul.state.fsm.commands import Register
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.local_backend import LocalBackend
 

@@ -10,14 +10,14 @@ import dns.rcode
 
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.sight import seen_by
-from pyconsul.clock import seeded_random
 from pyconsul.dns.directory import OwnDirectory
 from pyconsul.dns.responder import QuestionTimes, Responder
-from pyconsul.fsm.commands import PreparedQuerySet, Register
-from pyconsul.records.catalog import Health, Node, Service
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
-from pyconsul.relay.tokens import RemoteTokens, TokenRules
+from pyconsul.model.catalog import Health, Node, Service
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
 from pyconsul.server.others import FoundElsewhere
+from pyconsul.state.fsm.commands import PreparedQuerySet, Register
+from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalBackend

@@ -10,13 +10,13 @@ import dns.flags
 import dns.message
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.dns.directory import OwnDirectory
 from pyconsul.dns.responder import QuestionTimes, Responder
 from pyconsul.dns.settings import DnsSettings
-from pyconsul.fsm.commands import Deregister, PreparedQuerySet, Register
-from pyconsul.records.catalog import CRITICAL, PASSING, Check, Node, Service
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.state.fsm.commands import Deregister, PreparedQuerySet, Register
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.local_backend import LocalBackend
 
@@ -116,7 +116,7 @@ async def test_instances_follow_their_checks_and_come_in_random_order(site: Site
 
 async def test_a_large_service_is_searched_in_steps(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """Changes meanwhile do no harm, and what was found is kept."""
-    monkeypatch.setattr("pyconsul.turns.PART_ROWS", 10)
+    monkeypatch.setattr("pyconsul.system.time_slices.PART_ROWS", 10)
     site.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("web")), True))
     for name, is_kept in (("web.service.consul", True), ("q.query.consul", False)):
         query = dns.message.make_query(name, "A").to_wire()

@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterator
 
 from pyconsul.docker.damage import Damage
 from pyconsul.docker.look import Look
-from pyconsul.fsm import commands
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.records.txn import KVOp, TxnResult
+from pyconsul.model.txn import KVOp, TxnResult
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 
 ROOT = "docker/network/v1.0/"

@@ -7,15 +7,15 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from pyconsul.clock import SystemClock
+from pyconsul.client.http.settings import Settings
 from pyconsul.docker.damage import Change
-from pyconsul.docker_network import agent_store
-from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.errors import RetryError
-from pyconsul.http_client.settings import Settings
-from pyconsul.overlay.records import Host
-from pyconsul.overlay.view import NETWORKS, PREFIX
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.memory_server import TestServer, server
+from pyconsul_cli.docker_network import agent_store
+from pyconsul_cli.docker_network.agent_store import AgentStore
+from pyconsul_cli.docker_network.overlay.records import Host
+from pyconsul_cli.docker_network.overlay.view import NETWORKS, PREFIX
 
 HOST = b'{"address": "192.0.2.1"}'
 NETWORK = b'{"networks": [{"vni": 7, "subnet": "10.77.0.0/24", "gateway": "10.77.0.1", "maker": "docker1"}]}'

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from ipaddress import ip_address
 
-from pyconsul.docker_network.announcements import announcement
+from pyconsul_cli.docker_network.announcements import announcement
 
 MAC = "02:42:0a:4d:00:02"
 

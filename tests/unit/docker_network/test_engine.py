@@ -9,12 +9,12 @@ import msgspec
 from aiohttp import web
 from msgspec.structs import replace
 
-from pyconsul.docker_network.engine import DockerEngine
-from pyconsul.docker_network.known import KnownNetworks
-from pyconsul.overlay.changes import Container
-from pyconsul.overlay.records import Network, Networks
-from pyconsul.overlay.view import NETWORKS, View
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul_cli.docker_network.engine import DockerEngine
+from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.overlay.changes import Container
+from pyconsul_cli.docker_network.overlay.records import Network, Networks
+from pyconsul_cli.docker_network.overlay.view import NETWORKS, View
 
 PROD = Network(7, "10.77.0.0/24", "10.77.0.1", "docker1", options={"encrypted": ""})
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pyconsul.docker_network.known import KnownNetworks
-from pyconsul.overlay.records import Network
+from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.overlay.records import Network
 
 
 def network(vni: int, name: str = "prod") -> Network:

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.dns import wire
 from pyconsul.dns.server import DnsPort
-from pyconsul.docker_network import host_resolver
-from pyconsul.docker_network.host_resolver import HostResolver
-from pyconsul.docker_network.name_server import ANSWERS_MAX, NameServer
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul_cli.docker_network import host_resolver
+from pyconsul_cli.docker_network.host_resolver import HostResolver
+from pyconsul_cli.docker_network.name_server import ANSWERS_MAX, NameServer
 
 NAMES = {
     "db": ["10.77.0.3"],

@@ -9,7 +9,7 @@ from typing import Any
 
 import aiohttp
 
-from pyconsul.docker_network.plugin import Plugin
+from pyconsul_cli.docker_network.plugin import Plugin
 
 
 async def test_a_call_that_is_repeated_without_its_body_does_nothing(tmp_path: Path) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.records.acl import AuthMethod, BindingRule, NodeIdentity, Policy, Role, Rule, ServiceIdentity, Token
-from pyconsul.records.authority import Authority, Root
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.config_entry import ConfigEntry
-from pyconsul.records.session import Session
+from pyconsul.model.acl import AuthMethod, BindingRule, NodeIdentity, Policy, Role, Rule, ServiceIdentity, Token
+from pyconsul.model.authority import Authority, Root
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.session import Session
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 
 SID = "a0000000-0000-4000-8000-00000000000%d"

@@ -9,9 +9,9 @@ import pytest
 
 from pyconsul.errors import ApplyError, InvariantError, StorageError
 from pyconsul.formats import FORMAT
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.apply import StateMachine
 from pyconsul.state.effects import SessionCreated, TombstonesLeft
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 
 

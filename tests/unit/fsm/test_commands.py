@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FORMAT
-from pyconsul.fsm import commands as c
-from pyconsul.records.acl import AuthMethod, Token
-from pyconsul.records.authority import Authority, Root
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.config_entry import ConfigEntry
-from pyconsul.records.history import Author, Change
-from pyconsul.records.prepared_query import PreparedQuery, ServiceQuery
-from pyconsul.records.session import ServiceCheckRef, Session
+from pyconsul.model.acl import AuthMethod, Token
+from pyconsul.model.authority import Authority, Root
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.history import Author, Change
+from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
+from pyconsul.model.session import ServiceCheckRef, Session
+from pyconsul.state.fsm import commands as c
 
 SESSION = Session("i", "n", "node", 1, "delete", "10s", None, [ServiceCheckRef("x")], ["y"])
 ALL = [

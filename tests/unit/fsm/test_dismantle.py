@@ -5,8 +5,8 @@ from __future__ import annotations
 import gc
 import weakref
 
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import KVDeleteTree, KVSet
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import KVDeleteTree, KVSet
 from pyconsul.state.sorted_map import BLOCK_MAX
 from pyconsul.state.store import Store
 

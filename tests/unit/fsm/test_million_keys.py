@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.records.txn import TxnResult
+from pyconsul.model.txn import TxnResult
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 
 KEYS = 1_000_000

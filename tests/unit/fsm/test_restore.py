@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import KVSet, RestoreEnd, RestorePiece
-from pyconsul.fsm.state_stream import encode_rows
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
 from pyconsul.state.effects import StateGivenUp, StateReplaced
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import KVSet, RestoreEnd, RestorePiece
+from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS, Store
 
 

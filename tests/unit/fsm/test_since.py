@@ -11,16 +11,16 @@ import msgspec
 import pytest
 
 from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND, THIRD
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.needs import Need, needed, newest, without_dispensable
-from pyconsul.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
-from pyconsul.fsm.state_stream import encode_rows
-from pyconsul.records.acl import FOLLOWS, Policy, Rule, Token
-from pyconsul.records.catalog import Check, Node, Service
+from pyconsul.model.acl import FOLLOWS, Policy, Rule, Token
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.needs import Need, needed, newest, without_dispensable
+from pyconsul.state.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
+from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import NODES, POLICIES, TOKENS, Store
 from pyconsul.state.txn import KV_READS, KV_WRITES
 
-PLACE = "declare it in fsm/since.py"
+PLACE = "declare it in state/fsm/since.py"
 POLICY = Policy("p", "p", rules=[Rule("service", "a", False, "read"), Rule("intention", "a", False, "read", FOLLOWS)])
 LOCATED = Node("", "n", "10.0.0.1", "dc1", locality={"Region": "r"})
 

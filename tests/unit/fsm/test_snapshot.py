@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FIRST, FORMAT, SECOND
-from pyconsul.fsm import commands as c
-from pyconsul.fsm import state_stream
-from pyconsul.fsm.apply import StateMachine
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm import state_stream
+from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 
 

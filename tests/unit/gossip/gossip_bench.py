@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, TypeVar
 
-from pyconsul.clock import seeded_random
 from pyconsul.gossip.context import Datagram, Effect, GossipEvent, OpenStream, Record
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import VERSIONS, Member, Node
@@ -15,6 +14,7 @@ from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.serf_messages import AnySerfMessage, decode_serf, encode_tags
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, Timings
+from pyconsul.system.clock import seeded_random
 
 T = TypeVar("T")
 

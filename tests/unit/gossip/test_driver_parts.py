@@ -9,16 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.clock import SystemClock
 from pyconsul.errors import ConfigError, PeerError
 from pyconsul.gossip.context import Record
 from pyconsul.gossip.member import FAILED, LEFT, NONE, Member
-from pyconsul.gossip_pool.bounded_log import BoundedLog, printable
-from pyconsul.gossip_pool.config import address_filter, lan_merge_check, wan_merge_check
-from pyconsul.gossip_pool.records import RecordWriter
-from pyconsul.gossip_pool.resolve import resolve, split_host_port
+from pyconsul.gossip.pool.bounded_log import BoundedLog, printable
+from pyconsul.gossip.pool.config import address_filter, lan_merge_check, wan_merge_check
+from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
+from pyconsul.gossip.pool.records import RecordWriter
+from pyconsul.gossip.pool.resolve import resolve, split_host_port
 from pyconsul.storage.files import Files
-from pyconsul.storage.known_members_file import MemberSnapshotFile
+from pyconsul.system.clock import SystemClock
 from pyconsul.version import BUILD_TAG
 
 

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.clock import seeded_random
 from pyconsul.errors import CallerError, ConfigError, DecodeError, StorageError
 from pyconsul.gossip.awareness import Awareness
 from pyconsul.gossip.context import Context, Record
@@ -17,11 +16,12 @@ from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coor
 from pyconsul.gossip.keyring import Keyring, format_key, parse_key
 from pyconsul.gossip.known_members import Recorder, Restored, replay
 from pyconsul.gossip.lamport import LamportClock
+from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
+from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
 from pyconsul.gossip.queue import BroadcastQueue, retransmit_limit
 from pyconsul.gossip.suspicion import Suspicion, bounds
 from pyconsul.gossip.timings import LAN, WAN
-from pyconsul.storage.keyring_file import load_keyring, save_keyring
-from pyconsul.storage.known_members_file import MemberSnapshotFile
+from pyconsul.system.clock import seeded_random
 
 
 @pytest.mark.parametrize(

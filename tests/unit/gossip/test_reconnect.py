@@ -10,14 +10,14 @@ import pytest
 from gossip_bench import Bench, address_of
 from memory_files import MemoryFiles
 
-from pyconsul.clock import seeded_random
 from pyconsul.gossip.context import Context, Record
 from pyconsul.gossip.known_members import Recorder, Restored, parse_endpoint, replay
 from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.messages import Alive, Dead
+from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
 from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent
 from pyconsul.gossip.timings import LAN
-from pyconsul.storage.known_members_file import MemberSnapshotFile
+from pyconsul.system.clock import seeded_random
 
 ROUNDS = 20
 """So many times somebody is tried, or not, by chance."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from pyconsul.clock import SystemClock
-from pyconsul.gossip_pool.backlog import Backlog
-from pyconsul.turns import TURN_SECONDS
+from pyconsul.gossip.pool.backlog import Backlog
+from pyconsul.system.clock import SystemClock
+from pyconsul.system.time_slices import TURN_SECONDS
 
 
 class WorkingClock(SystemClock):

@@ -8,17 +8,17 @@ from typing import cast
 
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.messages import Ping, PushPull
 from pyconsul.gossip.packet import Security
+from pyconsul.gossip.pool.exchanges import Exchanges
+from pyconsul.gossip.pool.pool_log import PoolLog
+from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN
-from pyconsul.gossip_pool.exchanges import Exchanges
-from pyconsul.gossip_pool.pool_log import PoolLog
-from pyconsul.gossip_pool.streams import GossipStreams
+from pyconsul.system.clock import SystemClock, seeded_random
 
 SECURITY = Security(nonce=bytes)
 

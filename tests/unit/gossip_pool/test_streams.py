@@ -9,8 +9,8 @@ import pytest
 
 from pyconsul.gossip.messages import Ping, User
 from pyconsul.gossip.packet import Security
+from pyconsul.gossip.pool.streams import CHUNK, HELD_ALWAYS, HELD_MAX, GossipStreams
 from pyconsul.gossip.stream_codec import StreamError, encode_stream, encode_user_stream
-from pyconsul.gossip_pool.streams import CHUNK, HELD_ALWAYS, HELD_MAX, GossipStreams
 
 SECURITY = Security(nonce=bytes)
 

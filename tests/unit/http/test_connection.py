@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.clock import SystemClock
-from pyconsul.http.connection import ANSWER, CLOSED, CONTINUE, HEAD, UPLOAD, Connection
-from pyconsul.http.encoder import AnswerEncoder
-from pyconsul.http.head import Refused
-from pyconsul.http.request import Request
-from pyconsul.http.response import Response
+from pyconsul.net.http.connection import ANSWER, CLOSED, CONTINUE, HEAD, UPLOAD, Connection
+from pyconsul.net.http.encoder import AnswerEncoder
+from pyconsul.net.http.head import Refused
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response
+from pyconsul.system.clock import SystemClock
 
 Seen = tuple[bytes, bytes, bytes | None]
 

@@ -13,7 +13,7 @@ from wire import DEADLINE_S, Peer, site
 from pyconsul.api.app import App
 from pyconsul.api.call import Call
 from pyconsul.api.waiting import in_task
-from pyconsul.http.response import Response
+from pyconsul.net.http.response import Response
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import META
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from pyconsul.http.outbox import GATHERED_MAX, Outbox
+from pyconsul.net.http.outbox import GATHERED_MAX, Outbox
 
 
 class Written:

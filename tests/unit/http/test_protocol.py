@@ -8,7 +8,7 @@ import contextlib
 import pytest
 from wire import site
 
-from pyconsul.fsm.commands import KVSet
+from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.config import agent_config
 
 HOST = b"Host: x\r\n"

@@ -8,10 +8,10 @@ import contextlib
 from wire import DEADLINE_S, site
 
 from pyconsul.api.app import App
-from pyconsul.fsm.commands import KVSet
-from pyconsul.http.body import CHUNKS_MAX, ChunkedBody
-from pyconsul.http.protocol import HttpProtocol
 from pyconsul.net.held_bytes import HeldBytes
+from pyconsul.net.http.body import CHUNKS_MAX, ChunkedBody
+from pyconsul.net.http.protocol import HttpProtocol
+from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import local_server
 

@@ -23,24 +23,25 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.keys.kv import WHOLE_ENTRIES, WHOLE_NAME_LISTS
 from pyconsul.api.routes import ROUTES
-from pyconsul.clock import SystemClock, system_random
-from pyconsul.codec.json import encode_entries, encode_keys, pretty
-from pyconsul.gossip_pool.server_tags import ServerInfo
-from pyconsul.http import large_answers
-from pyconsul.http.large_answers import PART_ROWS
-from pyconsul.http.protocol import HttpProtocol
-from pyconsul.http.response import Response, StreamedResponse, json_bytes
-from pyconsul.http.server import HttpServer
+from pyconsul.codec.json import encode_keys, pretty
+from pyconsul.model.kv_json import encode_entries
 from pyconsul.net.connection import UNSENT_BYTES_MAX
 from pyconsul.net.frames import RPC_PROTOCOL
+from pyconsul.net.http import large_answers
+from pyconsul.net.http.large_answers import PART_ROWS
+from pyconsul.net.http.protocol import HttpProtocol
+from pyconsul.net.http.response import Response, StreamedResponse, json_bytes
+from pyconsul.net.http.server import HttpServer
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
-from pyconsul.relay.client_side import ClientRpc, HttpExchange
-from pyconsul.relay.http_service import HttpService
-from pyconsul.relay.routes import client_routes
-from pyconsul.relay.server_list import ServerList
-from pyconsul.relay.server_side import ForwardedHttp, Serving
+from pyconsul.rpc.forwarding.client_side import ClientRpc, HttpExchange
+from pyconsul.rpc.forwarding.http_service import HttpService
+from pyconsul.rpc.forwarding.routes import client_routes
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp, Serving
+from pyconsul.server.tags import ServerInfo
 from pyconsul.state.sorted_map import BLOCK_MAX
+from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server

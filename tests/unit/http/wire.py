@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable
 
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.http.server import HttpServer
+from pyconsul.net.http.server import HttpServer
 from pyconsul.testing.local_backend import LocalBackend, local_server
 
 DEADLINE_S = 10

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from pyconsul.local import check_http, check_http2
-from pyconsul.pem import use_pem
+from pyconsul.system.pem import use_pem
 from pyconsul_cli.certificates import create_authority, create_certificate
 
 

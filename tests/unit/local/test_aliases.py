@@ -5,12 +5,12 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.clock import seeded_random
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import LocalState
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
+from pyconsul.system.clock import seeded_random
 
 
 def state() -> LocalState:

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.clock import seeded_random
 from pyconsul.local import certificates
 from pyconsul.local.certificates import until_due
-from pyconsul.records.authority import Certificate
+from pyconsul.model.authority import Certificate
+from pyconsul.system.clock import seeded_random
 from pyconsul.testing.memory_server import MovableClock
 
 HOUR = 3600

@@ -12,7 +12,7 @@ from pyconsul.errors import CallerError
 from pyconsul.local.check_docker import run_docker
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 
 LONG_S = 60.0
 

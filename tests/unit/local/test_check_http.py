@@ -11,7 +11,7 @@ import pytest
 
 from pyconsul.local.check_http import run_http
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 
 LONG_S = 60.0
 OK = b"HTTP/1.1 200 OK\r\n"

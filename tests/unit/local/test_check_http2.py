@@ -15,7 +15,7 @@ from h2.events import DataReceived, RequestReceived, StreamEnded
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_http2 import decode_answer, encode_request, run_grpc, run_h2ping
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import CRITICAL, PASSING
+from pyconsul.model.catalog import CRITICAL, PASSING
 
 LONG_S = 60.0
 SERVICES = {b"": 1, b"db": 1, b"cache": 2}

@@ -10,7 +10,7 @@ from pyconsul.errors import CallerError
 from pyconsul.local.check_os_service import run_os_service
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 
 SYSTEMCTL = """#!/bin/sh
 [ "$1 $2" = "is-active --" ] || exit 9

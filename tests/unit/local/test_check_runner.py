@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from pyconsul.clock import seeded_random
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_runner import CheckRunner, Probe, Threshold
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.system.clock import seeded_random
 
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 

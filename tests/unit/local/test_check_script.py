@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.clock import seeded_random
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_runner import CheckRunner
 from pyconsul.local.check_script import run_program
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.oserrors import ending
-from pyconsul.records.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.system.clock import seeded_random
+from pyconsul.system.oserrors import ending
 
 LONG_S = 60.0
 

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.local.check_sockets import run_udp
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.records.catalog import CRITICAL, PASSING
+from pyconsul.model.catalog import CRITICAL, PASSING
 
 FOR_EVER_S = 1e5
 

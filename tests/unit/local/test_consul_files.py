@@ -11,7 +11,7 @@ import pytest
 
 from pyconsul.errors import StorageError
 from pyconsul.local.files import LocalFiles
-from pyconsul.records.catalog import CRITICAL, PASSING, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, Service
 
 PROXY = {"DestinationServiceName": "shop", "DestinationServiceID": "s1", "Mode": "", "MeshGateway": {}, "Expose": {}}
 

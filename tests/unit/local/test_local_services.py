@@ -11,11 +11,8 @@ import msgspec
 import pytest
 
 from pyconsul.acl.agent_tokens import AgentTokens
-from pyconsul.clock import Clock, SystemClock, seeded_random
 from pyconsul.errors import ApplyError, CallerError, DiskFullError, NoLeaderError, StorageError
 from pyconsul.formats import FORMAT
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import Command, Deregister, Register
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules, cut_output
 from pyconsul.local.differences import done, given_secret, mark_differences, next_command
@@ -23,9 +20,12 @@ from pyconsul.local.files import LocalFiles, SavedCheck, SavedReport, SavedServi
 from pyconsul.local.own_tokens import FILE as TOKENS
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import NODE_MAINTENANCE, LocalState
-from pyconsul.records.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
+from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock, SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", {}, {})

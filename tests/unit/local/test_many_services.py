@@ -11,14 +11,14 @@ from itertools import pairwise
 
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.files import LocalFiles, SavedReport
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
-from pyconsul.records.catalog import CRITICAL, PASSING, Node, Service
+from pyconsul.model.catalog import CRITICAL, PASSING, Node, Service
 from pyconsul.storage.files import Files
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 
 MANY = 1000

@@ -7,16 +7,16 @@ import logging
 import msgspec
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.errors import NoLeaderError
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import Command, Deregister, Register
 from pyconsul.local.differences import done, mark_differences, next_command
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
-from pyconsul.records.catalog import Node, Service
+from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock, seeded_random
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", LAN, {"rack": "1"})

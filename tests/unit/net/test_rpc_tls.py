@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from pyconsul.agent.rpc_tls import let_agents_in
-from pyconsul.clock import SystemClock
 from pyconsul.errors import RpcError
 from pyconsul.formats import FIRST
 from pyconsul.net.dial import Dialler
@@ -26,7 +25,8 @@ from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.net.tls import TlsServer
 from pyconsul.server.rpc_methods import RpcPool
-from pyconsul.turns import Turns
+from pyconsul.system.clock import SystemClock
+from pyconsul.system.time_slices import Turns
 from pyconsul_cli.certificates import Made, create_authority, create_certificate
 
 SERVER_NAME = "server.dc1.consul"

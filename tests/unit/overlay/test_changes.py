@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from pyconsul.docker.damage import Change
 from pyconsul.errors import DecodeError
-from pyconsul.overlay import changes
-from pyconsul.overlay.changes import Container, InUseError, NameTakenError, NotSharedError, Refused
-from pyconsul.overlay.pools import free_address, free_subnet, free_vni
-from pyconsul.overlay.records import FIRST_VNI, LAST_VNI, Endpoint, Network
-from pyconsul.overlay.view import HOSTS, NETWORKS, View
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul_cli.docker_network.overlay import changes
+from pyconsul_cli.docker_network.overlay.changes import Container, InUseError, NameTakenError, NotSharedError, Refused
+from pyconsul_cli.docker_network.overlay.pools import free_address, free_subnet, free_vni
+from pyconsul_cli.docker_network.overlay.records import FIRST_VNI, LAST_VNI, Endpoint, Network
+from pyconsul_cli.docker_network.overlay.view import HOSTS, NETWORKS, View
 
 POOL = IPv4Network("10.77.0.0/16")
 HOST = b'{"address": "192.0.2.1"}'

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.overlay.health import find_problems
-from pyconsul.overlay.records import Host
-from pyconsul.overlay.view import HOSTS, View
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul_cli.docker_network.overlay.health import find_problems
+from pyconsul_cli.docker_network.overlay.records import Host
+from pyconsul_cli.docker_network.overlay.view import HOSTS, View
 
 
 def view(**reaches: list[str] | None) -> View:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.overlay.names import find_addresses
-from pyconsul.overlay.records import Endpoint, Endpoints, Host, Network, Networks
-from pyconsul.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul_cli.docker_network.overlay.names import find_addresses
+from pyconsul_cli.docker_network.overlay.records import Endpoint, Endpoints, Host, Network, Networks
+from pyconsul_cli.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
 
 PROD = {
     "10.77.0.2": Endpoint("docker1", "aaa", ["web", "www"]),

@@ -6,9 +6,9 @@ import layouts
 import msgspec
 
 from pyconsul.formats import FORMAT
-from pyconsul.overlay.records import Endpoint, Endpoints, Host, Network, Networks
-from pyconsul.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul_cli.docker_network.overlay.records import Endpoint, Endpoints, Host, Network, Networks
+from pyconsul_cli.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
 
 
 def entry(name: str, host: Host, session: str) -> KVEntry:

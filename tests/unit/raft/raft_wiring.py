@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
-from pyconsul.clock import seeded_random
 from pyconsul.raft.config import RaftConfig, encode_configuration
 from pyconsul.raft.core import Raft, Role
 from pyconsul.raft.messages import (
@@ -24,6 +23,7 @@ from pyconsul.raft.messages import (
     SnapshotMeta,
     VoteReply,
 )
+from pyconsul.system.clock import seeded_random
 
 M = TypeVar("M")
 

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from pyconsul.clock import SystemClock
 from pyconsul.errors import RpcError
+from pyconsul.model.authority import Certificate
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.records.authority import Certificate
-from pyconsul.relay.agent_certificate import CERTIFY_AGENT, NOT_ALLOWED, AgentCertificates
+from pyconsul.rpc.forwarding.agent_certificate import CERTIFY_AGENT, NOT_ALLOWED, AgentCertificates
 from pyconsul.server.tokens import TokenResolver
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
 
 

@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.errors import CallerError, PyconsulError, RpcError
-from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
-from pyconsul.relay.answer_body import AnswerBody
-from pyconsul.relay.client_side import NO_SERVERS, ClientRpc
-from pyconsul.relay.http_messages import PIECE_BYTES, HttpAnswer, HttpCall
-from pyconsul.relay.http_service import Done, HttpService, Pieces
-from pyconsul.relay.server_list import ServerList
-from pyconsul.turns import Turns
+from pyconsul.rpc.forwarding.answer_body import AnswerBody
+from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc
+from pyconsul.rpc.forwarding.http_messages import PIECE_BYTES, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_service import Done, HttpService, Pieces
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 
 
 def info(name: str, port: int) -> ServerInfo:

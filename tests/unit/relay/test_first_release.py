@@ -9,26 +9,35 @@ from typing import Any
 
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import ASK_VERSION, Reply, RpcServer
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.relay import first_release
-from pyconsul.relay.answer_body import AnswerBody
-from pyconsul.relay.client_side import ClientRpc, ask_server
-from pyconsul.relay.first_release import APPLY, CALL, CATALOG, PART, PART_BYTES, FirstAnswer, FirstCall, FirstClients
-from pyconsul.relay.http_messages import HTTP_END, HttpAnswer, HttpCall, encode
-from pyconsul.relay.http_service import Done, HttpService, Pieces
-from pyconsul.relay.own_node import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice, ClientAnswers
-from pyconsul.relay.server_list import ServerList
-from pyconsul.relay.tokens import ask_for_rules
+from pyconsul.rpc.forwarding import first_release
+from pyconsul.rpc.forwarding.answer_body import AnswerBody
+from pyconsul.rpc.forwarding.client_side import ClientRpc, ask_server
+from pyconsul.rpc.forwarding.first_release import (
+    APPLY,
+    CALL,
+    CATALOG,
+    PART,
+    PART_BYTES,
+    FirstAnswer,
+    FirstCall,
+    FirstClients,
+)
+from pyconsul.rpc.forwarding.http_messages import HTTP_END, HttpAnswer, HttpCall, encode
+from pyconsul.rpc.forwarding.http_service import Done, HttpService, Pieces
+from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice, ClientAnswers
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.tokens import ask_for_rules
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.turns import Turns
 
 LARGE = bytes(range(256)) * 10_000
 

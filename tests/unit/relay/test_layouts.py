@@ -10,16 +10,16 @@ import layouts
 import pytest
 
 import pyconsul.net
-import pyconsul.relay
+import pyconsul.rpc.forwarding
 import pyconsul.server
 from pyconsul.formats import FORMAT
 from pyconsul.net.method import Method
-from pyconsul.relay import first_release
+from pyconsul.rpc.forwarding import first_release
 
 
 def methods() -> set[Method[Any, Any]]:
     """All that agents ask of each other."""
-    packages = (pyconsul.net, pyconsul.relay, pyconsul.server)
+    packages = (pyconsul.net, pyconsul.rpc.forwarding, pyconsul.server)
     names = {each.name for package in packages for each in walk_packages(package.__path__, f"{package.__name__}.")}
     modules = [import_module(name) for name in names - {first_release.__name__}]
     return {value for module in modules for value in vars(module).values() if isinstance(value, Method)}

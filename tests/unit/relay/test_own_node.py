@@ -8,22 +8,22 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from pyconsul.clock import SystemClock, seeded_random
-from pyconsul.fsm import commands
-from pyconsul.fsm.commands import AnyCommand, KVSet, Register
+from pyconsul.model.catalog import Node, Service
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.records.catalog import Node, Service
-from pyconsul.relay.first_release import FirstClients
-from pyconsul.relay.http_messages import encode
-from pyconsul.relay.http_service import HttpService
-from pyconsul.relay.own_node import CLIENT_APPLY, CLIENT_CATALOG, ClientAnswers
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.first_release import FirstClients
+from pyconsul.rpc.forwarding.http_messages import encode
+from pyconsul.rpc.forwarding.http_service import HttpService
+from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, ClientAnswers
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.server.backend import ReadMode
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import AnyCommand, KVSet, Register
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.turns import Turns
 
 A = TypeVar("A")
 

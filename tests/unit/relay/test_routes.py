@@ -9,10 +9,10 @@ import pytest
 from pyconsul.api.app import App
 from pyconsul.api.request_times import RequestTimes
 from pyconsul.api.routes import ROUTES
-from pyconsul.http.request import Request
-from pyconsul.relay.client_side import ClientRpc
-from pyconsul.relay.http_messages import CLIENT_HEADER
-from pyconsul.relay.routes import client_routes
+from pyconsul.net.http.request import Request
+from pyconsul.rpc.forwarding.client_side import ClientRpc
+from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER
+from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import CLIENT_RPC
 from pyconsul.testing.local_api import LocalApi

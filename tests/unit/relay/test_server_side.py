@@ -9,16 +9,16 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.clock import SystemClock, seeded_random
+from pyconsul.model.history import Author
 from pyconsul.net.rpc import RpcFailure
-from pyconsul.records.history import Author
-from pyconsul.relay.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
-from pyconsul.relay.http_service import Done, HttpService, Pieces
-from pyconsul.relay.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_service import Done, HttpService, Pieces
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.turns import Turns
 
 
 async def test_the_rate_of_an_agent_is_for_its_own_requests() -> None:

@@ -8,8 +8,8 @@ import pytest
 
 from pyconsul.acl.resolver import LocalTokenError, Resolved, UnknownTokenError
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
-from pyconsul.records.acl import Rule
-from pyconsul.relay.tokens import AGAIN_SECONDS, SPARED_SECONDS, RemoteTokens, TokenRules
+from pyconsul.model.acl import Rule
+from pyconsul.rpc.forwarding.tokens import AGAIN_SECONDS, SPARED_SECONDS, RemoteTokens, TokenRules
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_ASKED, ACL_KNOWN, ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
@@ -123,7 +123,7 @@ async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
 
 
 async def test_what_is_known_is_not_crowded_out_by_secrets_that_are_no_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.relay.tokens.KEPT_MAX", 8)
+    monkeypatch.setattr("pyconsul.rpc.forwarding.tokens.KEPT_MAX", 8)
     server = Server()
     tokens = server.tokens()
     for number in range(9):

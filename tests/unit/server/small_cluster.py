@@ -9,12 +9,12 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.clock import SystemClock, random_uuid, system_random
 from pyconsul.gossip.member import ALIVE, VERSIONS, Member
-from pyconsul.gossip_pool.server_tags import server_tags
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.membership import Membership
+from pyconsul.server.tags import server_tags
+from pyconsul.system.clock import SystemClock, random_uuid, system_random
 
 LOGGER = logging.getLogger("test")
 LOOPBACK = bytes([127, 0, 0, 1])

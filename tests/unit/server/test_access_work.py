@@ -8,11 +8,11 @@ import pytest
 
 from pyconsul.acl.builtin import BUILT_IN, MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID
-from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet
-from pyconsul.records.acl import Policy, Token
+from pyconsul.model.acl import Policy, Token
 from pyconsul.server.leadership.access_work import AccessWork
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalConsensus
 

@@ -12,13 +12,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
 
-from pyconsul.archive.authority_records import authority_to
-from pyconsul.archive.kinds import AUTHORITY_KEY
 from pyconsul.errors import CallerError
-from pyconsul.fsm.commands import AuthoritySet
-from pyconsul.records.authority import Authority
+from pyconsul.model.authority import Authority
 from pyconsul.server.authority import DUE_SECONDS, CertificateAuthority
 from pyconsul.server.certificates import new_request
+from pyconsul.state.archive.authority_records import authority_to
+from pyconsul.state.archive.kinds import AUTHORITY_KEY
+from pyconsul.state.fsm.commands import AuthoritySet
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul_cli.certificates import create_authority

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.records.autopilot import DEFAULTS, AutopilotServer
+from pyconsul.model.autopilot import DEFAULTS, AutopilotServer
 from pyconsul.server.leadership.autopilot import (
     FAILED,
     LEFT,

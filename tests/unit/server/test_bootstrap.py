@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pyconsul.gossip_pool.server_tags import ServerInfo, parse_server, server_tags
 from pyconsul.raft.messages import Server
 from pyconsul.server.bootstrap import AskPeers, Conflict, Wait, decide
+from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 
 def server(name: str, expect: int = 2, bootstrap: bool = False, datacenter: str = "dc1", **tags: str) -> ServerInfo:

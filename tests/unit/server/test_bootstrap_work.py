@@ -11,11 +11,11 @@ import pytest
 
 from pyconsul.errors import RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.gossip_pool.server_tags import ServerInfo
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.bootstrap_work import BootstrapWork
 from pyconsul.server.config import ServerConfig
-from pyconsul.tasks import Tasks
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.tasks import Tasks
 
 CONFIG = ServerConfig(
     node_name="s1", node_id="s1-id", datacenter="dc1", data_dir=Path("/data"), bind_address="10.0.0.1",

@@ -14,7 +14,6 @@ from small_cluster import HOLD_SECONDS, Cluster, until
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
-from pyconsul.clock import random_uuid
 from pyconsul.config.runtime_config import RaftTiming, default
 from pyconsul.errors import (
     ApplyError,
@@ -25,14 +24,15 @@ from pyconsul.errors import (
     OverloadedError,
     PyconsulError,
 )
-from pyconsul.fsm.commands import KVCas, KVSet, SessionCreate, encode
+from pyconsul.model.acl import Token
+from pyconsul.model.session import Session
 from pyconsul.raft.messages import NORMAL, Entry, VoteRequest
-from pyconsul.records.acl import Token
-from pyconsul.records.session import Session
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.replication import raft_loop, snapshot_rule, snapshot_work
+from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.system.clock import random_uuid
 
 
 async def value(server: ConsensusServer, key: bytes, mode: ReadMode = ReadMode.DEFAULT) -> bytes | None:

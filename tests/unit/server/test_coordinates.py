@@ -6,9 +6,9 @@ import asyncio
 import logging
 
 from pyconsul.errors import NoLeaderError
-from pyconsul.fsm.commands import Command, CoordinateBatch
-from pyconsul.records.catalog import Coordinate
+from pyconsul.model.catalog import Coordinate
 from pyconsul.server.coordinates import BATCH_MAX, BATCHES_MAX, CoordinateBatches, send_interval
+from pyconsul.state.fsm.commands import Command, CoordinateBatch
 
 
 def at(node: str, place: float) -> Coordinate:

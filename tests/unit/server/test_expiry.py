@@ -8,8 +8,12 @@ from collections.abc import Callable
 import pytest
 
 from pyconsul.errors import LeadershipLostError, OverloadedError, PyconsulError
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import (
+from pyconsul.model.catalog import Node
+from pyconsul.model.kv import KVEntry
+from pyconsul.model.session import Session
+from pyconsul.server.leadership.expiry import REAPED_MAX, RESTORE_SECONDS_MAX, TOMBSTONE_SECONDS, Expiry
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import (
     Command,
     KVDelete,
     KVSet,
@@ -21,11 +25,7 @@ from pyconsul.fsm.commands import (
     SessionDestroy,
     TombstoneReap,
 )
-from pyconsul.fsm.state_stream import encode_rows
-from pyconsul.records.catalog import Node
-from pyconsul.records.kv import KVEntry
-from pyconsul.records.session import Session
-from pyconsul.server.leadership.expiry import REAPED_MAX, RESTORE_SECONDS_MAX, TOMBSTONE_SECONDS, Expiry
+from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS, Store
 from pyconsul.testing.clocks import SetClock
 

@@ -6,12 +6,12 @@ import logging
 
 import pytest
 
-from pyconsul.clock import SystemClock
 from pyconsul.errors import NotYetError
-from pyconsul.fsm.commands import Command, ConfigEntrySet, R
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.leadership import patience
 from pyconsul.server.leadership.first_entries import write_first_entries
+from pyconsul.state.fsm.commands import Command, ConfigEntrySet, R
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalConsensus
 
 

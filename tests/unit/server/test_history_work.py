@@ -13,15 +13,15 @@ import pytest
 from pyconsul.config.runtime_config import KeyHistory, default
 from pyconsul.errors import DiskFullError
 from pyconsul.formats import SECOND, THIRD
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AnyCommand, HistoryKeep, KVSet, Register, encode
-from pyconsul.fsm.signature import signed
-from pyconsul.records.catalog import Node, Service
+from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.history_work import HistoryWork
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.history_disk import HistoryDisk
 from pyconsul.state import history_pages
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVSet, Register, encode
+from pyconsul.state.fsm.signature import signed
 from pyconsul.state.past import Past
 from pyconsul.state.store import Store
 from pyconsul.storage.files import Files, Guard

@@ -13,20 +13,20 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.clock import Clock, SystemClock
 from pyconsul.errors import ApplyError, OverloadedError
 from pyconsul.formats import FORMAT
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AutopilotConfigSet, Command, Deregister, Register
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.gossip_pool.server_tags import ServerInfo
+from pyconsul.model.catalog import CRITICAL
 from pyconsul.raft.config import AddVoter
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.records.catalog import CRITICAL
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.leadership.leader_loop import FAILED_GRACE_SECONDS, GONE_GRACE_SECONDS, LeaderLoop
 from pyconsul.server.leadership.reconcile import MemberView, member_actions
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AutopilotConfigSet, Command, Deregister, Register
 from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock, SystemClock
 from pyconsul.testing.memory_server import MovableClock
 
 CLIENT = MemberView("c1", "c1-id", "10.0.0.9", "node", "dc1", ALIVE, None, (2, 1, 5))

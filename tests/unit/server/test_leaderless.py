@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.gossip_pool.server_tags import ServerInfo, parse_server, server_tags
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.leaderless import JOIN, LOCAL, LOST, UNREACHED, explain
+from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 HERE = "10.0.0.97"
 

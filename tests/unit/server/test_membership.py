@@ -5,9 +5,9 @@ from __future__ import annotations
 import ipaddress
 
 from pyconsul.gossip.member import ALIVE, FAILED, VERSIONS, Member
-from pyconsul.gossip_pool.server_tags import server_tags
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.membership import Membership, by_id
+from pyconsul.server.tags import server_tags
 
 
 class Gossip:

@@ -10,10 +10,10 @@ import logs
 import pytest
 from released import RELEASES, Release
 
-from pyconsul.fsm.since import PARTS
 from pyconsul.raft.messages import NORMAL, HardState
 from pyconsul.server.replication.entries import apply_entry
 from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.state.fsm.since import PARTS
 from pyconsul.state.store import MARKS, Store
 from pyconsul.storage.raft_storage import RaftStorage
 

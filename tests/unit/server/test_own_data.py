@@ -8,14 +8,14 @@ from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.agent.start_rules import check_all
 from pyconsul.formats import SECOND
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
-from pyconsul.records.acl import Token
-from pyconsul.records.authority import Authority, Root
-from pyconsul.records.catalog import Node
+from pyconsul.model.acl import Token
+from pyconsul.model.authority import Authority, Root
+from pyconsul.model.catalog import Node
 from pyconsul.server.secondary.own_data import primary_of
 from pyconsul.server.secondary.own_data_work import SECONDARY as FORMAT_3
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi

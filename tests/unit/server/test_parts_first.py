@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 from steps import Steps
 
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy
-from pyconsul.records.acl import AuthMethod, Token
-from pyconsul.records.catalog import CRITICAL, PASSING, Check, Node, Service
-from pyconsul.records.session import Session
+from pyconsul.model.acl import AuthMethod, Token
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
+from pyconsul.model.session import Session
 from pyconsul.server.replication.parts_first import KEYS_AT_ONCE, ROWS_AT_ONCE, TOKENS_AT_ONCE, parts_first
 from pyconsul.state.acl import AUTH_METHODS
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy
 from pyconsul.state.store import Store
 
 NODE = Node("", "big", "10.0.0.1", "dc1")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.raft.role import LEADER
 from pyconsul.server.replication.raft_times import RaftTimes
+from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_APPLY, FSM_ACL
 

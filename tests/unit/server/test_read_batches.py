@@ -11,7 +11,6 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast
 
-from pyconsul.clock import SystemClock, seeded_random
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.raft.messages import ReadState
 from pyconsul.server.backend import ReadMeta, ReadMode
@@ -19,6 +18,7 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.read_rounds import BEHIND_SECONDS_MAX, ReadRounds
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.clocks import SetClock
 
 

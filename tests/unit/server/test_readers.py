@@ -8,11 +8,11 @@ from small_cluster import Cluster, until
 from pyconsul.config.runtime_config import KeyHistory, default
 from pyconsul.errors import NotYetError
 from pyconsul.formats import FIRST, SECOND, THIRD
-from pyconsul.fsm.commands import AclSet, ConfigEntrySet, FormatSet, KVOp, KVSet, Register, Txn
-from pyconsul.records.acl import FOLLOWS, Policy, Rule
-from pyconsul.records.catalog import Node, Service
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.acl import FOLLOWS, Policy, Rule
+from pyconsul.model.catalog import Node, Service
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.state.fsm.commands import AclSet, ConfigEntrySet, FormatSet, KVOp, KVSet, Register, Txn
 
 ENTRY = ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"}))
 WITH_NEW_VERB = Txn([KVOp("get-or-empty", b"none"), KVOp("set", b"by transaction", b"x")])

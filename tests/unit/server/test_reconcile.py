@@ -6,14 +6,11 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AnyCommand, Deregister, Register
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
-from pyconsul.gossip_pool.server_tags import ServerInfo
+from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
 from pyconsul.raft.config import AddNonVoter, changed
 from pyconsul.raft.config import RemoveServer as RemovePeer
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.records.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
 from pyconsul.server.leadership.reconcile import (
     Action,
     AddServer,
@@ -24,6 +21,9 @@ from pyconsul.server.leadership.reconcile import (
     member_actions,
     reaped_actions,
 )
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AnyCommand, Deregister, Register
 from pyconsul.state.store import Store
 
 ADDRESSES = {"lan": "10.0.0.9", "lan_ipv4": "10.0.0.9", "wan": "192.0.2.9", "wan_ipv4": "192.0.2.9"}

@@ -9,9 +9,6 @@ from pathlib import Path
 import pytest
 
 from pyconsul.errors import ConfigError, StorageError
-from pyconsul.fsm import commands
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import KVSet
 from pyconsul.raft.config import encode_configuration
 from pyconsul.raft.messages import (
     CONFIG,
@@ -27,6 +24,9 @@ from pyconsul.raft.messages import (
 from pyconsul.server.replication.entries import apply_entry
 from pyconsul.server.replication.recovery import open_storage
 from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import KVSet
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 

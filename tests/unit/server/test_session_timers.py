@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.records.session import Session
+from pyconsul.model.session import Session
 from pyconsul.server.leadership.lock_delays import LockDelays
 from pyconsul.server.leadership.session_timers import EXPIRED_AT_ONCE, SessionTimers
 

@@ -8,11 +8,11 @@ from steps import steps_of
 from pyconsul.acl.resolver import ANONYMOUS_ID, LocalTokenError, UnknownTokenError
 from pyconsul.acl.rules import parse_rules
 from pyconsul.errors import CallerError
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AclBootstrap, AclDelete, AclSet
-from pyconsul.records.acl import Policy, Role, Rule, Token
+from pyconsul.model.acl import Policy, Role, Rule, Token
 from pyconsul.server.tokens import TokenResolver, forwarded_secret, policies_in
 from pyconsul.state.acl import POLICIES, TOKENS
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.state.store import Store
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_RESOLVE

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from pyconsul.fsm import commands
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.commands import AnyCommand
-from pyconsul.fsm.state_stream import read_snapshot
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.session import ServiceCheckRef, Session
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.session import ServiceCheckRef, Session
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AnyCommand
+from pyconsul.state.fsm.state_stream import read_snapshot
 from pyconsul.state.store import Store
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "check"))  # for steps.py

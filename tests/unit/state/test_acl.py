@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.errors import ApplyError
-from pyconsul.records.acl import AuthMethod, BindingRule, NodeIdentity, Policy, Role, ServiceIdentity, Token
+from pyconsul.model.acl import AuthMethod, BindingRule, NodeIdentity, Policy, Role, ServiceIdentity, Token
 from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, POLICIES, TOKENS, AclTables
 from pyconsul.state.store import Store
 

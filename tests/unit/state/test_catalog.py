@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import ApplyError
-from pyconsul.fsm import commands as c
-from pyconsul.records.catalog import Check, Node, Service
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.state.fsm import commands as c
 
 ID1 = "11111111-1111-4111-8111-111111111111"
 ID2 = "22222222-2222-4222-8222-222222222222"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.fsm.commands import ConfigEntryDelete, ConfigEntrySet
-from pyconsul.records.config_entry import ConfigEntry
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 
 
 def test_names_in_any_case_are_one_entry(driver: Any) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.records.catalog import Check, Coordinate, Instance, Node, Service
+from pyconsul.model.catalog import Check, Coordinate, Instance, Node, Service
 from pyconsul.state.distance import nearest_first, round_trip
 from pyconsul.state.store import Store
 

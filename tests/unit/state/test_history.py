@@ -10,15 +10,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.fsm import commands as c
-from pyconsul.fsm.apply import StateMachine
-from pyconsul.fsm.signature import signature_of, signed, signed_at, signed_like, without_signature
-from pyconsul.fsm.state_stream import encode_rows
-from pyconsul.records.catalog import Check, Node
-from pyconsul.records.history import Author
-from pyconsul.records.kv import KVEntry
-from pyconsul.records.session import Session
+from pyconsul.model.catalog import Check, Node
+from pyconsul.model.history import Author
+from pyconsul.model.kv import KVEntry
+from pyconsul.model.session import Session
 from pyconsul.state import history, history_pages
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.signature import signature_of, signed, signed_at, signed_like, without_signature
+from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.past import LOCKED, TOO_LARGE, TOO_OFTEN, Known, NotKeptError, Past, Place
 from pyconsul.state.store import KEYS, Store
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import ApplyError
-from pyconsul.fsm import commands as c
-from pyconsul.records.kv import KVEntry
+from pyconsul.model.kv import KVEntry
+from pyconsul.state.fsm import commands as c
 
 SID = "a0000000-0000-4000-8000-000000000001"
 OTHER = "a0000000-0000-4000-8000-000000000002"

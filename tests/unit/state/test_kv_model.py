@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.fsm import commands as c
+from pyconsul.state.fsm import commands as c
 
 SESSIONS = ["a0000000-0000-4000-8000-000000000001", "a0000000-0000-4000-8000-000000000002"]
 NAMES = [b"a", b"a/", b"a/b", b"a/b/c", b"a/b/d", b"a/c", b"ab", b"b/x", b"\xff", b"\xff\xff"]

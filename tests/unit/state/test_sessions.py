@@ -8,10 +8,10 @@ import pytest
 from steps import steps_of
 
 from pyconsul.errors import ApplyError
-from pyconsul.fsm import commands as c
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.txn import CheckOp, NodeOp, ServiceOp
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.txn import CheckOp, NodeOp, ServiceOp
 from pyconsul.state.effects import SessionCreated, SessionEnded, TombstonesLeft
+from pyconsul.state.fsm import commands as c
 from pyconsul.state.locks import SESSION_KEYS_MAX
 
 SID = "a0000000-0000-4000-8000-000000000001"

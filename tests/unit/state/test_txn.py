@@ -9,10 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from pyconsul.fsm import commands as c
-from pyconsul.records.catalog import Check, Node, Service
-from pyconsul.records.kv import KVEntry
-from pyconsul.records.txn import (
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.kv import KVEntry
+from pyconsul.model.txn import (
     CheckOp,
     CheckResult,
     KVOp,
@@ -26,6 +25,7 @@ from pyconsul.records.txn import (
     TxnOp,
     TxnResult,
 )
+from pyconsul.state.fsm import commands as c
 from pyconsul.state.txn import RESULTS_MAX, TREE_BYTES_MAX, is_read, precheck
 
 SID = "a0000000-0000-4000-8000-000000000001"

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.fsm import commands as c
-from pyconsul.records.txn import KVOp
+from pyconsul.model.txn import KVOp
+from pyconsul.state.fsm import commands as c
 from pyconsul.state.watch import Watches
 
 SID = "a0000000-0000-4000-8000-000000000001"

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 import pyconsul
-from pyconsul.http_client.errors import StatusError
+from pyconsul.client.http.errors import StatusError
 from pyconsul.testing import TestServer, server
 
 

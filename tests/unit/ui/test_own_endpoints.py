@@ -11,9 +11,9 @@ import pytest
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.clock import SystemClock
-from pyconsul.http.request import Request
 from pyconsul.local.events import EventBuffer
+from pyconsul.net.http.request import Request
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 

@@ -11,15 +11,15 @@ import pytest
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.clock import SystemClock
+from pyconsul.api.ui.files import DIST, BuiltFiles, Files, FolderFiles
+from pyconsul.api.ui.handler import UiHandler
+from pyconsul.api.ui.headers import SECURITY_HEADERS, accepted_codings
 from pyconsul.errors import ConfigError
-from pyconsul.http.request import Request
 from pyconsul.local.events import EventBuffer
+from pyconsul.net.http.request import Request
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
-from pyconsul.ui.files import DIST, BuiltFiles, Files, FolderFiles
-from pyconsul.ui.handler import UiHandler
-from pyconsul.ui.headers import SECURITY_HEADERS, accepted_codings
 
 PAGE = b'<!doctype html><html data-datacenter="" data-access=""><script src="/ui/assets/app-1.js"></script></html>'
 SCRIPT = b"console.log(1);" * 200

@@ -8,7 +8,7 @@ from pyconsul.api.mesh.config_rules import api_gateways, chains, gateways, proxi
 from pyconsul.api.mesh.config_rules.intentions import service_intentions
 from pyconsul.api.mesh.config_rules.jwt_providers import jwt_provider
 from pyconsul.api.mesh.config_rules.parts import Errors, Fields
-from pyconsul.records.config_entry import INGRESS, INTENTIONS, TERMINATING
+from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING
 
 RULES: dict[str, Callable[[str, Fields], Errors]] = {
     INTENTIONS: service_intentions,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyconsul.api.mesh.config_rules.parts import Errors, Fields, request_match, together, within
-from pyconsul.codec.config_fields import in_order
 from pyconsul.codec.quote import quote
+from pyconsul.model.config_fields import in_order
 from pyconsul.state.metadata import VALUE_BYTES_MAX
 
 NO_PARTIAL_WILDCARD = "wildcard character '*' cannot be used with partial values"

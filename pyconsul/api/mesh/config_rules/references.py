@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from pyconsul.api.mesh.config_rules.parts import Errors, Fields, together
 from pyconsul.codec.quote import quote
-from pyconsul.records.config_entry import INGRESS, INTENTIONS, TERMINATING, ConfigEntry
+from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING, ConfigEntry
 from pyconsul.state.config_entries import ConfigEntries
 
 _JWT_PROVIDER = "jwt-provider"

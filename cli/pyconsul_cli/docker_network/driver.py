@@ -1,0 +1,178 @@
+"""What the engine asks of its drivers for networks and for addresses, call by call.
+
+A network's pool of IPv4 addresses has the network's number as its id. That of IPv6 addresses has its subnet, since the
+engine asks for it without telling for which network. It never tells a network's name here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from ipaddress import IPv4Interface, ip_network
+from typing import Any
+
+from pyconsul.system.clock import Random
+from pyconsul_cli.docker_network.engine import JOIN
+from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.name_server import ADDRESS
+from pyconsul_cli.docker_network.overlay.changes import Refused, subnet6
+from pyconsul_cli.docker_network.overlay.keeper import Keeper
+from pyconsul_cli.docker_network.overlay.pools import RANDOM_BITS
+from pyconsul_cli.docker_network.overlay.records import Network
+from pyconsul_cli.docker_network.paths import Paths
+from pyconsul_cli.docker_network.segments import mac_of
+
+SPACE = "pyconsul"
+ENCRYPTED = "encrypted"
+Body = dict[str, Any]
+
+UNCHANGING: dict[str, Body] = {
+    "Plugin.Activate": {"Implements": ["NetworkDriver", "IpamDriver"]},
+    "NetworkDriver.GetCapabilities": {"Scope": "local", "ConnectivityScope": "global"},
+    "IpamDriver.GetCapabilities": {},
+    "IpamDriver.GetDefaultAddressSpaces": {"LocalDefaultAddressSpace": SPACE, "GlobalDefaultAddressSpace": SPACE},
+    "NetworkDriver.EndpointOperInfo": {"Value": {}},
+    "NetworkDriver.Leave": {},
+    "NetworkDriver.DiscoverNew": {},
+    "NetworkDriver.DiscoverDelete": {},
+}
+"""Answers that depend on nothing."""
+
+
+class Driver:
+    """Raises PyconsulError with a text for the user of ``docker``."""
+
+    def __init__(self, keeper: Keeper, known: KnownNetworks, paths: Paths, random: Random) -> None:
+        self._random = random
+        self._keeper = keeper
+        self._known = known
+        self._paths = paths
+        self._routes: dict[str, tuple[str, int]] = {}
+        """By endpoint: its container, and the length of its route to the name server, which no other one has."""
+        self.calls = {
+            "IpamDriver.RequestPool": self._request_pool,
+            "IpamDriver.ReleasePool": self._release_pool,
+            "IpamDriver.RequestAddress": self._request_address,
+            "IpamDriver.ReleaseAddress": self._release_address,
+            "NetworkDriver.CreateNetwork": self._create_network,
+            "NetworkDriver.DeleteNetwork": self._delete_network,
+            "NetworkDriver.CreateEndpoint": self._create_endpoint,
+            "NetworkDriver.Join": self._join,
+            "NetworkDriver.DeleteEndpoint": self._delete_endpoint,
+        }
+
+    async def _request_pool(self, body: Body) -> Body:
+        join, wanted, part = (body.get("Options") or {}).get(JOIN), body.get("Pool", ""), body.get("SubPool", "")
+        random = self._random.getrandbits(RANDOM_BITS)
+        if body.get("V6"):
+            if part:
+                raise Refused("pyconsul networks have no --ip-range for IPv6 addresses")
+            subnet = subnet6(wanted, random)
+            return {"PoolID": subnet, "Pool": subnet, "Data": {}}
+        network = await (self._keeper.network(int(join)) if join else self._keeper.add_network(random, wanted, part))
+        return {"PoolID": str(network.vni), "Pool": network.subnet, "Data": {}}
+
+    async def _release_pool(self, body: Body) -> Body:
+        if not _is_ipv6(body):
+            await self._keeper.network_given_up(int(body["PoolID"]))
+        return {}
+
+    async def _request_address(self, body: Body) -> Body:
+        is_ipv6, pool, address = _is_ipv6(body), body["PoolID"], body.get("Address", "")
+        is_gateway = (body.get("Options") or {}).get("RequestAddressType") == "com.docker.network.gateway"
+        if not is_gateway:
+            vni = await self._keeper.find_network(pool) if is_ipv6 else int(pool)
+            address = await self._keeper.add_endpoint(vni, address, is_ipv6)
+        subnet = ip_network(pool) if is_ipv6 else (await self._keeper.network(int(pool))).addresses()
+        if is_gateway:
+            address = address or str(subnet[1])
+            if not is_ipv6:
+                await self._keeper.set_gateway(int(pool), address)
+        return {"Address": f"{address}/{subnet.prefixlen}", "Data": {}}
+
+    async def _release_address(self, body: Body) -> Body:
+        pool = body["PoolID"]
+        try:
+            vni = await self._keeper.find_network(pool) if _is_ipv6(body) else int(pool)
+        except Refused:
+            return {}  # it is gone with all its addresses
+        await self._keeper.remove_endpoint(vni, body["Address"])
+        return {}
+
+    async def _create_network(self, body: Body) -> Body:
+        pools = body.get("IPv4Data") or []
+        if len(pools) != 1 or pools[0]["AddressSpace"] != SPACE:
+            raise Refused(
+                "pyconsul networks need IPv4 addresses that are unique on all hosts: add --ipam-driver pyconsul, and at"
+                " most one --subnet for them"
+            )
+        pools6 = body.get("IPv6Data") or []
+        if len(pools6) > 1:
+            raise Refused("pyconsul networks have at most one --subnet for IPv6 addresses")
+        options = (body.get("Options") or {}).get("com.docker.network.generic") or {}
+        unknown = set(options) - {ENCRYPTED}
+        if unknown:
+            raise Refused(f"pyconsul networks have no option {', '.join(sorted(unknown))}, only {ENCRYPTED}")
+        vni = await self._keeper.find_network(pools[0]["Pool"])
+        for pool in pools6:
+            await self._keeper.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
+        network = await self._keeper.made_network(vni, options)
+        await self._paths.make(vni, _is_encrypted(network))
+        await asyncio.to_thread(self._known.add, body["NetworkID"], network)
+        return {}
+
+    async def _delete_network(self, body: Body) -> Body:
+        network = self._known.networks.get(body["NetworkID"])
+        if network is not None:
+            await asyncio.to_thread(self._known.remove, body["NetworkID"])
+            await self._paths.remove(network.vni)
+            await self._keeper.network_removed(network.vni)
+        return {}
+
+    async def _create_endpoint(self, body: Body) -> Body:
+        interface = body["Interface"]
+        network = self._network(body)
+        address = interface["Address"].partition("/")[0]
+        mac = interface.get("MacAddress") or mac_of(address)
+        await self._paths.make(network.vni, _is_encrypted(network))
+        address6 = interface.get("AddressIPv6", "").partition("/")[0]
+        await self._paths.segments.connect(network.vni, _link(body), mac, [address, *filter(None, [address6])])
+        return {"Interface": {} if interface.get("MacAddress") else {"MacAddress": mac}}
+
+    async def _join(self, body: Body) -> Body:
+        container = body["SandboxKey"]
+        used = {bits for other, bits in self._routes.values() if other == container}
+        used |= await self._paths.segments.routes(container)
+        bits = next(bits for bits in range(32, 0, -1) if bits not in used)
+        self._routes[body["EndpointID"]] = (container, bits)
+        route = {"Destination": str(IPv4Interface(f"{ADDRESS}/{bits}").network), "RouteType": 1, "NextHop": ""}
+        return {
+            "InterfaceName": {"SrcName": _link(body), "DstPrefix": "eth"},
+            "Gateway": "",
+            "StaticRoutes": [route],
+        }
+
+    async def _delete_endpoint(self, body: Body) -> Body:
+        self._routes.pop(body["EndpointID"], None)
+        await self._paths.segments.disconnect(self._network(body).vni, _link(body))
+        return {}
+
+    def _network(self, body: Body) -> Network:
+        found = self._known.networks.get(body["NetworkID"])
+        if found is None:
+            raise Refused("pyconsul does not know this network: remove it and make it again")
+        return found
+
+
+def _is_ipv6(body: Body) -> bool:
+    """What a call about addresses is about."""
+    return ":" in body["PoolID"]
+
+
+def _is_encrypted(network: Network) -> bool:
+    """``-o encrypted`` comes with an empty value."""
+    return network.options.get(ENCRYPTED, "false").lower() != "false"
+
+
+def _link(body: Body) -> str:
+    """The container's interface until the engine renames it."""
+    return f"pc{body['EndpointID'][:12]}"

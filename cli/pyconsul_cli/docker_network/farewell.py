@@ -1,0 +1,35 @@
+"""Removes from a host what the plugin has made there. The other hosts keep their networks."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+
+from pyconsul_cli.docker_network.engine import DockerEngine, shared_networks
+from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.name_server import ADDRESS
+from pyconsul_cli.docker_network.plugin import Plugin
+from pyconsul_cli.docker_network.segments import Segments
+
+
+async def leave(engine_socket: str, plugin_socket: Path, data_dir: Path) -> None:
+    """The plugin must have ended. Something still has to answer the engine, which would wait for a minute otherwise; it
+    removes a network whatever the answer is."""
+    logging.getLogger("docker-network").setLevel(logging.ERROR)  # it refuses everything
+    known = KnownNetworks(data_dir)
+    engine = DockerEngine(engine_socket, known)
+    plugin = Plugin(plugin_socket, lambda: None)
+    segments = Segments("", ADDRESS)
+    try:
+        await plugin.start()
+        for network, _ in await shared_networks(engine_socket, data_dir):
+            await engine.remove(network.vni)
+            for number in known.ids(network.vni):
+                known.remove(number)
+        await segments.clear()
+    finally:
+        segments.close()
+        await plugin.stop()
+        await asyncio.to_thread(plugin_socket.unlink, missing_ok=True)
+        await engine.close()

@@ -1,0 +1,75 @@
+"""Answers for the names of containers on other hosts.
+
+Docker's own DNS knows the containers of its host only, and passes all other questions on to the servers that its
+daemon.json names. One of them is ADDRESS. Each network has that address for itself, so where a question arrives tells
+which names it can mean. For a name that we do not know, we ask the host's resolver, or refuse: Docker then asks the
+next server.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from pyconsul.dns import wire
+from pyconsul.dns.responder import Send
+from pyconsul.system.clock import Random
+from pyconsul.system.tasks import Tasks
+from pyconsul_cli.docker_network.host_resolver import HostResolver
+
+ADDRESS = "169.254.53.53"
+PORT = 53
+TTL_S = 5
+ANSWERS_MAX = 15
+"""What fits into the 512 bytes that every client takes."""
+
+Find = Callable[[str, str], list[str] | None]
+"""Addresses, by the asker's address and the name."""
+
+logger = logging.getLogger("docker-network")
+
+
+class NameServer:
+    """Finds the answers in one network. ``resolver``: for other names, of the askers whom ``may_ask_it`` lets."""
+
+    def __init__(
+        self, find: Find, random: Random, resolver: HostResolver | None, may_ask_it: Callable[[str], bool]
+    ) -> None:
+        self._find = find
+        self._random = random
+        self._resolver = resolver
+        self._may_ask_it = may_ask_it
+        self._tasks = Tasks(lambda error: logger.error("A question failed", exc_info=error))
+
+    def respond(
+        self, message: bytes, over_tcp: bool, send: Send, client: str = "", size_max: int = wire.MESSAGE_MAX
+    ) -> None:
+        """Calls ``send`` once, perhaps later. Raises DecodeError for what is no question."""
+        try:
+            question = wire.read_question(message)
+        except wire.Unanswerable as error:
+            send(wire.write_code(error.question, error.code))
+            return
+        addresses = self._find(client, question.name)
+        if addresses is not None:
+            send(self._known(question, addresses))
+        elif self._resolver is not None and self._may_ask_it(client):
+            self._tasks.start(self._pass_on(self._resolver, message, question, over_tcp, send))
+        else:
+            send(wire.write_code(question, wire.REFUSED))
+
+    def _known(self, question: wire.Question, addresses: list[str]) -> bytes:
+        writer = wire.Writer(question, compress=True)
+        records = filter(None, (wire.address_record("", TTL_S, address) for address in addresses))
+        wanted = [record for record in records if question.type in (record.type, wire.ANY)]
+        writer.add(self._random.sample(wanted, min(len(wanted), ANSWERS_MAX)))
+        return writer.end(wire.AUTHORITATIVE)
+
+    async def _pass_on(
+        self, resolver: HostResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send
+    ) -> None:
+        answer = await resolver.ask(message, over_tcp)
+        send(answer or wire.write_code(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
+
+    async def stop(self) -> None:
+        await self._tasks.stop()

@@ -1,0 +1,42 @@
+"""Which containers of other hosts a name means, as Docker's own DNS would say."""
+
+from __future__ import annotations
+
+from pyconsul_cli.docker_network.overlay.records import Endpoint
+from pyconsul_cli.docker_network.overlay.view import View
+
+
+def find_addresses(view: View, vni: int, asker: str, name: str) -> list[str] | None:
+    """For a container with the address ``asker`` in that network: in all networks that it is in. None: nobody knows the
+    name. ``name`` may end with a dot and the name of a network. Containers of dead hosts are not found."""
+    wanted = name.lower()
+    found = []
+    for number in _networks_of(view, vni, asker):
+        suffix = f".{view.networks[number].name.lower()}"
+        for address, endpoint in view.endpoints[number].by_address.items():
+            is_meant = wanted in endpoint.names or wanted.removesuffix(suffix) in endpoint.names
+            if is_meant and view.sessions.get(endpoint.host):
+                found.append(address)
+    return found or None
+
+
+def may_ask_outside(view: View, vni: int, asker: str) -> bool:
+    """Whether a container may ask for names of the outside: not one that is in internal networks only, which could tell
+    secrets by its questions."""
+    networks = [view.networks[number] for number in _networks_of(view, vni, asker)]
+    return any(network.name and not network.internal for network in networks)
+
+
+def _networks_of(view: View, vni: int, asker: str) -> list[int]:
+    if vni not in view.endpoints:
+        return []
+    own = view.endpoints[vni].by_address.get(asker)
+    if own is None or not own.container:
+        return [vni]  # it has only just started
+    return [
+        number for number, all_ in view.endpoints.items() if any(_same(own, one) for one in all_.by_address.values())
+    ]
+
+
+def _same(one: Endpoint, other: Endpoint) -> bool:
+    return (one.host, one.container) == (other.host, other.container)

@@ -1,0 +1,42 @@
+"""Finds out which hosts the packets of networks reach, by asking them through a network that has only hosts in it."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Iterable
+from typing import cast
+
+from pyconsul.system.clock import Clock
+
+PORT = 4790
+QUESTION, ANSWER = b"pyconsul?", b"pyconsul!"
+
+
+class Tunnels(asyncio.DatagramProtocol):
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._heard: dict[str, float] = {}
+        self._transport: asyncio.DatagramTransport | None = None
+
+    async def start(self, listening: socket.socket) -> None:
+        await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, sock=listening)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.DatagramTransport, transport)
+
+    def ask(self, addresses: Iterable[str]) -> None:
+        assert self._transport is not None
+        for address in addresses:
+            self._transport.sendto(QUESTION, (address, PORT))
+
+    def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
+        if data == QUESTION and self._transport is not None:
+            self._transport.sendto(ANSWER, address)
+        elif data == ANSWER:
+            self._heard[address[0]] = self._clock.monotonic()
+
+    def reached(self, within_s: float) -> set[str]:
+        """Addresses that have answered lately."""
+        since = self._clock.monotonic() - within_s
+        return {address for address, heard in self._heard.items() if heard >= since}

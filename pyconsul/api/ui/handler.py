@@ -1,0 +1,76 @@
+"""Serves the web page.
+
+Every path that is not a file returns the page, whose script reads the address, for example
+``/ui/dc1/kv/docker/nodes/``. Only missing files below ``assets/`` are 404.
+"""
+
+from __future__ import annotations
+
+from urllib.parse import quote
+
+from pyconsul.api.context import Api
+from pyconsul.api.limits import may_write, parse_networks
+from pyconsul.api.ui.files import INDEX, Asset, Files
+from pyconsul.api.ui.headers import IMMUTABLE, REVALIDATE, accepted_codings, content_type, security_head
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response
+
+ASSETS = "assets/"
+ALLOW = b"Allow: GET,HEAD\r\n"
+UNTOLD = b'data-access=""'
+
+
+class UiHandler:
+    """Serves ``files`` below ``api.ui_path``. ``by_token``: access control lists decide what a request may do."""
+
+    def __init__(self, files: Files, api: Api, by_token: bool) -> None:
+        self._files = files
+        self._api = api
+        self._by_token = by_token
+
+    def __call__(self, request: Request, path: bytes) -> Response:
+        if request.method not in (b"GET", b"HEAD"):
+            return Response(405, b"", ALLOW)
+        name = path.decode("utf-8", "replace")
+        if name == INDEX:
+            return Response(301, b"", b"Location: %b\r\n" % quote(self._api.ui_path).encode())
+        asset = self._files.find(name)
+        if asset is None:
+            if name.startswith(ASSETS):
+                return Response(404)
+            name = INDEX
+            asset = self._files.find(name)
+            if asset is None:
+                return Response(404)
+        if name in ("", INDEX):
+            asset = Asset(asset.body.replace(UNTOLD, b'data-access="%b"' % self._access(request)))
+        return self._serve(request, name or INDEX, asset)
+
+    def _access(self, request: Request) -> bytes:
+        """What the page knows before it asks, so that it offers nothing that is refused."""
+        if not may_write(parse_networks(self._api.config.http.allow_write_http_from), request.peer):
+            return b"read-only"
+        return b"by-token" if self._by_token else b"open"
+
+    def _serve(self, request: Request, name: str, asset: Asset) -> Response:
+        head = [
+            b"Vary: Accept-Encoding\r\n",
+            security_head({name.lower() for name in self._api.config.http.response_headers}),
+            IMMUTABLE if asset.hashed else REVALIDATE,
+            f"ETag: {asset.etag}\r\n".encode(),
+        ]
+        if _matches(request.headers.get(b"if-none-match"), asset.etag):
+            return Response(304, b"", b"".join(head))
+        head.append(content_type(name))
+        for coding in accepted_codings(request.headers.get(b"accept-encoding")):
+            if coding in asset.coded:
+                head.append(f"Content-Encoding: {coding}\r\n".encode())
+                return Response(200, asset.coded[coding], b"".join(head))
+        return Response(200, asset.body, b"".join(head))
+
+
+def _matches(if_none_match: bytes | None, etag: str) -> bool:
+    if if_none_match is None:
+        return False
+    tags = [tag.strip().removeprefix("W/") for tag in if_none_match.decode("latin-1").split(",")]
+    return etag in tags or "*" in tags

@@ -1,0 +1,48 @@
+"""Opens TCP connections to an agent; errors in Go's words."""
+
+from __future__ import annotations
+
+import socket
+
+from pyconsul.client.http.errors import Failure
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.net.silence import end_when_silent
+from pyconsul.system.oserrors import errno_text
+
+LOST_S = 150
+"""A host or a firewall may vanish without a word while a command waits for a change: then the wait ends."""
+
+
+def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.socket:
+    """Raises Failure."""
+    try:
+        if "/" in host:
+            raise socket.gaierror(socket.EAI_NONAME, "")
+        # As bytes a plain name is not run through the idna codec, which takes long to import.
+        name: str | bytes = host.encode("ascii") if host.isascii() else host
+        found = socket.getaddrinfo(name or b"localhost", port, type=socket.SOCK_STREAM)
+    except (socket.gaierror, UnicodeError):
+        raise Failure(f"dial tcp: lookup {host}: no such host") from None
+    except OverflowError:
+        raise Failure(f"dial tcp: address {port}: invalid port") from None
+    failure = Failure(f"dial tcp: lookup {host}: no such host")
+    for family, kind, protocol, _, address in found:
+        try:
+            connection = socket.socket(family, kind, protocol)
+        except OSError as error:
+            failure = Failure(f"dial tcp {join_host_port(str(address[0]), port)}: socket: {errno_text(error)}")
+            continue
+        connection.settimeout(timeout_s)
+        try:
+            connection.connect(address)
+        except OSError as error:
+            connection.close()
+            refused = isinstance(error, ConnectionRefusedError)
+            failure = Failure(
+                f"dial tcp {join_host_port(str(address[0]), port)}: connect: {errno_text(error)}", refused=refused
+            )
+            continue
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        end_when_silent(connection, LOST_S)
+        return connection
+    raise failure

@@ -1,0 +1,78 @@
+"""Settings from the command line and the environment: flags first, then the ``CONSUL_*`` variables, then defaults.
+
+An empty variable counts as not set. ``http://`` in an address does not undo ``CONSUL_HTTP_SSL``, as in Consul.
+"""
+
+from __future__ import annotations
+
+from pyconsul.client.http.errors import SettingsError
+from pyconsul.client.http.settings import DEFAULT_ADDRESS, Settings
+from pyconsul.codec.go_numbers import parse_bool
+from pyconsul.codec.quote import quote
+
+LEFT_OVERS = "\ufeff\r\n"
+"""What files from Windows leave around a value that a shell has read."""
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
+    """Flags are by name without dash; one that is missing or empty counts as not given.
+
+    Raises SettingsError: unknown scheme, missing token file, half a key pair,
+    certificate files that cannot be used (also where they would not be needed).
+    """
+
+    def value(flag: str, variable: str, unless: str = "") -> str:
+        """``unless``: another flag for the same purpose, which also wins over the variable."""
+        fallback = "" if flags.get(unless) else environ.get(variable, "")
+        return (flags.get(flag, "") or fallback).strip(LEFT_OVERS)
+
+    warnings: list[str] = []
+
+    def switch(variable: str, default: bool) -> bool:
+        text = environ.get(variable, "").strip(LEFT_OVERS)
+        if not text:
+            return default
+        try:
+            return parse_bool(text)
+        except ValueError as error:
+            warnings.append(f"consul-api: could not parse {variable}: error={quote(str(error))}")
+            return default
+
+    tls = switch("CONSUL_HTTP_SSL", default=False)
+    settings = Settings(value("http-addr", "CONSUL_HTTP_ADDR") or DEFAULT_ADDRESS, tls=tls)
+    settings.verify = switch("CONSUL_HTTP_SSL_VERIFY", default=True)
+    settings.token = value("token", "CONSUL_HTTP_TOKEN")
+    token_file = value("token-file", "CONSUL_HTTP_TOKEN_FILE", unless="token")
+    if token_file:
+        settings.token = _read_token(token_file) or settings.token
+    settings.ca_file = value("ca-file", "CONSUL_CACERT", unless="ca-path")
+    settings.ca_path = value("ca-path", "CONSUL_CAPATH")
+    settings.client_cert = value("client-cert", "CONSUL_CLIENT_CERT")
+    settings.client_key = value("client-key", "CONSUL_CLIENT_KEY")
+    settings.tls_server_name = value("tls-server-name", "CONSUL_TLS_SERVER_NAME").partition(":")[0]
+    settings.auth = environ.get("CONSUL_HTTP_AUTH", "").strip(LEFT_OVERS)
+    settings.warnings = warnings
+    if bool(settings.client_cert) != bool(settings.client_key):
+        raise SettingsError("both client cert and client key must be provided")
+    if settings.scheme == "https" or settings.ca_file or settings.ca_path or settings.client_cert:
+        from pyconsul.client.http.tls import context
+
+        settings.tls_context = context(settings)
+    return settings
+
+
+def _read_token(path: str) -> str:
+    from pyconsul.errors import ConfigError
+    from pyconsul.system.oserrors import go_error
+    from pyconsul.system.text_files import read_text
+
+    try:
+        return read_text(path).strip()
+    except OSError as error:
+        raise SettingsError(f"Error loading token file {path} : {go_error('open', path, error)}") from error
+    except ConfigError as error:
+        raise SettingsError(f"Error loading token file {path} : {error}") from error

@@ -1,0 +1,251 @@
+"""HTTP/1.1 on a blocking socket: one request at a time, no time-out unless asked for, errors in Go's words.
+
+Written by hand because ``http.client`` takes longer to import than a whole command may run
+(docs/decisions/0008-command-line-client.md). Bounds: a header block of 64 KiB, a chunk size line of 256 bytes.
+"""
+
+from __future__ import annotations
+
+import socket
+from os import SEEK_END, getpid
+
+from pyconsul.client.http.dial import connect_tcp
+from pyconsul.client.http.errors import Failure, RequestError
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.system.oserrors import errno_text
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from typing import BinaryIO, TypeAlias
+
+    from pyconsul.client.http.settings import Settings
+
+    Body: TypeAlias = "bytes | FileBody"
+
+HEAD_SIZE_MAX = 65536
+CHUNK_LINE_SIZE_MAX = 256
+READ_SIZE = 65536
+
+BROKEN = "net/http: HTTP/1.x transport connection broken"
+
+
+def _has_news(connection: socket.socket) -> bool:
+    """Whether there is something to read, also the end."""
+    import select
+
+    if not hasattr(select, "poll"):  # Windows
+        return bool(select.select([connection], [], [], 0)[0])
+    look = select.poll()  # unlike select.select, it knows descriptors above 1,023
+    look.register(connection, select.POLLIN)
+    return bool(look.poll(0))
+
+
+class FileBody:
+    """A body that is read while it is sent. ``told``: gets how many bytes have been sent."""
+
+    def __init__(self, file: BinaryIO, told: Callable[[int], None]) -> None:
+        self._file = file
+        self._told = told
+        self._size = file.seek(0, SEEK_END)
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __iter__(self) -> Iterator[bytes]:
+        self._file.seek(0)
+        sent = 0
+        while piece := self._file.read(READ_SIZE):
+            yield piece
+            sent += len(piece)
+            self._told(sent)
+
+
+class Connection:
+    """A connection to an agent that can be used for one request after the other."""
+
+    def __init__(self, settings: Settings, timeout_s: float | None = None) -> None:
+        """``timeout_s``: how long the other side may be silent. Raises Failure when it cannot be made."""
+        self._socket = _connect(settings, timeout_s)
+        self._rest = b""
+        self._process = getpid()
+        self.reusable = False
+        self.hung_up = False
+        """Whether the other side ended the connection without a word about the latest request."""
+
+    def set_timeout(self, timeout_s: float | None) -> None:
+        self._socket.settimeout(timeout_s)
+
+    def close(self) -> None:
+        self.reusable = False
+        self._socket.close()
+
+    def abort(self) -> None:
+        """Ends a read in progress. For another thread."""
+        try:
+            self._socket.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            return  # closed already, or the other side has gone
+
+    def idle(self) -> bool:
+        """True when the next request may go here: whole answers were read and the agent has not hung up.
+
+        Never after a fork: parent and child would read each other's answers.
+        """
+        if not self.reusable or self._rest or self._process != getpid():
+            return False
+        return not _has_news(self._socket)
+
+    def send(self, head: bytes, body: Body) -> None:
+        """Raises Failure."""
+        self.reusable = self.hung_up = False
+        try:
+            # An agent that refuses a large body answers before it has read it all and hangs up: the answer counts.
+            if isinstance(body, bytes):
+                self._socket.sendall(head + body)
+            else:
+                self._socket.sendall(head)
+                for piece in body:
+                    self._socket.sendall(piece)
+        except (BrokenPipeError, ConnectionResetError):
+            return
+        except OSError as error:
+            raise Failure(self._describe("write", error), sent=True) from error
+
+    def head(self) -> tuple[int, dict[str, str]]:
+        """Status and headers (names in lower case) of the next final answer. Raises Failure."""
+        while True:
+            while (end := self._rest.find(b"\r\n\r\n")) < 0:
+                if len(self._rest) > HEAD_SIZE_MAX:
+                    raise Failure("net/http: server response headers exceeded 65536 bytes; aborted", sent=True)
+                if not self._fill():
+                    raise Failure("unexpected EOF" if self._rest else "EOF", sent=True)
+            block, self._rest = self._rest[:end], self._rest[end + 4 :]
+            status, headers = _parse_head(block)
+            if status >= 200:
+                return status, headers
+
+    def body(self, method: str, status: int, headers: dict[str, str]) -> Iterator[bytes]:
+        """Pieces of the body as they arrive; to be read to its end before the next request. Raises Failure."""
+        keep = headers.get("connection", "").lower() != "close"
+        if method == "HEAD" or status in (204, 304):
+            pass
+        elif headers.get("transfer-encoding", "").lower() == "chunked":
+            yield from self._chunks()
+        elif "content-length" in headers:
+            length = headers["content-length"]
+            if not (length.isascii() and length.isdigit()):
+                raise Failure(f'{BROKEN}: bad Content-Length "{length}"', sent=True)
+            yield from self._exactly(int(length))
+        else:
+            keep = False
+            yield self._rest
+            self._rest = b""
+            while self._fill():
+                yield self._rest
+                self._rest = b""
+        self.reusable = keep
+
+    def _chunks(self) -> Iterator[bytes]:
+        while True:
+            size_text = self._line().partition(b";")[0].strip()
+            try:
+                size = int(size_text, 16)
+            except ValueError:
+                raise Failure("invalid byte in chunk length", sent=True) from None
+            if size < 0:
+                raise Failure("invalid byte in chunk length", sent=True)
+            if size == 0:
+                while self._line():
+                    pass  # trailers are of no use here
+                return
+            yield from self._exactly(size)
+            if self._line():
+                raise Failure("malformed chunked encoding", sent=True)
+
+    def _line(self) -> bytes:
+        while (end := self._rest.find(b"\n")) < 0:
+            if len(self._rest) > CHUNK_LINE_SIZE_MAX:
+                raise Failure("http chunk length too large", sent=True)
+            if not self._fill():
+                raise Failure("unexpected EOF", sent=True)
+        line, self._rest = self._rest[:end], self._rest[end + 1 :]
+        return line.rstrip(b"\r")
+
+    def _exactly(self, size: int) -> Iterator[bytes]:
+        while size:
+            if not self._rest and not self._fill():
+                raise Failure("unexpected EOF", sent=True)
+            piece, self._rest = self._rest[:size], self._rest[size:]
+            size -= len(piece)
+            yield piece
+
+    def _fill(self) -> bool:
+        try:
+            data = self._socket.recv(READ_SIZE)
+        except OSError as error:
+            self.hung_up = not self._rest and isinstance(error, ConnectionResetError)
+            raise Failure(self._describe("read", error), sent=True) from error
+        self._rest += data
+        self.hung_up = not self._rest
+        return bool(data)
+
+    def _describe(self, operation: str, error: OSError) -> str:
+        if isinstance(error, TimeoutError) and error.errno is None:
+            return f"{operation}: i/o timeout"
+        alert = _tls_alert(error)
+        if alert:
+            return alert
+        try:
+            local, remote = self._socket.getsockname(), self._socket.getpeername()
+        except OSError:
+            local = remote = ""
+        if isinstance(local, tuple) and isinstance(remote, tuple):
+            ends = f"tcp {join_host_port(local[0], local[1])}->{join_host_port(remote[0], remote[1])}"
+        else:
+            ends = f"unix @->{remote}"
+        return f"{operation} {ends}: {operation}: {errno_text(error)}"
+
+
+def _parse_head(block: bytes) -> tuple[int, dict[str, str]]:
+    first, *lines = block.decode("latin-1").split("\r\n")
+    words = first.split(" ", 2)
+    if len(words) < 2 or not words[0].startswith("HTTP/1.") or not (words[1].isdigit() and len(words[1]) == 3):
+        shown = first[:60].encode("unicode_escape").decode("ascii")
+        raise Failure(f'{BROKEN}: malformed HTTP response "{shown}"', sent=True)
+    headers: dict[str, str] = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        headers[name.strip().lower()] = value.strip()
+    return int(words[1]), headers
+
+
+def _connect(settings: Settings, timeout_s: float | None) -> socket.socket:
+    if settings.socket_path:
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        connection.settimeout(timeout_s)
+        try:
+            connection.connect(settings.socket_path)
+        except OSError as error:
+            connection.close()
+            raise Failure(f"dial unix {settings.socket_path}: connect: {errno_text(error)}", refused=True) from error
+    else:
+        connection = connect_tcp(settings.host, settings.connect_port, timeout_s)
+    if settings.scheme == "https":
+        from pyconsul.client.http.tls import wrap
+
+        return wrap(connection, settings)
+    return connection
+
+
+def _tls_alert(error: OSError) -> str:
+    """Go's words for an alert that the other side sent; empty when the error is none of TLS."""
+    if not hasattr(error, "reason"):
+        return ""
+    from pyconsul.client.http.tls import describe
+
+    return describe(error)
+
+
+def request_error(method: str, url: str, failure: Failure) -> RequestError:
+    return RequestError(f'{method.title()} "{url}": {failure}', refused=failure.refused, sent=failure.sent)

@@ -1,0 +1,110 @@
+"""Where the agent is and how to talk to it."""
+
+from __future__ import annotations
+
+from pyconsul.client.http.errors import SettingsError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import ssl
+
+DEFAULT_ADDRESS = "127.0.0.1:8500"
+
+
+class Settings:
+    """One agent's address and the credentials for it.
+
+    ``authority``: what stands between ``//`` and the path in a URL, as it was typed.
+    ``prefix``: path below which the API lies, for an agent behind a proxy.
+    ``warnings``: complaints about variables that were ignored; the caller shows them.
+    """
+
+    __slots__ = (
+        "auth",
+        "authority",
+        "ca_file",
+        "ca_path",
+        "client_cert",
+        "client_key",
+        "host",
+        "port",
+        "prefix",
+        "scheme",
+        "socket_path",
+        "tls_context",
+        "tls_server_name",
+        "token",
+        "verify",
+        "warnings",
+    )
+
+    def __init__(self, address: str = DEFAULT_ADDRESS, token: str = "", tls: bool = False) -> None:
+        """Raises SettingsError for an address with an unknown scheme."""
+        self.token = token
+        self.ca_file = ""
+        self.ca_path = ""
+        self.client_cert = ""
+        self.client_key = ""
+        self.tls_server_name = ""
+        self.verify = True
+        self.auth = ""
+        self.warnings: list[str] = []
+        self.tls_context: ssl.SSLContext | None = None
+        self.scheme = "https" if tls else "http"
+        self.socket_path = ""
+        self._set_address(address)
+
+    def _set_address(self, address: str) -> None:
+        scheme, separator, rest = address.partition("://")
+        if not separator:
+            rest = address
+        elif scheme == "https":
+            self.scheme = "https"
+        elif scheme == "unix":
+            self.socket_path = rest
+            rest = "localhost"
+        elif scheme != "http":
+            raise SettingsError(f"Unknown protocol scheme: {scheme}")
+        self.prefix = ""
+        if separator:
+            rest, _, path = rest.partition("/")
+            self.prefix = f"/{path.strip('/')}" if path.strip("/") else ""
+        self.authority = rest
+        self.host: str
+        self.port: int | None
+        self.host, self.port = _split_port(rest)
+
+    @property
+    def connect_port(self) -> int:
+        return self.port if self.port is not None else 443 if self.scheme == "https" else 80
+
+    @property
+    def with_usual_port(self) -> str:
+        """The address with the port that agents have, for those who forgot it; empty if there is one."""
+        if self.port is not None or self.socket_path:
+            return ""
+        return f"{self.authority}:{8501 if self.scheme == 'https' else 8500}"
+
+    @property
+    def authorization(self) -> str:
+        """What the header says for ``auth``; "" without."""
+        if not self.auth:
+            return ""
+        from base64 import b64encode
+
+        pair = self.auth if ":" in self.auth else self.auth + ":"
+        return f"Basic {b64encode(pair.encode()).decode('ascii')}"
+
+
+def _split_port(address: str) -> tuple[str, int | None]:
+    if address.startswith("["):
+        host, _, rest = address[1:].partition("]")
+        if not rest:
+            return host, None
+        if rest[0] == ":" and rest[1:].isascii() and rest[1:].isdigit():
+            return host, int(rest[1:])
+        return address, None
+    host, separator, port = address.rpartition(":")
+    if separator and port.isascii() and port.isdigit() and ":" not in host:
+        return host, int(port)
+    return address, None

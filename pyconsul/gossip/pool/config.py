@@ -1,0 +1,157 @@
+"""Settings of a gossip pool, and Consul's rules for who may join it."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import msgspec
+
+from pyconsul.codec.duration import parse_duration
+from pyconsul.errors import ConfigError, DecodeError
+from pyconsul.gossip.admission import MergeCheck
+from pyconsul.gossip.keyring import Keyring
+from pyconsul.gossip.member import FAILED, LEFT, Member, normal_address
+from pyconsul.gossip.serf_messages import encode_tags
+from pyconsul.gossip.timings import LAN, Timings
+from pyconsul.version import BUILD_MARK
+
+SERVER_ROLE = "consul"
+RECONNECT_TAG = "rc_tm"
+NANOSECONDS = 1_000_000_000
+_BUILD = re.compile(r"(\d+)\.(\d+)\.(\d+)")
+
+
+def reconnect_timeout_by_tag(member: Member, default: float) -> float:
+    """How long a failed member is remembered: members of Consul clusters can state this in a tag."""
+    text = member.tags.get(RECONNECT_TAG)
+    if not text:
+        return default
+    try:
+        seconds = parse_duration(text) / NANOSECONDS
+    except DecodeError:
+        return default
+    return seconds if seconds > 0 else default
+
+
+class GossipConfig(msgspec.Struct, kw_only=True):
+    """Settings of one pool.
+
+    - ``pool``: ``lan`` or ``wan``, for the names of loggers.
+    - ``bind_port``: 0 for any free port. ``advertise_*``: empty or 0 for the bound address.
+    - ``default_port``: for addresses to join that have none; 0 for our own port.
+    - ``keyring``: None for no encryption. ``save_keyring`` is called in a thread after the keys changed.
+    - ``snapshot_path``: the file of known members; None to forget them at a restart.
+    - ``scarecrow``: as in SwimConfig.
+    - ``allowed_networks``: in CIDR notation; empty allows all.
+    """
+
+    name: str
+    pool: str = "lan"
+    bind_address: str
+    bind_port: int = 0
+    advertise_address: str = ""
+    advertise_port: int = 0
+    default_port: int = 0
+    tags: dict[str, str] = {}
+    keyring: Keyring | None = None
+    verify_incoming: bool = True
+    verify_outgoing: bool = True
+    compression: bool = True
+    timings: Timings = LAN
+    snapshot_path: Path | None = None
+    rejoin_after_leave: bool = False
+    merge_check: MergeCheck | None = None
+    scarecrow: tuple[str, bytes] | None = None
+    reconnect_timeout_of: Callable[[Member, float], float] | None = reconnect_timeout_by_tag
+    allowed_networks: Sequence[str] = ()
+    save_keyring: Callable[[Sequence[bytes]], None] | None = None
+
+
+def address_filter(networks: Sequence[str]) -> Callable[[bytes], bool] | None:
+    """A function that checks a member's address, or None if all are allowed. Raises ConfigError for an invalid
+    network.
+    """
+    if not networks:
+        return None
+    parsed = []
+    for text in networks:
+        try:
+            parsed.append(ipaddress.ip_network(text, strict=False))
+        except ValueError:
+            raise ConfigError(f"invalid cidr: {text}") from None
+
+    def allowed(address: bytes) -> bool:
+        address = normal_address(address)
+        if len(address) not in (4, 16):
+            return False
+        found = ipaddress.ip_address(address)
+        return any(found in network for network in parsed)
+
+    return allowed
+
+
+def scarecrow() -> tuple[str, bytes]:
+    """Keeps Consul's servers from taking ours for theirs.
+
+    Agents of Consul may join our servers, but the servers of both could not work together. Consul joins with nobody who
+    has had a member in a partition.
+    """
+    return "pyconsul", encode_tags({"ap": "default"})
+
+
+def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
+    """Consul's rules for the LAN pool: all members share the datacenter, none has a segment, and node IDs are unique.
+    And all servers are ours."""
+
+    def check(members: Sequence[Member]) -> str | None:
+        by_id: dict[str, str] = {}
+        for member in members:
+            node_id = member.tags.get("id", "")
+            if node_id:
+                if member.status == LEFT:
+                    continue
+                if node_id == own_id and member.name != own_name:
+                    return f"Member '{member.name}' has conflicting node ID '{node_id}' with this agent's ID"
+                if _build(member) >= (0, 8, 5):
+                    other = by_id.setdefault(node_id, member.name)
+                    if other != member.name:
+                        return f"Member '{member.name}' has conflicting node ID '{node_id}' with member '{other}'"
+            if member.tags.get("role") in ("node", "consul"):
+                theirs = member.tags.get("dc", "")
+                if theirs != datacenter:
+                    return f"Member '{member.name}' part of wrong datacenter '{theirs}'"
+            if member.status != FAILED and member.tags.get("role") == SERVER_ROLE and not is_ours(member):
+                # The two speak different languages between servers, so neither could count on the other. Those that
+                # are gone do not come into our pool.
+                return f"Member '{member.name}' is a server of Consul, not of pyconsul"
+            theirs = member.tags.get("segment", "")
+            if theirs:
+                return f"Member '{member.name}' part of wrong segment '{theirs}' (expected '')"
+        return None
+
+    return check
+
+
+def is_ours(member: Member) -> bool:
+    """Whether it is an agent of pyconsul rather than of Consul."""
+    return member.tags.get("build", "").endswith(BUILD_MARK)
+
+
+def wan_merge_check() -> MergeCheck:
+    """Consul's rule for the WAN pool: all members are servers."""
+
+    def check(members: Sequence[Member]) -> str | None:
+        for member in members:
+            if member.tags.get("role") != SERVER_ROLE:
+                return f"Member '{member.name}' is not a server"
+        return None
+
+    return check
+
+
+def _build(member: Member) -> tuple[int, ...]:
+    found = _BUILD.match(member.tags.get("build", ""))
+    return tuple(int(part) for part in found.groups()) if found else (0, 0, 0)

@@ -1,0 +1,235 @@
+"""Runs the core of gossip/ on the event loop: feeds it with datagrams and time, and carries out its effects.
+
+Each event is passed to one of the core's methods. Then ``flush`` carries out the effects that the core returns. All
+decisions are the core's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import traceback
+from collections.abc import Callable, Sequence
+
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.errors import CallerError, DecodeError, PeerError, StorageError
+from pyconsul.gossip.context import (
+    BroadcastDone,
+    Datagram,
+    Effect,
+    GossipEvent,
+    KeyringChanged,
+    Log,
+    OpenStream,
+    QueryAnswer,
+    QueryDone,
+    Record,
+)
+from pyconsul.gossip.core import GossipCore
+from pyconsul.gossip.keyring import NO_KEY
+from pyconsul.gossip.member import address_text
+from pyconsul.gossip.pool.answers import QueryResult, Waiting
+from pyconsul.gossip.pool.backlog import Backlog
+from pyconsul.gossip.pool.config import GossipConfig
+from pyconsul.gossip.pool.exchanges import Exchanges
+from pyconsul.gossip.pool.pool_log import PoolLog
+from pyconsul.gossip.pool.records import RecordWriter
+from pyconsul.gossip.pool.streams import GossipStreams
+from pyconsul.net.udp import UdpEndpoint
+from pyconsul.storage.in_order import in_order
+from pyconsul.system.clock import Clock
+from pyconsul.system.tasks import Tasks
+
+DATAGRAMS_MAX = 1024 * 1024
+EVENTS_MAX = 1024 * 1024
+"""Bytes that wait for the next turns of the event loop; what is beyond is dropped, as a full socket would do."""
+EVENT_OVERHEAD = 512
+
+NOT_RUNNING = "gossip is not running"
+
+
+class CoreDriver:
+    """``on_event`` is called in order for every event that the application should know of."""
+
+    def __init__(
+        self,
+        core: GossipCore,
+        config: GossipConfig,
+        clock: Clock,
+        log: PoolLog,
+        udp: UdpEndpoint,
+        streams: GossipStreams,
+        records: RecordWriter | None,
+        on_event: Callable[[GossipEvent], None],
+    ) -> None:
+        self.core = core
+        self.exchanges = Exchanges(core, clock, streams, config.timings.stream_timeout, log, self.flush)
+        self.running = False
+        self._config = config
+        self._clock = clock
+        self._log = log
+        self._udp = udp
+        self._records = records
+        self._on_event = on_event
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_when = 0.0
+        self._flushing = False
+        self._tasks = Tasks()
+        self._broadcasts: dict[int, asyncio.Future[None]] = {}
+        self._queries: dict[int, Waiting] = {}
+        self._datagrams = Backlog(clock, self._handle, DATAGRAMS_MAX)
+        self._events = Backlog(clock, self._tell, EVENTS_MAX)
+
+    def start(self) -> None:
+        self.running = True
+        self.core.start(self._clock.monotonic())
+        self.flush()
+
+    async def stop(self) -> None:
+        """Ends what is in progress. May be called repeatedly."""
+        self.running = False
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        await self._tasks.stop()
+        for waiting in self._queries.values():
+            waiting.finish()
+        for future in self._broadcasts.values():
+            future.cancel()
+
+    def enter(self) -> GossipCore:
+        """The core, told what time it is. Raises CallerError when gossip has stopped."""
+        if not self.running:
+            raise CallerError(NOT_RUNNING, 500)
+        self.core.context.enter(self._clock.monotonic())
+        return self.core
+
+    async def transmitted(self, token: int | None) -> None:
+        """Waits until a broadcast was sent often enough, or until the broadcast timeout."""
+        if token is None:
+            self.flush()
+            return
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._broadcasts[token] = future
+        self.flush()
+        try:
+            async with asyncio.timeout(self._config.timings.broadcast_timeout):
+                await future
+        except TimeoutError:
+            self._log.write("serf", logging.WARNING, "serf: timeout while waiting for a broadcast to be sent")
+        finally:
+            self._broadcasts.pop(token, None)
+
+    async def answers(self, query_id: int, enough: int) -> QueryResult:
+        """Waits until the query's timeout, or until there are ``enough`` responses (0: always the timeout)."""
+        waiting = self._queries[query_id] = Waiting(enough)
+        self.flush()
+        try:
+            await waiting.done
+        finally:
+            self._queries.pop(query_id, None)
+        return waiting.result
+
+    # --- datagrams and the timer -------------------------------------------------------------------------------
+
+    def receive(self, data: bytes, source: tuple[bytes, int]) -> None:
+        if not self._datagrams.add((data, source), len(data)):
+            self.core.counters.dropped_packets += 1
+
+    def _handle(self, datagram: tuple[bytes, tuple[bytes, int]]) -> None:
+        if not self.running:
+            return
+        core = self.core
+        data, source = datagram
+        try:
+            core.receive(self._clock.monotonic(), data, source)
+        except DecodeError as error:
+            core.counters.bad_packets += 1
+            action = "Decrypt packet failed" if str(error) == NO_KEY else "bad packet"
+            self._log.bad(f"memberlist: {action}: {error} from={join_host_port(address_text(source[0]), source[1])}")
+        self.flush()
+
+    def _tick(self) -> None:
+        self._timer = None
+        if self.running:
+            self.core.tick(self._clock.monotonic())
+            self.flush()
+
+    def _schedule(self) -> None:
+        if not self.running:
+            return
+        deadline = self.core.deadline()
+        if deadline is None or (self._timer is not None and self._timer_when <= deadline):
+            return
+        if self._timer is not None:
+            self._timer.cancel()
+        delay = max(0.0, deadline - self._clock.monotonic())
+        self._timer_when = deadline
+        self._timer = asyncio.get_running_loop().call_later(delay, self._tick)
+
+    # --- effects -----------------------------------------------------------------------------------------------
+
+    def flush(self) -> None:
+        """Carries out the core's effects in order.
+
+        If ``on_event`` calls the pool again, the new effects are carried out by the outer call.
+        """
+        if self._flushing:
+            return
+        self._flushing = True
+        try:
+            while effects := self.core.effects():
+                for effect in effects:
+                    self._carry_out(effect)
+        finally:
+            self._flushing = False
+        self._schedule()
+
+    def _carry_out(self, effect: Effect) -> None:
+        if isinstance(effect, Datagram):
+            if len(effect.address) in (4, 16):
+                self._udp.send(effect.data, address_text(effect.address), effect.port)
+        elif isinstance(effect, Log):
+            self._log.core(effect)
+        elif isinstance(effect, GossipEvent):
+            size = len(effect.payload) + EVENT_OVERHEAD if effect.kind == "user" else 0
+            if not self._events.add(effect, size):
+                self._log.bad(f"serf: dropped user event {effect.name!r}: too many at once")
+        elif isinstance(effect, OpenStream):
+            if self.running:
+                self._tasks.start(self.exchanges.ask_quietly(effect))
+        elif isinstance(effect, Record):
+            if self._records is not None:
+                self._records.add(effect)
+        elif isinstance(effect, BroadcastDone):
+            future = self._broadcasts.get(effect.token)
+            if future is not None and not future.done():
+                future.set_result(None)
+        elif isinstance(effect, QueryAnswer):
+            waiting = self._queries.get(effect.query_id)
+            if waiting is not None:
+                waiting.take(effect)
+        elif isinstance(effect, QueryDone):
+            waiting = self._queries.get(effect.query_id)
+            if waiting is not None:
+                waiting.finish()
+        elif isinstance(effect, KeyringChanged):
+            self._tasks.start(self._save_keyring(effect.keys))
+
+    def _tell(self, event: GossipEvent) -> None:
+        try:
+            self._on_event(event)
+        except PeerError as error:
+            self._log.bad(f"serf: refused {event.kind} {event.name!r}: {error}")
+        except Exception:
+            # The application's fault must not cost the other effects: gossip would stop answering.
+            self._log.write("serf", logging.ERROR, f"serf: failed to handle {event.kind}: {traceback.format_exc()}")
+
+    async def _save_keyring(self, keys: Sequence[bytes]) -> None:
+        save = self._config.save_keyring
+        if save is None:
+            return
+        try:
+            await in_order(lambda: save(keys))
+        except StorageError as error:
+            self._log.write("serf", logging.ERROR, f"serf: failed to write the keyring file: {error}")

@@ -1,0 +1,93 @@
+"""Exchanges over TCP: one message in each direction, begun by this member or by another."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.errors import DecodeError, PeerError
+from pyconsul.gossip.context import OpenStream
+from pyconsul.gossip.core import GossipCore
+from pyconsul.gossip.member import address_text
+from pyconsul.gossip.messages import Err, PushPull
+from pyconsul.gossip.pool.pool_log import PoolLog
+from pyconsul.gossip.pool.streams import GossipStreams
+from pyconsul.gossip.stream_codec import StreamError
+from pyconsul.net.admission import peer_of
+from pyconsul.net.stream import exchange
+from pyconsul.system.clock import Clock
+from pyconsul.system.time_slices import Turns
+
+
+class Exchanges:
+    """``flush`` is called after each call of the core, to carry out its effects."""
+
+    def __init__(
+        self,
+        core: GossipCore,
+        clock: Clock,
+        streams: GossipStreams,
+        timeout: float,
+        log: PoolLog,
+        flush: Callable[[], None],
+    ) -> None:
+        self._core = core
+        self._clock = clock
+        self._streams = streams
+        self._timeout = timeout
+        self._log = log
+        self._flush = flush
+        self._turns = Turns(clock)
+
+    async def ask(self, effect: OpenStream) -> None:
+        """Sends the message and gives the answer to the core. Raises PeerError."""
+        core = self._core
+        try:
+            with self._streams.open(initiator=True) as stream:
+                data = await stream.encode(effect.message)
+                host = address_text(effect.address)
+                timeout = max(0.0, effect.deadline - self._clock.monotonic())
+                message = await exchange(host, effect.port, data, stream.read, timeout)
+                core.stream_reply(self._clock.monotonic(), effect.id, message)
+        finally:
+            core.stream_failed(self._clock.monotonic(), effect.id)  # no effect after an answer
+            self._flush()
+
+    async def ask_quietly(self, effect: OpenStream) -> None:
+        """Like ``ask``, but only logs a failure."""
+        try:
+            await self.ask(effect)
+        except PeerError as error:
+            target = join_host_port(address_text(effect.address), effect.port)
+            self._log.write("memberlist", logging.DEBUG, f"memberlist: stream to {target} failed: {error}")
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Answers another member."""
+        core = self._core
+        peer = peer_of(writer.transport) or "?"
+
+        def failed(reason: object) -> None:
+            core.counters.bad_streams += 1
+            self._log.bad(f"memberlist: failed to receive: {reason} from={peer}")
+
+        with self._streams.open(initiator=False) as stream:
+            try:
+                async with asyncio.timeout(self._timeout):
+                    try:
+                        message = await stream.read(reader)
+                        if isinstance(message, PushPull):
+                            await self._turns.next()  # the answer has all members: 20 ms for 5,000 of them
+                        answer = core.serve(self._clock.monotonic(), message)
+                        self._flush()
+                    except DecodeError as error:
+                        failed(error)
+                        silent = not isinstance(error, StreamError) or error.silent
+                        answer = None if silent else Err(str(error)).encode()
+                    if answer is not None:
+                        writer.write(await stream.encode(answer))
+                        await writer.drain()
+            except (EOFError, OSError, TimeoutError, PeerError) as error:
+                if stream.started:
+                    failed(str(error) or type(error).__name__)

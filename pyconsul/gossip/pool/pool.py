@@ -1,0 +1,337 @@
+"""A gossip pool as the agent uses it: it starts and ends, joins and leaves, and sends events and queries."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import secrets
+from collections.abc import Awaitable, Callable, Sequence
+
+import msgspec
+
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.errors import CallerError, ConfigError
+from pyconsul.gossip.context import (
+    GossipEvent,
+)
+from pyconsul.gossip.coordinate import Coordinate
+from pyconsul.gossip.core import GossipCore
+from pyconsul.gossip.keyring import format_key
+from pyconsul.gossip.member import FAILED, LEFT, Member, endpoint_text
+from pyconsul.gossip.packet import Security
+from pyconsul.gossip.pool.answers import QueryResult
+from pyconsul.gossip.pool.config import GossipConfig, address_filter
+from pyconsul.gossip.pool.driver import NOT_RUNNING, CoreDriver
+from pyconsul.gossip.pool.joining import Joining
+from pyconsul.gossip.pool.keys import KeyOperation, KeyringReport, run_key_query
+from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
+from pyconsul.gossip.pool.pool_log import PoolLog
+from pyconsul.gossip.pool.records import GATHER_SECONDS, RecordWriter
+from pyconsul.gossip.pool.sockets import bind_both
+from pyconsul.gossip.pool.streams import GossipStreams
+from pyconsul.gossip.queries import TO_ALL, QueryOptions
+from pyconsul.gossip.serf import SerfConfig
+from pyconsul.gossip.swim import SwimConfig
+from pyconsul.net.stream import StreamServer
+from pyconsul.net.udp import UdpEndpoint
+from pyconsul.system.clock import Clock, Random
+
+
+class GossipPool:
+    """One member of a gossip pool.
+
+    ``on_event`` is called on the event loop, in order, for every event that the application should know of. ``log`` is
+    the agent's logger (``agent.server`` or ``agent.client``); messages go to its children ``serf.POOL`` and
+    ``memberlist.POOL``.
+    """
+
+    def __init__(
+        self,
+        config: GossipConfig,
+        clock: Clock,
+        random: Random,
+        on_event: Callable[[GossipEvent], None],
+        log: logging.Logger,
+    ) -> None:
+        self.config = config
+        self._clock = clock
+        self._random = random
+        self._on_event = on_event
+        self._log = PoolLog(clock, log, config.pool)
+        self._security = Security(
+            nonce=secrets.token_bytes,
+            ring=config.keyring,
+            verify_incoming=config.verify_incoming,
+            verify_outgoing=config.verify_outgoing,
+        )
+        self._address = ""
+        self._port = 0
+        self._driver: CoreDriver | None = None
+        self._udp: UdpEndpoint | None = None
+        self._tcp: StreamServer | None = None
+        self._records: RecordWriter | None = None
+        self._streams = GossipStreams(self._security, config.compression)
+        self._joining: Joining
+        self._left = False
+
+    @property
+    def primary_key(self) -> str:
+        """The key with which it encrypts, in base64; empty if it does not."""
+        ring = self._security.ring
+        return format_key(ring.primary) if ring is not None and ring.keys else ""
+
+    # --- life --------------------------------------------------------------------------------------------------
+
+    async def start(self) -> None:
+        """Binds UDP and TCP to the same port and becomes the first member. Raises ConfigError or StorageError."""
+        config = self.config
+        lines: list[str] | None = None
+        if config.snapshot_path is not None:
+            file, lines = await asyncio.to_thread(MemberSnapshotFile.open, config.snapshot_path)
+            self._records = RecordWriter(file, GATHER_SECONDS, self._snapshot_failed)
+        try:
+            udp, tcp = bind_both(config.bind_address, config.bind_port)
+        except ConfigError:
+            await self._close_file()
+            raise
+        try:
+            bound = udp.getsockname()
+            self._port = config.advertise_port or bound[1]
+            self._address = config.advertise_address or _concrete(bound[0])
+            self._udp = UdpEndpoint(udp)
+            driver = self._driver = CoreDriver(
+                self._make_core(lines), config, self._clock, self._log, self._udp, self._streams, self._records,
+                self._on_event,
+            )  # fmt: skip
+            self._joining = Joining(
+                driver.enter, driver.exchanges, config.default_port or self._port, self._clock, self._random, self._log
+            )
+            self._tcp = StreamServer(tcp, driver.exchanges.serve)
+            await self._udp.start(driver.receive, self._socket_failed)
+            await self._tcp.start()
+            driver.start()
+        except BaseException:
+            udp.close()
+            tcp.close()
+            await self._close_file()
+            raise
+
+    def _make_core(self, lines: list[str] | None) -> GossipCore:
+        config = self.config
+        swim = SwimConfig(
+            name=config.name,
+            address=_packed(self._address),
+            port=self._port,
+            timings=config.timings,
+            security=self._security,
+            compression=config.compression,
+            allowed=address_filter(config.allowed_networks),
+            scarecrow=config.scarecrow,
+        )
+        serf = SerfConfig(
+            tags=dict(config.tags),
+            timings=config.timings,
+            merge_check=config.merge_check,
+            reconnect_timeout_of=config.reconnect_timeout_of,
+        )
+        return GossipCore(swim, serf, self._random, lines, config.rejoin_after_leave)
+
+    async def stop(self) -> None:
+        """Stops without leaving, so that others see a failure. May be called at any time, also repeatedly."""
+        driver = self._driver
+        if self.running and not self._left:
+            self._log.write("serf", logging.WARNING, "serf: Shutdown without a Leave")
+        if driver is not None:
+            driver.running = False
+        if self._tcp is not None:
+            await self._tcp.stop()
+        if self._udp is not None:
+            self._udp.close()
+        if driver is not None:
+            await driver.stop()
+        self._streams.close()
+        await self._close_file()
+
+    async def _close_file(self) -> None:
+        records, self._records = self._records, None
+        if records is not None:
+            await records.close()
+
+    def _enter(self) -> CoreDriver:
+        """The driver, whose core knows what time it is. Raises CallerError when gossip does not run."""
+        if self._driver is None:
+            raise CallerError(NOT_RUNNING, 500)
+        self._driver.enter()
+        return self._driver
+
+    def _socket_failed(self, error: OSError) -> None:
+        self._log.bad(f"memberlist: Error on UDP socket: {error}")
+
+    def _snapshot_failed(self, text: str) -> None:
+        self._log.write("serf", logging.ERROR, f"serf: Failed to update snapshot: {text}")
+
+    # --- what the agent asks for -------------------------------------------------------------------------------
+
+    @property
+    def local_address(self) -> str:
+        return self._address
+
+    @property
+    def local_port(self) -> int:
+        return self._port
+
+    @property
+    def encrypted(self) -> bool:
+        return self._security.enabled
+
+    @property
+    def running(self) -> bool:
+        return self._driver is not None and self._driver.running
+
+    def members(self, role: str | None = None) -> list[Member]:
+        """All members, or those whose tag ``role`` has this value."""
+        if self._driver is None:
+            return []
+        members = self._driver.core.serf.members
+        return list(members.values() if role is None else members.of_role(role))
+
+    def member(self, name: str) -> Member | None:
+        return None if self._driver is None else self._driver.core.serf.members.get(name)
+
+    def rivals(self) -> dict[str, tuple[str, str]]:
+        """Names that two agents have: the addresses of the member and of the other one, which is none."""
+        serf = None if self._driver is None else self._driver.core.serf
+        if serf is None or not serf.rivals:
+            return {}
+        met = {name: endpoint_text(member.address, member.port) for name, member in serf.members.items()}
+        found = {name: (met[name], rival) for name, rival in serf.rivals.items() if rival not in met.values()}
+        return {name: (self._short(one), self._short(other)) for name, (one, other) in found.items()}
+
+    @property
+    def join_address(self) -> str:
+        """What others need to join this member."""
+        return self._short(join_host_port(self._address, self._port))
+
+    def _short(self, address: str) -> str:
+        """An address without the port that ``join`` takes anyway."""
+        return address.removesuffix(f":{self.config.default_port}")
+
+    async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
+        """Joins through each of the addresses. Returns how many worked, and an error message for each of the others."""
+        self._enter()
+        joined, errors = await self._joining.join(addresses)
+        if joined:
+            driver = self._enter()
+            driver.core.serf.join_intent()
+            driver.flush()
+        return joined, errors
+
+    @property
+    def remembers_others(self) -> bool:
+        """Whether members are known from before the restart."""
+        return bool(self._enter().core.restored_nodes)
+
+    async def rejoin(self) -> bool:
+        """Joins through members known from before the restart. Returns whether one answered."""
+        self._enter()
+        return await self._joining.rejoin()
+
+    def set_tags(self, tags: dict[str, str]) -> None:
+        """Changes this member's tags. Raises ConfigError if they are too large."""
+        driver = self._enter()
+        driver.core.serf.set_tags(tags)
+        driver.flush()
+
+    async def leave(self, told: Callable[[], Awaitable[None]] | None = None) -> None:
+        """Announces that this member leaves, and waits until the others have heard it. The pool keeps running.
+
+        ``told``: awaited as soon as some have.
+        """
+        if self._left or not self.running:
+            return
+        self._left = True
+        driver = self._enter()
+        others = driver.core.swim.others_alive()
+        await driver.transmitted(driver.core.serf.begin_leave())
+        await driver.transmitted(driver.enter().swim.leave())
+        if told is not None:
+            await told()
+        if others:
+            await asyncio.sleep(self.config.timings.leave_propagate_delay)
+        if self._records is not None:
+            await self._records.flush()
+
+    async def force_leave(self, name: str, prune: bool) -> bool:
+        """Marks a failed member as left. Returns False if there is no such member."""
+        driver = self._enter()
+        if name not in driver.core.serf.members:
+            return False
+        await driver.transmitted(driver.core.serf.force_leave(name, prune))
+        return True
+
+    def fire_event(self, name: str, payload: bytes) -> None:
+        """Raises CallerError when it is too large."""
+        driver = self._enter()
+        driver.core.serf.fire_event(name, payload)
+        driver.flush()
+
+    async def query(self, name: str, payload: bytes, options: QueryOptions = TO_ALL, *, enough: int = 0) -> QueryResult:
+        """Sends a query and waits for the timeout, or until there are ``enough`` responses (0: always the timeout).
+
+        Raises CallerError if the query is too large.
+        """
+        driver = self._enter()
+        return await driver.answers(driver.core.serf.queries.ask(name, payload, options), enough)
+
+    async def keyring(self, operation: KeyOperation, key: bytes = b"", relay_factor: int = 0) -> KeyringReport:
+        """Lists or changes the keys of all members. Raises CallerError if the query cannot be sent."""
+        return await run_key_query(self, operation, key, relay_factor)
+
+    def stats(self) -> dict[str, str]:
+        """This pool's section in the output of ``consul info``."""
+        if self._driver is None:
+            return {}
+        core = self._driver.core
+        serf = core.serf
+        status = [member.status for member in serf.members.values()]
+        numbers = {
+            "coordinate_resets": serf.coordinates.resets,
+            "event_queue": len(serf.queues.events),
+            "event_time": serf.events.clock.time,
+            "failed": status.count(FAILED),
+            "health_score": core.swim.awareness.score,
+            "intent_queue": len(serf.queues.intents),
+            "left": status.count(LEFT),
+            "member_time": serf.clock.time,
+            "members": len(status),
+            "query_queue": len(serf.queues.queries),
+            "query_time": serf.queries.clock.time,
+        }
+        texts = {key: str(value) for key, value in numbers.items()} | {"encrypted": str(self.encrypted).lower()}
+        return dict(sorted(texts.items()))
+
+    def counters(self) -> dict[str, int]:
+        """How many packets were received, and how many packets and streams were rejected."""
+        return {} if self._driver is None else msgspec.to_builtins(self._driver.core.counters)
+
+    def coordinate(self) -> Coordinate:
+        return Coordinate() if self._driver is None else self._driver.core.serf.coordinates.own
+
+    def coordinates(self) -> dict[str, Coordinate]:
+        """The last known network coordinates of this member and of those that answered a probe."""
+        if self._driver is None:
+            return {}
+        return {**self._driver.core.serf.coordinates.others, self.config.name: self.coordinate()}
+
+
+def _packed(address: str) -> bytes:
+    try:
+        return ipaddress.ip_address(address).packed
+    except ValueError:
+        raise ConfigError(f"Failed to parse advertise address {address!r}: an IP address is needed") from None
+
+
+def _concrete(address: str) -> str:
+    """An address that other hosts can reach, if the bound one is 0.0.0.0 or ::."""
+    return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)

@@ -1,0 +1,34 @@
+"""The log of one gossip pool. What peers can cause to be logged is limited, and cannot contain control characters."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+
+from pyconsul.gossip.context import Log
+from pyconsul.gossip.pool.bounded_log import BoundedLog, printable
+from pyconsul.system.clock import Clock
+
+LINES_MAX = 5000
+"""Limit for the core's log lines, per level and ten seconds."""
+
+
+class PoolLog:
+    """Writes to the children ``serf.POOL`` and ``memberlist.POOL`` of ``logger``."""
+
+    def __init__(self, clock: Clock, logger: logging.Logger, pool: str) -> None:
+        self._clock = clock
+        self._loggers = {part: logger.getChild(f"{part}.{pool}") for part in ("serf", "memberlist")}
+        self._lines: dict[tuple[str, int], BoundedLog] = {}
+        self.bad = BoundedLog(clock, partial(self.write, "memberlist", logging.ERROR))
+        """The log of what is wrong with messages of peers."""
+
+    def write(self, part: str, level: int, text: str) -> None:
+        self._loggers[part].log(level, "%s", printable(text))
+
+    def core(self, line: Log) -> None:
+        """Writes a line of the core. Nearly all of them are about something that a peer sent."""
+        kind = (line.logger, line.level)
+        if kind not in self._lines:
+            self._lines[kind] = BoundedLog(self._clock, partial(self.write, *kind), burst=LINES_MAX)
+        self._lines[kind](line.text)

@@ -1,0 +1,100 @@
+"""Parses the body of an HTTP/1.1 request: with a Content-Length, or chunked."""
+
+from __future__ import annotations
+
+import re
+from typing import Protocol
+
+from pyconsul.net.http.head import FIELD_LINES, Refused
+
+SIZE_LINE_MAX = 256
+TRAILER_MAX = 8192
+CHUNKS_MAX = 2048
+"""Tiny chunks take long for their size: no more of them are parsed in one step."""
+
+_size_line = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;[\t -~\x80-\xff]*)?\r\n").match
+_trailer = re.compile(rb"%b\r\n" % FIELD_LINES).match
+
+
+class Body(Protocol):
+    """An incremental parser. ``whole``: the body is complete. ``rests``: ``take`` stopped early and can go on."""
+
+    whole: bool
+    rests: bool
+
+    def take(self, data: bytes, at: int) -> tuple[bytes, int]:
+        """Parses ``data`` from offset ``at``. Returns the decoded bytes, and the offset of the first unused byte.
+
+        Pass unused bytes again, together with the next data. Raises Refused.
+        """
+
+
+class SizedBody:
+    """A body of ``size`` bytes."""
+
+    __slots__ = ("_left", "whole")
+    rests = False
+
+    def __init__(self, size: int) -> None:
+        self._left = size
+        self.whole = not size
+
+    def take(self, data: bytes, at: int) -> tuple[bytes, int]:
+        piece = data[at : at + self._left]
+        self._left -= len(piece)
+        self.whole = not self._left
+        return piece, at + len(piece)
+
+
+class ChunkedBody:
+    """A body in chunked transfer encoding. Trailers are ignored."""
+
+    __slots__ = ("_left", "_trails", "rests", "whole")
+
+    def __init__(self) -> None:
+        self._left = 0
+        """The bytes that are missing of the chunk that has begun, with the line end behind it."""
+        self._trails = self.whole = self.rests = False
+
+    def take(self, data: bytes, at: int) -> tuple[bytes, int]:
+        pieces: list[bytes] = []
+        self.rests = False
+        while not self._trails:
+            if len(pieces) >= CHUNKS_MAX:
+                self.rests = True
+                return b"".join(pieces), at
+            if self._left > 2:
+                piece = data[at : at + self._left - 2]
+                pieces.append(piece)
+                at += len(piece)
+                self._left -= len(piece)
+            if self._left:
+                if self._left > 2 or len(data) - at < 2:
+                    return b"".join(pieces), at
+                if data[at : at + 2] != b"\r\n":
+                    raise Refused(400, b": malformed chunk")
+                at += 2
+            line = _size_line(data, at)
+            if line is None:
+                self._left = 0
+                if len(data) - at > SIZE_LINE_MAX or data.find(b"\n", at) >= 0:
+                    raise Refused(400, b": malformed chunk")
+                return b"".join(pieces), at
+            size, at = int(line[1], 16), line.end()
+            self._trails = not size
+            if size and data[at + size : at + size + 2] == b"\r\n":
+                pieces.append(data[at : at + size])
+                at += size + 2
+                self._left = 0
+            else:
+                self._left = size + 2
+        return b"".join(pieces), self._end(data, at)
+
+    def _end(self, data: bytes, at: int) -> int:
+        trailer = _trailer(data, at)
+        if trailer is not None:
+            self.whole = True
+            return trailer.end()
+        if len(data) - at > TRAILER_MAX or data.find(b"\r\n\r\n", at) >= 0 or data.startswith(b"\r\n", at):
+            raise Refused(400, b": malformed trailer")
+        return at

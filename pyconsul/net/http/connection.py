@@ -1,0 +1,313 @@
+"""An HTTP/1.1 server connection without IO: bytes in, requests out; responses in, bytes out.
+
+              ┌───────────────── answered ────────────────┐
+              v                                           │
+             HEAD ───────────── whole request ────────> ANSWER ─── answered, the last one ──> CLOSED
+              │                                          ^  ^                                   ^
+              ├─ body to come ───> BODY ─── body read ───┘  │                                   │
+              │                      │ too long             │ body read                         │
+              │                      v                      │                                   │
+              ├─ streamed ──────> UPLOAD ───────────────────┴───── answered before its end ─────┤
+              │  or too long                                                                    │
+              └─ refused, also in BODY ─────────────────────────────────────────────────────────┘
+
+- **HEAD**: waiting for the request line and headers, which may be partly received.
+- **BODY**: collecting the request body.
+- **ANSWER**: the request is being handled. Pipelined requests wait until it is answered, so each of them sees the
+  effects of the one before.
+- **UPLOAD**: the request is being handled while its body is still arriving; ``take_piece`` returns the body piece by
+  piece. If the answer comes before the end of the body, the connection is closed.
+- **CLOSED**: all further input is ignored.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Protocol
+
+from pyconsul.codec.percent import PERCENT, escape_beyond_ascii, is_malformed
+from pyconsul.net.http.body import Body, ChunkedBody, SizedBody
+from pyconsul.net.http.encoder import AnswerEncoder
+from pyconsul.net.http.head import Refused, Tail, begins_well, read_head
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response, StreamedResponse
+
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+HEAD_KEPT_MAX = 2048
+"""Ten thousand connections shall not hold megabytes."""
+BODY_UNCOUNTED_MAX = 524_288
+"""A larger body counts as held until it is answered."""
+
+NO_TAIL = Tail(b" HTTP/1.0\r\n\r\n")
+NO_REQUEST = Request(b"", b"")
+
+
+class State(Enum):
+    HEAD = "head"
+    BODY = "body"
+    ANSWER = "answer"
+    UPLOAD = "upload"
+    CLOSED = "closed"
+
+
+HEAD, BODY, ANSWER, UPLOAD, CLOSED = State
+
+
+class Rules(Protocol):
+    """The settings that apply to all connections."""
+
+    head_bytes_max: int
+    body_max: int
+    encoder: AnswerEncoder
+
+    def streams_body(self, request: Request) -> bool:
+        """Whether the application reads the body of this request as a stream."""
+
+
+class Connection:
+    """The state of one connection.
+
+    ``ends``: close after the current (or next) answer. ``cut_short``: closed while the client may still be sending.
+    ``all_read``: all received bytes were consumed.
+    """
+
+    __slots__ = (
+        "_at", "_body", "_chunks", "_collected", "_continues", "_data", "_encode", "_left", "_line_seen", "_partial",
+        "_rules", "_size", "_tail", "_tail_bytes", "all_read", "cut_short", "ends", "large_bytes", "peer", "request",
+        "state",
+    )  # fmt: skip
+
+    def __init__(self, rules: Rules, peer: str = "") -> None:
+        self._rules = rules
+        self._encode = rules.encoder.encode
+        self.peer = peer
+        self.state = HEAD
+        self.ends = self.cut_short = False
+        self.all_read = True
+        self.large_bytes = 0
+        """The size of the current request's head and body, where they are large: they are not kept longer than
+        necessary.
+        """
+        self._data = b""
+        self._at = 0
+        """Where in ``_data`` begins what was not read yet."""
+        self._partial = bytearray()
+        """A head without its end, and whether its first line was looked at."""
+        self._line_seen = False
+        self._tail_bytes = b""
+        self._tail = NO_TAIL
+        """Clients send the same header lines with each request: what these bytes say is known."""
+        self.request = NO_REQUEST
+        """The one that was given out last."""
+        self._body: Body = SizedBody(0)
+        self._collected: list[bytes] = []
+        self._continues = False
+        self._size = 0
+        self._chunks = False
+        self._left: int | None = None
+        """Whether an answer in pieces is sent as chunks, and how much is missing of its announced length."""
+
+    # From bytes to requests
+
+    def receive(self, data: bytes) -> None:
+        """Adds received bytes."""
+        self.all_read = False
+        if self._at == len(self._data):
+            self._data, self._at = data, 0
+        elif self.state is not CLOSED:
+            self._data, self._at = self._data[self._at :] + data, 0
+
+    @property
+    def unread_bytes(self) -> int:
+        """How many received bytes wait to be parsed."""
+        return len(self._data) - self._at
+
+    @property
+    def held_bytes(self) -> int:
+        """What this connection holds of requests that are not complete, or have to wait."""
+        return self.large_bytes + self._size + len(self._partial) + len(self._data) - self._at
+
+    @property
+    def in_head(self) -> bool:
+        """Whether the headers of a request are partly received."""
+        return bool(self._partial)
+
+    def next_event(self) -> Request | bytes | None:
+        """The next request, or bytes to send at once: ``100 Continue``, or a final error response. Empty bytes: call
+        again, there is more to parse.
+
+        None if nothing can be done until more is received or the current request is answered.
+        """
+        try:
+            if self.state is HEAD:
+                return self._read_head()
+            if self.state is BODY:
+                return self._read_body()
+        except Refused as refused:
+            self.state = CLOSED
+            self.cut_short = True
+            return refused.answer
+        return None
+
+    def _read_head(self) -> Request | bytes | None:
+        data, at = self._data, self._at
+        end = data.find(b"\r\n\r\n", at) + 4
+        if end < 4 or self._partial:
+            if not self._collect_head():
+                return None
+            data, at = self._data, 0
+            end = data.find(b"\r\n\r\n") + 4
+        head = read_head(data, at, end)
+        if head is None:
+            if data[at] in b"\r\n":  # empty lines in front of a request are skipped
+                self._data, self._at = data[at:].lstrip(b"\r\n"), 0
+                return self._read_head() if self._data else None
+            raise Refused(400)
+        if end - at > HEAD_KEPT_MAX:
+            if end - at > self._rules.head_bytes_max:
+                raise Refused(431)
+            self.large_bytes = end - at
+        method, target, tail_bytes = head.groups()
+        tail = self._tail
+        if tail_bytes != self._tail_bytes:
+            tail = self._tail = Tail(tail_bytes)
+            self._tail_bytes = tail_bytes if len(tail_bytes) <= HEAD_KEPT_MAX else b""
+        if not target.isascii():
+            target = escape_beyond_ascii(target)
+        if PERCENT in target and is_malformed(target.partition(b"?")[0]):
+            raise Refused(400)
+        length = tail.length
+        request = self.request = Request(method, target, tail.headers, b"", length, self.peer, tail.from_page)
+        if length == 0:
+            self._at = end
+        elif length is not None and length <= len(data) - end and length <= self._rules.body_max:
+            self._at = end + length
+            request.body = data[end : self._at]
+        else:
+            self._at = end
+            return self._begin_body(request, length)
+        self.state = ANSWER
+        self.all_read = self._at == len(data)
+        return request
+
+    def _collect_head(self) -> bool:
+        """Buffers headers that arrive in several parts. Returns False until they are complete."""
+        partial, new = self._partial, self._data[self._at :]
+        searched = max(0, len(partial) - 3)
+        partial += new if partial else new.lstrip(b"\r\n")
+        self._data, self._at = b"", 0
+        if partial.find(b"\r\n\r\n", searched) >= 0:
+            self._data = bytes(partial)
+            partial.clear()
+            self._line_seen = False
+            return True
+        if len(partial) > self._rules.head_bytes_max:
+            raise Refused(431)
+        if not self._line_seen and b"\n" in partial:
+            if not begins_well(partial):  # what is no request may never have an end
+                raise Refused(400)
+            self._line_seen = True
+        return False
+
+    def _begin_body(self, request: Request, length: int | None) -> Request | bytes | None:
+        self._body = ChunkedBody() if length is None else SizedBody(length)
+        self._continues = self._tail.continues
+        if self._rules.streams_body(request):
+            self.state = UPLOAD
+            return request
+        if length is not None and length > self._rules.body_max:
+            return self._leave_body(request)
+        self.state = BODY
+        return self.invite() or self._read_body()
+
+    def invite(self) -> bytes:
+        """``100 Continue``, if the client waits for it before it sends the body."""
+        waits, self._continues = self._continues and self._at == len(self._data), False
+        return CONTINUE if waits else b""
+
+    def _leave_body(self, request: Request) -> Request:
+        """The body is too long: the request is handled without it."""
+        self._collected.clear()
+        self._size = 0
+        request.body = None
+        self.state = UPLOAD
+        return request
+
+    def _read_body(self) -> Request | bytes | None:
+        piece, self._at = self._body.take(self._data, self._at)
+        request = self.request
+        self._collected.append(piece)
+        self._size += len(piece)
+        if self._size > self._rules.body_max:
+            return self._leave_body(request)
+        if not self._body.whole:
+            return b"" if self._body.rests else None
+        request.body = b"".join(self._collected)
+        if self._size > BODY_UNCOUNTED_MAX:
+            self.large_bytes += self._size
+        self._collected.clear()
+        self._size = 0
+        self.state = ANSWER
+        self.all_read = self._at == len(self._data)
+        return request
+
+    def take_piece(self) -> bytes | None:
+        """The next piece of a streamed body; b"" if more must be received first, None at the end. Raises Refused."""
+        if self.state is not UPLOAD:
+            return None
+        piece, self._at = self._body.take(self._data, self._at)
+        if self._body.whole:
+            self.state = ANSWER
+            self.all_read = self._at == len(self._data)
+            return piece or None
+        return piece
+
+    # From answers to bytes
+
+    def answer(self, response: Response) -> bytes:
+        """The response to the current request, as bytes to send."""
+        tail = self._tail
+        if tail.keep_alive and self.state is ANSWER and not self.ends:
+            self.state = HEAD
+            return self._encode(self.request, response, True, tail.http_1_0)
+        self._end()
+        return self._encode(self.request, response, False, tail.http_1_0)
+
+    def forget(self) -> None:
+        """Lets go of the answered request. An idle connection shall not hold its body, nor a large head."""
+        self.request = NO_REQUEST
+        if self.large_bytes:
+            self.large_bytes = 0
+            self._tail, self._tail_bytes = NO_TAIL, b""
+            self._data, self._at = self._data[self._at :], 0
+        if self.all_read:
+            self._data, self._at = b"", 0
+
+    def begin_answer(self, response: StreamedResponse) -> bytes:
+        """The headers of a streamed response."""
+        http_1_0, self._left = self._tail.http_1_0, response.size
+        endless = response.size is None and http_1_0
+        self._chunks = response.size is None and not http_1_0
+        if endless or not self._tail.keep_alive or self.state is not ANSWER:
+            self.ends = True
+        return self._rules.encoder.stream_head(self.request, response, not self.ends, http_1_0)
+
+    def piece(self, data: bytes) -> bytes:
+        """One piece of a streamed response. It must not be empty."""
+        if self._left is not None:
+            self._left -= len(data)
+        return b"%x\r\n%b\r\n" % (len(data), data) if self._chunks else data
+
+    def end_answer(self) -> bytes:
+        """The end of a streamed response. Raises ValueError if it was shorter than announced."""
+        if self._left:
+            raise ValueError(f"{self._left} bytes are missing in the response")
+        if self.ends:
+            self._end()
+        else:
+            self.state = HEAD
+        return b"0\r\n\r\n" if self._chunks else b""
+
+    def _end(self) -> None:
+        self.cut_short = self.state is UPLOAD
+        self.state = CLOSED

@@ -1,0 +1,23 @@
+"""The Date header, formatted once a second."""
+
+from __future__ import annotations
+
+import time
+
+from pyconsul.system.clock import Clock
+
+
+class DateLine:
+    """``line()`` returns the header for the current second."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._wall = clock.wall
+        self._second = -1
+        self._line = b""
+
+    def line(self) -> bytes:
+        second = int(self._wall())
+        if second != self._second:
+            self._second = second
+            self._line = b"Date: %b\r\n" % time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime(second)).encode()
+        return self._line

@@ -1,0 +1,108 @@
+"""Encodes responses: headers, indented JSON, compression."""
+
+from __future__ import annotations
+
+import gzip
+
+from pyconsul.codec import json
+from pyconsul.net.http.date import DateLine
+from pyconsul.net.http.large_answers import GZIP_LEVEL, compressed, in_pieces, one_value
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.system.clock import Clock
+
+GZIP_BODY_MIN = 1400
+CODED = b"Content-Encoding:"
+ARCHIVE = b"Content-Type: application/x-gzip"
+GZIPPED = b"Content-Encoding: gzip\r\n"
+
+
+class AnswerEncoder:
+    """Encodes the responses of all connections."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._date = DateLine(clock)
+
+    def encode(self, request: Request, response: Response, keep_alive: bool, http_1_0: bool = False) -> bytes:
+        """The whole response as bytes."""
+        body, status, style = response.body, response.status, request.style
+        if (
+            keep_alive
+            and not http_1_0
+            and len(body) < GZIP_BODY_MIN
+            and not style.indents
+            and status != 304
+            and request.method != b"HEAD"
+        ):
+            # The hot path: all that is to be decided is known.
+            start = style.starts[status]
+            return b"%b%b%bContent-Length: %d\r\n\r\n%b" % (start, response.head, self._date.line(), len(body), body)
+        body = _shown(request, response)
+        own = response.head
+        if len(body) >= GZIP_BODY_MIN and _may_compress(request, response):
+            body = gzip.compress(body, GZIP_LEVEL, mtime=0)
+            own += GZIPPED
+        head = self._head(request, status, own, keep_alive, http_1_0)
+        if status == 304:  # a length would be that of the page that the client has (RFC 9110, 8.6)
+            return head + b"\r\n"
+        return b"%bContent-Length: %d\r\n\r\n%b" % (head, len(body), b"" if request.method == b"HEAD" else body)
+
+    def stream_head(self, request: Request, response: StreamedResponse, keep_alive: bool, http_1_0: bool) -> bytes:
+        """The headers of a streamed response. HTTP/1.0 has no chunked encoding."""
+        length = b""
+        if response.size is not None:
+            length = b"Content-Length: %d\r\n" % response.size
+        elif not http_1_0:
+            length = b"Transfer-Encoding: chunked\r\n"
+        return self._head(request, response.status, response.head, keep_alive, http_1_0) + length + b"\r\n"
+
+    def _head(self, request: Request, status: int, own: bytes, keep_alive: bool, http_1_0: bool) -> bytes:
+        """The status line and all headers except the length."""
+        start = request.style.starts[status]
+        connection = b"" if keep_alive else b"Connection: close\r\n"
+        if http_1_0:
+            start = start.replace(b"HTTP/1.1", b"HTTP/1.0", 1)
+            connection = connection or b"Connection: keep-alive\r\n"
+        return b"".join((start, own, connection, self._date.line()))
+
+
+def as_stream(request: Request, response: Response) -> StreamedResponse:
+    """A large response, in pieces."""
+    size: int | None = None
+    if not isinstance(response, StreamedResponse):
+        body = _shown(request, response)
+        pieces, size = in_pieces(body), len(body)
+    elif response.is_json:
+        pieces = one_value(response.pieces, request.style.indents)
+    else:
+        return response
+    if _may_compress(request, response):
+        return StreamedResponse(response.status, head=response.head + GZIPPED, pieces=compressed(pieces))
+    return StreamedResponse(response.status, head=response.head, pieces=pieces, size=size)
+
+
+def _shown(request: Request, response: Response) -> bytes:
+    """The body, indented if that is wanted."""
+    return json.pretty(response.body) if response.is_json and request.style.indents else response.body
+
+
+def _may_compress(request: Request, response: Response) -> bool:
+    packed = CODED in response.head or ARCHIVE in response.head
+    return not packed and _takes_gzip(request.headers.get(b"accept-encoding"))
+
+
+def _takes_gzip(accept_encoding: bytes | None) -> bool:
+    if accept_encoding is None or b"gzip" not in accept_encoding:
+        return False
+    for part in accept_encoding.split(b","):
+        coding, _, parameter = part.partition(b";")
+        if coding.strip().lower() != b"gzip":
+            continue
+        name, _, value = parameter.partition(b"=")
+        if name.strip().lower() != b"q":
+            return True
+        try:
+            return float(value) > 0
+        except ValueError:
+            return False
+    return False

@@ -1,0 +1,80 @@
+"""Sends all responses of one event loop iteration together, at its end.
+
+The clients often run on the same machine. If each response were written at once, its client would wake up, find one
+response, and fall asleep again while the server still works on the next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Protocol
+
+from pyconsul.codec.duration import format_seconds
+from pyconsul.codec.utf8 import to_text
+from pyconsul.net.http.request import Request, without_token
+
+GATHERED_MAX = 64
+"""Connections whose answers are held back at most: with more of them, the first shall not wait for the last."""
+
+Answered = list[tuple[Request, float, str]]
+"""Requests, when each came, and who sent it."""
+
+log = logging.getLogger("agent.http")
+
+
+class Writer(Protocol):
+    """A connection with data to write."""
+
+    def write_out(self) -> None:
+        """Writes the pending data, if there still is any. Must not raise."""
+
+
+class Outbox:
+    """The connections that have data to write. One per HTTP server.
+
+    ``answered``: the requests whose answers go out now. ``measure`` gets them when the answers went out, and the time.
+    """
+
+    __slots__ = ("_due", "_loop", "_measure", "_now", "answered")
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, now: Callable[[], float], measure: Callable[[Answered, float], None]
+    ) -> None:
+        self.answered: Answered = []
+        self._now = now
+        self._loop = loop
+        self._measure = measure
+        self._due: list[Writer] = []
+
+    def add(self, writer: Writer) -> None:
+        """Schedules ``writer.write_out`` for the end of this event loop iteration."""
+        due = self._due
+        due.append(writer)
+        if len(due) == 1:
+            self._loop.call_soon(self._write)
+        elif len(due) == GATHERED_MAX:
+            self._write()
+
+    def _write(self) -> None:
+        due, self._due = self._due, []
+        for writer in due:
+            writer.write_out()
+        if self.answered:
+            answered, self.answered = self.answered, []
+            now = self._now()
+            self._measure(answered, now)
+            if log.isEnabledFor(logging.DEBUG):
+                _log(answered, now)
+
+
+def _log(answered: Answered, now: float) -> None:
+    for request, began, origin in answered:
+        log.debug(
+            "Request finished: method=%s url=%s from=%s latency=%s",
+            to_text(request.method),
+            without_token(request.target),
+            origin,
+            format_seconds(now - began),
+        )

@@ -1,0 +1,46 @@
+"""An HTTP request, as it came."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+
+import msgspec
+
+from pyconsul.codec.utf8 import to_text
+from pyconsul.net.http.style import PLAIN, Style
+
+READ_METHODS = (b"GET", b"HEAD", b"OPTIONS")
+
+_token = re.compile(
+    b"([?&]%b=)[^&]*" % b"".join(b"(?:%c|%%%02x)" % (letter, letter) for letter in b"token"), re.IGNORECASE
+)
+"""Also if letters of the name are escaped."""
+
+
+class Request(msgspec.Struct, eq=False):
+    """A parsed request.
+
+    - ``headers``: values by lower-case name; the first one counts if a header is repeated.
+    - ``body``: None if it was too long to read. ``stream``: the body, if the application reads it piece by piece.
+    - ``announced``: Content-Length, None if there was none.
+    - ``from_page``: a browser sent it.
+    - ``style``, ``subject``: what the application says of it: how answers look, and as what the request is measured
+      (None: not at all).
+    """
+
+    method: bytes
+    target: bytes
+    headers: dict[bytes, bytes] = msgspec.field(default_factory=dict)
+    body: bytes | None = b""
+    announced: int | None = None
+    peer: str = ""
+    from_page: bool = False
+    stream: AsyncIterator[bytes] | None = None
+    style: Style = PLAIN
+    subject: object = None
+
+
+def without_token(target: bytes) -> str:
+    """The target as it may appear in logs: without a token, which is a secret."""
+    return to_text(_token.sub(rb"\1<hidden>", target))

@@ -1,0 +1,241 @@
+"""The HTTP server: listens on addresses and Unix sockets, and tracks all connections."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import socket
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Protocol
+
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, are_descriptors_short
+from pyconsul.net.held_bytes import HeldBytes
+from pyconsul.net.http.connection import Rules
+from pyconsul.net.http.outbox import Answered, Outbox
+from pyconsul.net.http.protocol import HttpProtocol
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Deferred, Response
+from pyconsul.net.http.settings import ServerSettings
+from pyconsul.net.silence import keep_alive
+from pyconsul.net.tls import TlsServer
+from pyconsul.system.clock import Clock
+from pyconsul.system.time_slices import Turns
+
+BACKLOG = 1024
+SWEEP_SECONDS = 1.0
+KEEP_ALIVE_SECONDS = 30
+WRITE_BUFFER_HIGH_BYTES = 262_144
+
+TOO_MANY_CONNECTIONS = (
+    b"Your IP is issuing too many concurrent connections, please rate limit your calls\n"
+    b"(limits.http_max_conns_per_client is %d)\n"
+)
+
+
+class Application(Rules, Protocol):
+    """What a server serves."""
+
+    clock: Clock
+
+    @property
+    def settings(self) -> ServerSettings: ...
+
+    @property
+    def turns(self) -> Turns:
+        """Requests take turns with other work."""
+
+    def handle(self, request: Request) -> Response | Deferred:
+        """Answers a request. Must not raise."""
+
+    def measure(self, answered: Answered, now: float) -> None:
+        """Takes note of requests whose answers went out ``now``, in monotonic seconds."""
+
+
+class HttpServer:
+    """Serves an application to all who connect."""
+
+    def __init__(self, app: Application) -> None:
+        self.app = app
+        self.loop = asyncio.get_running_loop()
+        self.outbox = Outbox(self.loop, app.clock.monotonic, app.measure)
+        self.connections: set[HttpProtocol] = set()
+        self.reading: set[HttpProtocol] = set()
+        """Connections whose client shall send the rest of a request: those that take too long are closed."""
+        self.stuck: set[HttpProtocol] = set()
+        """Connections whose client does not read."""
+        self.half_closed: set[HttpProtocol] = set()
+        """Connections whose client sends no more, but may read the answer."""
+        self._clients = ClientLimit(app.settings.http_max_conns_per_client)
+        self.unfinished = HeldBytes("unfinished requests", HttpProtocol.refuse)
+        self.unread = HeldBytes("responses that are not read", HttpProtocol.refuse)
+        self.refusals = Refusals(logging.getLogger("agent.http"), "HTTP connection refused")
+        self._servers: list[asyncio.Server] = []
+        self._sockets: list[str] = []
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._sweeper: asyncio.TimerHandle | None = None
+
+    async def start(
+        self,
+        addresses: Sequence[str] = (),
+        port: int = 0,
+        unix_sockets: Iterable[str] = (),
+        tls: TlsServer | None = None,
+    ) -> list[tuple[str, int]]:
+        """Listens on all addresses with the same port (0: any free one) and on Unix sockets, with TLS if it is given.
+        May be called again.
+
+        Returns the addresses with their ports. Raises OSError if one is not available; then this call leaves none open.
+        """
+
+        def accept() -> asyncio.Protocol:
+            return HttpProtocol(self) if tls is None else tls.accept(lambda: HttpProtocol(self))
+
+        opened: list[asyncio.Server] = []
+        bound: list[tuple[str, int]] = []
+        try:
+            for address in addresses:
+                listener = _listen(address, port)
+                server = await self.loop.create_server(accept, sock=listener)
+                opened.append(server)
+                name = listener.getsockname()
+                bound.append((name[0], name[1]))
+            for path in unix_sockets:
+                _remove_dead_socket(path)
+                opened.append(await self.loop.create_unix_server(accept, path, backlog=BACKLOG))
+                self._sockets.append(path)
+        except BaseException:
+            for server in opened:
+                server.close()
+            raise
+        self._servers.extend(opened)
+        if self._sweeper is None:
+            self._sweeper = self.loop.call_later(SWEEP_SECONDS, self._sweep_again)
+        return bound
+
+    def configured(self) -> None:
+        """The application has other settings."""
+        self._clients.maximum = self.app.settings.http_max_conns_per_client
+
+    async def close(self, grace_s: float = 5.0) -> None:
+        """Stops listening, gives requests in progress ``grace_s`` seconds to finish, then closes all connections."""
+        for server in self._servers:
+            server.close()
+        for path in self._sockets:
+            _unlink(path)
+        if self._sweeper is not None:
+            self._sweeper.cancel()
+            self._sweeper = None
+        for connection in list(self.connections):
+            connection.finish()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(grace_s):
+                await self._idle.wait()
+        for connection in list(self.connections):
+            connection.abort()
+        await self._idle.wait()
+        self._servers.clear()
+        self._sockets.clear()
+
+    # For the connections
+
+    def opened(self, connection: HttpProtocol, peer: str, transport: asyncio.Transport) -> None:
+        self.connections.add(connection)
+        self._idle.clear()
+        transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH_BYTES)
+        if are_descriptors_short(transport):
+            self.refusals.tell(transport, NO_DESCRIPTORS)
+            connection.abort()
+            return
+        raw = transport.get_extra_info("socket")
+        if not peer:
+            if raw is not None and raw.family != socket.AF_UNIX:
+                connection.abort()  # it is gone already: nobody could say who has sent what it left behind
+            return
+        connection.counted = self._clients.enter(peer)
+        if raw is not None:
+            with suppress(OSError):
+                keep_alive(raw, KEEP_ALIVE_SECONDS)
+        if not connection.counted:
+            text = TOO_MANY_CONNECTIONS % self._clients.maximum
+            connection.turn_away(
+                b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n"
+                b"Connection: close\r\n\r\n%b" % (len(text), text)
+            )
+
+    def closed(self, connection: HttpProtocol, peer: str) -> None:
+        self.connections.discard(connection)
+        self.reading.discard(connection)
+        self.stuck.discard(connection)
+        self.half_closed.discard(connection)
+        self.unfinished.forget(connection)
+        self.unread.forget(connection)
+        if connection.counted:
+            self._clients.leave(peer)
+        if not self.connections:
+            self._idle.set()
+
+    def close_later(self, transport: asyncio.Transport, seconds: float) -> None:
+        self.loop.call_later(seconds, transport.close)
+
+    def _sweep_again(self) -> None:
+        self._sweeper = self.loop.call_later(SWEEP_SECONDS, self._sweep_again)
+        self.sweep(self.loop.time())
+
+    def sweep(self, now: float) -> None:
+        """Called once a second: closes connections that send or read too slowly, or that nobody needs any more.
+        ``now``: the event loop's time.
+        """
+        settings = self.app.settings
+        for connection in list(self.half_closed):
+            connection.close_if_abandoned()
+        for connection in list(self.reading):
+            if connection.is_too_slow(now):
+                connection.abort()
+        for connection in list(self.stuck):
+            unsent = connection.unsent_bytes
+            if unsent != connection.stuck_bytes:
+                connection.stuck_bytes, connection.stuck_since_s = unsent, now
+            elif now - connection.stuck_since_s > settings.write_idle_timeout_s:
+                connection.abort()
+
+
+def _listen(address: str, port: int) -> socket.socket:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    listener = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            # Its own socket for each family: "::" must not take the port from "0.0.0.0".
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listener.setblocking(False)
+        host, _, scope = address.partition("%")
+        if family == socket.AF_INET6 and scope:
+            listener.bind((host, port, 0, socket.if_nametoindex(scope)))
+        else:
+            listener.bind((address, port))
+        listener.listen(BACKLOG)
+    except BaseException:
+        listener.close()
+        raise
+    return listener
+
+
+def _unlink(path: str) -> None:
+    with suppress(OSError):
+        Path(path).unlink()
+
+
+def _remove_dead_socket(path: str) -> None:
+    """Removes a socket file left by a dead process. Raises OSError if another process listens on it."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        try:
+            probe.connect(path)
+        except (ConnectionRefusedError, FileNotFoundError):
+            with suppress(FileNotFoundError):
+                Path(path).unlink()
+            return
+    raise OSError(errno.EADDRINUSE, f"{path} is in use")

@@ -1,0 +1,47 @@
+"""Gives a handler the request body piece by piece. While the handler is busy, the client has to wait."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+
+from pyconsul.errors import CallerError
+from pyconsul.net.http.connection import Connection
+from pyconsul.net.http.head import Refused
+
+
+class Upload(AsyncIterator[bytes]):
+    """Calls ``wants_more`` when the client should send more. Call ``received`` when it did."""
+
+    __slots__ = ("_http", "_more", "_wants_more")
+
+    def __init__(self, http: Connection, wants_more: Callable[[], None]) -> None:
+        self._http = http
+        self._wants_more = wants_more
+        self._more: asyncio.Future[None] | None = None
+
+    @property
+    def waits(self) -> bool:
+        """Whether the handler cannot go on without more of the body."""
+        return self._more is not None and not self._more.done()
+
+    async def __anext__(self) -> bytes:
+        """Raises CallerError if the body is malformed."""
+        while True:
+            try:
+                piece = self._http.take_piece()
+            except Refused as refused:
+                raise CallerError(str(refused), 400) from refused
+            if piece is None:
+                raise StopAsyncIteration
+            if piece:
+                return piece
+            self._more = asyncio.get_running_loop().create_future()
+            self._wants_more()
+            await self._more
+
+    def received(self) -> None:
+        """More data has arrived."""
+        more, self._more = self._more, None
+        if more is not None and not more.done():
+            more.set_result(None)

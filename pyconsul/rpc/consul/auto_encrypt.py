@@ -1,0 +1,87 @@
+"""What agents of Consul may ask without a certificate: for one (``auto_encrypt``), and how to run (``auto_config``)."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from pyconsul.api.own_requests import response_of
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.net.http.response import Deferred
+from pyconsul.rpc.consul.answers import Done, answer_later
+from pyconsul.rpc.consul.auto_config import Introduced, initial_configuration, introduced
+from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, whole_body
+from pyconsul.rpc.consul.methods import METHODS
+from pyconsul.rpc.consul.signing import sign
+from pyconsul.rpc.forwarding.agent_certificate import NOT_ALLOWED
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.calls import NOTHING, Call, encode_answer
+from pyconsul.system.time_slices import Turns
+
+SIGN, CONFIGURE = "AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"
+WITHOUT_CERTIFICATE = (SIGN, CONFIGURE)
+
+
+class AutoEncrypt(msgspec.Struct):
+    """What the configuration says. ``roots``: those of servers, in PEM. ``gossip_key``: the current one; empty if there
+    is none."""
+
+    allowed: bool = False
+    roots: list[str] = []
+    verify_server_hostname: bool = False
+    gossip_key: Callable[[], str] = str
+
+
+class CertificateAnswers:
+    """Answers agents without a certificate, who may call nothing else."""
+
+    def __init__(self, endpoints: Endpoints, settings: AutoEncrypt) -> None:
+        self._endpoints = endpoints
+        self._settings = settings
+
+    def begin(self, call: Call, turns: Turns, done: Done) -> Deferred | None:
+        work: Callable[[], Awaitable[Any]]
+        try:
+            if call.method == SIGN:
+                work = partial(self._sign, Argument(call.argument), turns)
+            elif call.method == CONFIGURE:
+                work = partial(self._configure, introduced(Argument({"Message": call.argument}).data("Message")), turns)
+            else:
+                raise DecodeError(f"rpc: can't find method {call.method}")
+        except DecodeError as error:
+            done(encode_answer(call, NOTHING, str(error)))
+            return None
+        return answer_later(call, work, turns, done)
+
+    async def _configure(self, given: Introduced, turns: Turns) -> bytes:
+        settings, api = self._settings, self._endpoints.api(turns)
+        authority = await self._roots(turns) if api.config.connect.enabled else None
+        return await initial_configuration(api, given, settings.gossip_key, authority, settings.roots)
+
+    async def _sign(self, given: Argument, turns: Turns) -> Any:
+        settings, api = self._settings, self._endpoints.api(turns)
+        if not settings.allowed:
+            raise CallerError(NOT_ALLOWED, 500)
+        theirs, ours = given.text("Datacenter"), api.backend.datacenter
+        if theirs not in ("", ours):
+            raise CallerError(
+                f"mismatched datacenter (client_dc='{theirs}' server_dc='{ours}'); "
+                "check client has same datacenter set as servers",
+                500,
+            )
+        return {
+            "IssuedCert": await sign(api, given),
+            "ConnectCARoots": METHODS["ConnectCA.Roots"].shape(await self._roots(turns)),
+            "ManualCARoots": settings.roots,
+            "VerifyServerHostname": settings.verify_server_hostname,
+        }
+
+    async def _roots(self, turns: Turns) -> Any:
+        """Those of the authority, as JSON has them."""
+        response = await response_of(self._endpoints.ask(turns, Asked("GET /v1/connect/ca/roots"), b"", b""))
+        if not has_value(response):
+            raise CallerError(error_of(response), 500)
+        return msgspec.json.decode(await whole_body(response, turns))

@@ -1,0 +1,77 @@
+"""Config entries in calls: bytes that begin with the kind, because it says what the fields are."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyconsul.errors import DecodeError
+from pyconsul.model.config_fields import check_kind, from_record, to_record
+from pyconsul.rpc.consul.endpoints import Asked
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.calls import as_sent, pack, unpack_all
+
+Told = dict[str, Any]
+"""What a read tells of itself."""
+
+
+def one(entry: Any, told: Told) -> bytes:
+    """An entry, or that there is none."""
+    if entry is None:
+        return pack("") + pack(told)
+    return pack(entry["Kind"]) + pack(_record(entry)) + pack(told)
+
+
+def of_kind(entries: list[Any], told: Told) -> bytes:
+    kind = entries[0]["Kind"] if entries else ""
+    return pack(len(entries)) + pack(kind) + pack({**told, "Kind": kind, "Entries": list(map(_record, entries))})
+
+
+def of_all_kinds(entries: list[Any], told: Told) -> bytes:
+    """Their number, for each its kind and itself, and what the read tells of itself."""
+    packed = b"".join([pack(entry["Kind"]) + pack(_record(entry)) for entry in entries])
+    return pack(len(entries)) + packed + pack(told)
+
+
+def _record(entry: dict[str, Any]) -> Any:
+    kind = entry["Kind"]
+    fields = {
+        **to_record(kind, entry),
+        "Kind": kind,
+        "Name": entry.get("Name", ""),
+        "CreateIndex": entry["CreateIndex"],
+        "ModifyIndex": entry["ModifyIndex"],
+    }
+    return pack(fields) if kind == "proxy-defaults" else fields
+
+
+def change(given: Argument) -> Asked:
+    """Raises DecodeError."""
+    kind, entry = given.text("Kind"), given.given.get("Entry")
+    check_kind(kind)
+    if isinstance(entry, str):  # of proxy-defaults
+        entry = next(iter(unpack_all(entry)), None)
+    record, operation = Argument(entry), given.text("Op")
+    cas = (("cas", str(record.number("ModifyIndex"))),) if operation.endswith("-cas") else ()
+    if not operation or operation.startswith("delete"):  # a method of its own, or one of its operations
+        place = f"{kind}/{record.text('Name')}".encode("utf-8", "surrogateescape")
+        return Asked("DELETE /v1/config/{entry}", place, cas)
+    if not operation.startswith("upsert"):
+        raise DecodeError(f"Invalid config entry operation '{operation}'")
+    indexes = ("CreateIndex", "ModifyIndex")
+    fields = from_record(kind, {name: item for name, item in record.given.items() if name not in indexes})
+    return Asked("PUT /v1/config", query=cas, body={**fields, "Kind": kind, "Name": record.text("Name")})
+
+
+def argument_of(value: Any) -> Argument:
+    """Reads the argument of a call. That of a changed config entry is bytes: kind, then fields. Raises DecodeError."""
+    if not isinstance(value, str):
+        return Argument(value)
+    values = unpack_all(value)
+    if len(values) != 2 or not isinstance(values[1], dict):
+        raise DecodeError("unreadable call: the argument is no map")
+    return Argument({**values[1], "Kind": values[0]})
+
+
+def packed_argument(fields: dict[str, Any]) -> str:
+    """The argument of a changed config entry, as ``argument_of`` reads it."""
+    return as_sent(pack(fields["Kind"]) + pack({name: value for name, value in fields.items() if name != "Kind"}))

@@ -1,0 +1,127 @@
+"""What the leader of a secondary datacenter asks to keep up with this one. HTTP has no paths for it.
+
+They are endpoints like others, so that they may wait. Rights are those of the token for replication.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyconsul.api.acl.as_json import show_policy, show_role, show_token
+from pyconsul.api.acl.shared import AclRead, ListRead
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.endpoint import BlockingRead, Route
+from pyconsul.api.sight import FILTERED_HEAD, SeenStore
+from pyconsul.codec import json
+from pyconsul.model.acl import Token
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_fields import KINDS
+from pyconsul.net.http.response import Response
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.server.backend import ReadMeta
+from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.config_entries import CONFIG
+from pyconsul.state.store import Store
+
+POLICIES_PATH, ROLES_PATH, TOKENS_PATH = "/replicated/policies", "/replicated/roles", "/replicated/tokens"
+OF_ONE_KIND_PATH = "/replicated/tokens-of-one-kind"
+ENTRIES_PATH = "/replicated/config-entries"
+
+
+def ids(field: str) -> Callable[[Argument], list[tuple[str, str]]]:
+    """In one text: there may be tens of thousands."""
+    return lambda given: [("ids", " ".join(given.texts(field)))]
+
+
+def _wanted(call: Call) -> list[str]:
+    return call.query.get("ids").split()
+
+
+def _policies(call: Call) -> ListRead:
+    return ListRead(
+        POLICIES,
+        lambda acl: [policy for id_ in _wanted(call) if (policy := acl.policies.get(id_)) is not None],
+        lambda acl, policy: show_policy(policy),
+    )
+
+
+def _roles(call: Call) -> ListRead:
+    return ListRead(
+        ROLES, lambda acl: [role for id_ in _wanted(call) if (role := acl.roles.get(id_)) is not None], show_role
+    )
+
+
+def _tokens(call: Call) -> ListRead:
+    """Also expired ones: they end in the secondary when they do here."""
+    return ListRead(
+        TOKENS,
+        lambda acl: [token for accessor in _wanted(call) if (token := acl.token(accessor)) is not None],
+        _show_to(call),
+    )
+
+
+def _tokens_of_one_kind(call: Call) -> ListRead:
+    local, now_ns = "local" in call.query, int(call.api.clock.wall() * 1e9)
+    return ListRead(
+        TOKENS,
+        lambda acl: [each for each in acl.tokens.values() if each.local is local and not each.is_expired(now_ns)],
+        _show_to(call),
+    )
+
+
+def _show_to(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
+    return lambda acl, token: show_token(acl, token, secret=call.access.allows("acl:write"))
+
+
+def kind_of_tokens(given: Argument) -> str:
+    """``all``, or ``one`` if only local or only global ones are wanted."""
+    return "all" if given.flag("IncludeLocal") == given.flag("IncludeGlobal") else "one"
+
+
+class EntriesRead(CatalogRead):
+    """Tells also those who sent no token that something was left out: else they would take it for deleted."""
+
+    __slots__ = ()
+
+    def answer(self, store: Store, meta: ReadMeta) -> Response:
+        response = super().answer(store, meta)
+        response.head += FILTERED_HEAD if isinstance(store, SeenStore) and store.has_hidden else b""
+        return response
+
+
+def _entries(call: Call) -> CatalogRead:
+    kinds = call.query.all("kind") or KINDS
+
+    def body(store: Store) -> bytes:
+        return json.encode([_whole(entry) for kind in kinds for entry in store.config_entries.of_kind(kind)])
+
+    return EntriesRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
+
+
+def _anybody(call: Call) -> None:
+    """Each sees what the token allows."""
+
+
+def _whole(entry: ConfigEntry) -> dict[str, Any]:
+    indexes = {"CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index}
+    return {**entry.fields, "Kind": entry.kind, "Name": entry.name, **indexes}
+
+
+def wanted_kinds(given: Argument) -> list[tuple[str, str]]:
+    return [("kind", kind) for kind in given.texts("Kinds") if kind in KINDS]
+
+
+ROUTES = (
+    Route(POLICIES_PATH, GET=AclRead(_policies, "Policies by their IDs", "acl:read", "ids")),
+    Route(ROLES_PATH, GET=AclRead(_roles, "Roles by their IDs", "acl:read", "ids")),
+    Route(TOKENS_PATH, GET=AclRead(_tokens, "Tokens by their accessors", "acl:read", "ids")),
+    Route(OF_ONE_KIND_PATH, GET=AclRead(_tokens_of_one_kind, "Only local or only global tokens", "acl:read", "local")),
+    Route(
+        ENTRIES_PATH,
+        GET=BlockingRead(
+            _entries, "All config entries", "mesh:read service:read intention:read", "kind", guard=_anybody
+        ),
+    ),
+)

@@ -1,0 +1,69 @@
+"""Bounds the memory of large replies. MessagePack begins a list with its length, so each is built whole.
+
+They are built one at a time, and each waits until the replies before it have been read far enough. So agents that read
+are slowed down, and only those that do not read lose their connection (``net/held_bytes.py``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+
+from pyconsul.errors import CallerError
+from pyconsul.net.held_bytes import BYTES_MAX
+from pyconsul.system.time_slices import Turns
+
+QUEUED_FROM_BYTES = 256 * 1024
+"""Smaller replies do not wait for others."""
+RESERVE_BYTES = 8 * 1024 * 1024
+"""So much of the limit for unread replies is left to those."""
+WAIT_SECONDS, POLL_SECONDS = 5.0, 0.02
+
+Pause = Callable[[], Awaitable[None]]
+Fill = Callable[[bytearray, Pause], Awaitable[None]]
+"""Appends a result to the buffer, with a pause after each step."""
+
+
+class LargeReplies:
+    """One for a server. ``unread_bytes``: of all its connections. ``bytes_max``: the limit of that."""
+
+    def __init__(self, unread_bytes: Callable[[], int] = int, bytes_max: int = BYTES_MAX) -> None:
+        self._unread_bytes = unread_bytes
+        self._bytes_max = bytes_max
+        self._building = asyncio.Lock()
+
+    async def build(self, head: bytes, fill: Fill, turns: Turns) -> bytearray:
+        """Returns when the reply may be sent. Raises CallerError as soon as it is too large."""
+        reply, is_queued = bytearray(head), False
+
+        async def pause() -> None:
+            nonlocal is_queued
+            self._check(len(reply))
+            if is_queued:
+                await asyncio.sleep(0)  # the turns of a connection stand still while it is not read
+            elif len(reply) < QUEUED_FROM_BYTES:
+                await turns.next()
+            else:
+                await stack.enter_async_context(self._building)
+                is_queued = True
+
+        async with AsyncExitStack() as stack:
+            await fill(reply, pause)
+            await pause()
+            if is_queued:
+                await self._room_for(len(reply))
+        return reply
+
+    def _check(self, size: int) -> None:
+        if size > self._bytes_max:
+            why = f"the reply would have more than {self._bytes_max >> 20} MiB"
+            raise CallerError(f"{why}: ask for less at a time, or use the HTTP API of a server", 500)
+
+    async def _room_for(self, size: int) -> None:
+        """Waits until the reply fits beside the unread ones, for at most WAIT_SECONDS."""
+        for _ in range(int(WAIT_SECONDS / POLL_SECONDS)):
+            await asyncio.sleep(0)  # the last reply is counted when it is sent
+            if self._unread_bytes() <= max(0, self._bytes_max - RESERVE_BYTES - size):
+                return
+            await asyncio.sleep(POLL_SECONDS)

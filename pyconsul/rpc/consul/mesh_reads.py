@@ -1,0 +1,192 @@
+"""What agents of Consul ask for their proxies, gateways and web page, and no endpoint of HTTP tells.
+
+These are endpoints like others, so that they may wait, but HTTP has no path for them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any
+
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.as_json import show_health
+from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.ui import GatewayRead, UiRead, with_health
+from pyconsul.api.endpoint import BlockingRead, Read, Route
+from pyconsul.api.guards import argument
+from pyconsul.api.mesh.connect_ca import check_enabled
+from pyconsul.api.mesh.gateways import links, links_of
+from pyconsul.api.mesh.intention_rules import allowed_destinations
+from pyconsul.api.mesh.topology import REGISTERED, connections
+from pyconsul.api.steps import Steps, shown
+from pyconsul.codec import json
+from pyconsul.model.catalog import CONSUL_SERVICE, Health
+from pyconsul.net.http.response import Response, json_response
+from pyconsul.state.store import Store
+from pyconsul.system.time_slices import part_by_part
+
+NO_PEERINGS = "this server has no peerings with other clusters"
+
+Names = Callable[[Store], Iterable[str]]
+
+
+def _named(names: Iterable[str]) -> bytes:
+    return json.encode([{"Name": name} for name in names])
+
+
+def _instances(store: Store, name: str) -> list[Health]:
+    return list(with_health(store, store.catalog.instances(name)))
+
+
+def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogRead:
+    """Reads names of services. Checks do not wake it: proxies wait for changes, and those of checks are many."""
+    return CatalogRead(
+        call.options.mode,
+        index=lambda store: max(store.catalog.services_index, store.config_entries.index),
+        watch=watch_tables("services", "config"),
+        body=body,
+    )
+
+
+def service_names(call: Call) -> CatalogRead:
+    return _read_names(call, lambda store: _named(sorted({each.service for each in store.catalog.services()})))
+
+
+def behind_gateway(call: Call) -> UiRead:
+    """The instances of each service of a gateway, or the service alone while it has none."""
+    gateway = call.argument_text
+
+    def show(store: Store, names: list[str]) -> Steps:
+        found: list[tuple[dict[str, Any], Health | None]] = []
+
+        def add(some: Sequence[dict[str, Any]]) -> None:
+            for link in some:
+                instances: Sequence[Health | None] = _instances(store, link["Service"]["Name"]) or [None]
+                found.extend((link, instance) for instance in instances)
+
+        yield from part_by_part(links_of(store, gateway), add)
+        yield from shown(found, _behind)
+
+    return GatewayRead(gateway, show)
+
+
+def _behind(row: tuple[dict[str, Any], Health | None]) -> dict[str, Any]:
+    link, instance = row
+    return {**(show_health(instance) if instance is not None else {}), "GatewayService": link}
+
+
+def gateways_of(call: Call) -> UiRead:
+    """The instances of the gateways of this kind that lead to a service."""
+    name, kind = call.argument_text, call.query.get("kind")
+
+    def body(store: Store) -> Steps:
+        gateways = [
+            entry.name
+            for entry in store.config_entries.of_kind(kind)
+            if any(link["Service"]["Name"] == name for link in links(store, entry))
+        ]
+        return shown([each for gateway in gateways for each in _instances(store, gateway)], show_health)
+
+    return UiRead(body)
+
+
+def _by_intentions(candidates: Names) -> Callable[[Call], CatalogRead]:
+    def upstreams(call: Call) -> CatalogRead:
+        check_enabled(call.api)
+        name = call.argument_text
+
+        def body(store: Store) -> bytes:
+            found = sorted({*candidates(store)} - {name, CONSUL_SERVICE})
+            return _named(allowed_destinations(call.api, name, found))
+
+        return _read_names(call, body)
+
+    return upstreams
+
+
+def _services(store: Store) -> Iterable[str]:
+    return (each.service for each in store.catalog.services() if not each.kind)
+
+
+def _destinations(store: Store) -> Iterable[str]:
+    """Places outside of the mesh."""
+    return (entry.name for entry in store.config_entries.of_kind("service-defaults") if entry.fields.get("Destination"))
+
+
+def topology(call: Call) -> UiRead:
+    found = connections(call)
+
+    def body(store: Store) -> Steps:
+        about = found(store)
+        result: dict[str, Any] = {"MetricsProtocol": about.protocol, "TransparentProxy": about.is_transparent}
+        for end, decisions in (("Upstream", about.upstreams), ("Downstream", about.downstreams)):
+            instances: list[dict[str, Any]] = []
+            add = partial(_add_shown, instances)
+            for name in sorted(decisions):
+                yield from part_by_part(_instances(store, name), add)
+            result |= {f"{end}s": instances, f"{end}Decisions": decisions}
+            result[f"{end}Sources"] = dict.fromkeys(decisions, REGISTERED)
+        yield json.encode(result)
+
+    return UiRead(body)
+
+
+def _add_shown(to: list[dict[str, Any]], instances: Iterable[Health]) -> None:
+    to.extend(map(show_health, instances))
+
+
+def virtual_address(call: Call) -> Response:
+    """No service has one."""
+    return json_response("")
+
+
+def of_peers(empty: Any) -> Callable[[Call], CatalogRead]:
+    """What other clusters offer, or are offered. There are none, so whoever waits for a change waits in vain."""
+
+    def read(call: Call) -> CatalogRead:
+        return CatalogRead(
+            call.options.mode, lambda store: 1, watch_tables("peerings"), lambda store: json.encode(empty)
+        )
+
+    return read
+
+
+SERVICE_NAMES = "/service-names"
+BEHIND_GATEWAY = "/behind-gateway/{gateway}"
+GATEWAYS_OF = "/gateways-of/{service}"
+UPSTREAMS = "/upstreams/{service}"
+DESTINATIONS = "/destinations/{service}"
+TOPOLOGY = "/topology/{service}"
+VIRTUAL_ADDRESS = "/virtual-address/{service}"
+FROM_PEERS = "/from-peers"
+FOR_PEERS = "/for-peers"
+
+ROUTES = (
+    Route(SERVICE_NAMES, GET=BlockingRead(service_names, "The names of all services", "service:read")),
+    Route(
+        BEHIND_GATEWAY,
+        GET=BlockingRead(behind_gateway, "The instances behind a gateway", "service:read", of=argument),
+    ),
+    Route(
+        GATEWAYS_OF,
+        GET=BlockingRead(gateways_of, "The gateways that lead to a service", "service:read", "kind", of=argument),
+    ),
+    Route(UPSTREAMS, GET=BlockingRead(_by_intentions(_services), "What a service may connect to", "service:read")),
+    Route(
+        DESTINATIONS,
+        GET=BlockingRead(_by_intentions(_destinations), "What a service may connect to outside", "service:read"),
+    ),
+    Route(
+        TOPOLOGY,
+        GET=BlockingRead(
+            topology, "The instances that a service is connected with", "service:read", "kind", of=argument
+        ),
+    ),
+    Route(
+        VIRTUAL_ADDRESS,
+        GET=Read(virtual_address, "The address for transparent proxies", "service:read", of=argument),
+    ),
+    Route(FROM_PEERS, GET=BlockingRead(of_peers(None), "Services of other clusters", "")),
+    Route(FOR_PEERS, GET=BlockingRead(of_peers({}), "Services that other clusters get", "")),
+)

@@ -1,0 +1,45 @@
+"""``ConfigEntry.ResolveServiceConfig``: what config entries say of a service, for an agent that has a proxy of it.
+
+It is an endpoint like others, so that it may wait, but HTTP has no path for it.
+"""
+
+from __future__ import annotations
+
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.endpoint import BlockingRead, Route
+from pyconsul.api.guards import argument
+from pyconsul.api.mesh.lookup import find_in
+from pyconsul.api.mesh.resolved_config import Asking, Upstream, resolved
+from pyconsul.codec import json
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.state.config_entries import CONFIG
+from pyconsul.state.store import Store
+
+
+def found(call: Call) -> CatalogRead:
+    """Entries count that the token may not see, too, as for the service itself."""
+    mode, gateway, upstreams = json.decode(call.body or b"")
+    asking = Asking(call.argument_text, mode, {"Mode": gateway}, [Upstream(*each) for each in upstreams])
+
+    def body(store: Store) -> bytes:
+        fields, config, configs = resolved(find_in(call.api.consensus.store.config_entries), asking)
+        shown = [
+            {"Upstream": {"ServiceName": {"Name": name}, "Peer": peer}, "Config": config_}
+            for (name, peer), config_ in configs.items()
+        ]
+        return json.encode({**fields, "ProxyConfig": config or None, "UpstreamConfigs": shown or None})
+
+    return CatalogRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
+
+
+def about(given: Argument) -> tuple[str, str, list[tuple[str, str]]]:
+    """The body of the question: modes of the proxy and its gateway, and its upstreams. Raises DecodeError."""
+    upstreams = [
+        (each.part("ServiceName").text("Name"), each.text("Peer")) for each in given.parts("UpstreamServiceNames")
+    ]
+    return given.text("Mode"), given.part("MeshGateway").text("Mode"), upstreams
+
+
+PATH = "/resolved-config/{service}"
+ROUTE = Route(PATH, GET=BlockingRead(found, "What config entries say of a service", "service:read", "", of=argument))

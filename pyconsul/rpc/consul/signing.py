@@ -1,0 +1,66 @@
+"""Certificates that agents of Consul ask for by a CSR: for themselves, their services and their gateways."""
+
+from __future__ import annotations
+
+import logging
+from typing import Any
+
+from pyconsul.api.context import Api
+from pyconsul.api.mesh.connect_ca import check_enabled
+from pyconsul.codec.duration import SECOND
+from pyconsul.codec.times import pack_time
+from pyconsul.errors import CallerError
+from pyconsul.model.authority import Certificate
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.server.authority import computed
+from pyconsul.server.spiffe import AGENT, MESH_GATEWAY, SERVICE, Host, SpiffeId
+from pyconsul.server.tokens import judged
+from pyconsul.system.log import pairs
+
+_RIGHTS = {SERVICE: "service:write", AGENT: "node:write", MESH_GATEWAY: "mesh:write"}
+_FIELDS = {SERVICE: "Service", AGENT: "Agent", MESH_GATEWAY: "Kind"}
+"""The field of the result that says whom a certificate is for. Its URI is in the one that ends in ``URI``."""
+
+log = logging.getLogger("agent.server.connect")
+
+
+async def sign(api: Api, given: Argument) -> dict[str, Any]:
+    """``ConnectCA.Sign``. Agents renew their own certificate by it, too. Raises PyconsulError."""
+    check_enabled(api)
+    request = given.text("CSR")
+    subject, hosts = await requested(request)
+    if api.resolver is not None:
+        (await judged(api.resolver, given.token)).require(_RIGHTS[subject.kind], subject.name)
+    own = api.backend.datacenter
+    if subject.kind != AGENT and subject.datacenter != own:
+        raise CallerError(f"SPIFFE ID in CSR from a different datacenter: {subject.datacenter}, we are {own}", 500)
+    found, field = await certify(api, request, subject, hosts), _FIELDS[subject.kind]
+    return {
+        field: subject.name or subject.kind,
+        f"{field}URI": found.uri,
+        "SerialNumber": found.serial,
+        "CertPEM": found.chain,
+        "ValidAfter": pack_time(found.not_before * SECOND),
+        "ValidBefore": pack_time(found.not_after * SECOND),
+        "CreateIndex": found.index,
+        "ModifyIndex": found.index,
+    }
+
+
+async def requested(request: str) -> tuple[SpiffeId, list[Host]]:
+    """Whom a CSR names, and its DNS names and IP addresses. Raises CallerError."""
+    uri, hosts = await computed(lambda certificates: certificates.names_in(request))
+    return SpiffeId.parse(uri), hosts
+
+
+async def certify(api: Api, request: str, subject: SpiffeId, hosts: list[Host]) -> Certificate:
+    """Leaves out the names of servers: agents trust this CA, so whoever had one could pass for their server."""
+    domain, datacenters = api.config.domain.strip("."), {api.backend.datacenter, *api.backend.datacenters()}
+    of_servers = {f"{first}.{datacenter}.{domain}".lower() for first in ("server", "*") for datacenter in datacenters}
+    allowed = [host for host in hosts if str(host).lower().rstrip(".") not in of_servers]
+    if len(allowed) < len(hosts):
+        log.warning(
+            "a certificate does not get the DNS name of a server that its CSR asks for",
+            extra=pairs(kind=subject.kind, name=subject.name),
+        )
+    return await api.backend.authority.certify(subject.name, request, subject.kind, allowed)

@@ -1,0 +1,224 @@
+"""What ``subscribe.StateChangeSubscription/Subscribe`` tells: the instances of a service, and then each change."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, suppress
+from typing import Any
+
+import msgspec
+
+from pyconsul.acl.authorizer import MANAGE_ALL
+from pyconsul.api.own_requests import response_of
+from pyconsul.api.query import ReadOptions
+from pyconsul.codec import protobuf
+from pyconsul.codec.duration import SECOND
+from pyconsul.codec.protobuf import framed, integer, sized, text
+from pyconsul.codec.utf8 import to_text
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.net.http.response import Response
+from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
+from pyconsul.rpc.consul.health_messages import INSTANCE
+from pyconsul.rpc.wire.grpc_status import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.tokens import judged
+from pyconsul.system.time_slices import Turns
+
+SUBSCRIBE = b"/subscribe.StateChangeSubscription/Subscribe"
+
+TOPICS = {1: "GET /v1/health/service/{service}", 2: "GET /v1/health/connect/{service}"}
+"""ServiceHealth and ServiceHealthConnect."""
+
+EVENT_BYTES_MAX = 4 * 1024 * 1024
+"""Client agents take twice as much. What changes at once has to be one event."""
+
+BATCH_BYTES = 256 * 1024
+"""The first state is sent in events of about this size."""
+
+LOOK_SECONDS = 5.0
+"""Between looks at the token, because other rights wake no read, and agents answer from what they know."""
+
+DEREGISTERED = 1
+
+
+class _Named(msgspec.Struct):
+    Node: str
+
+
+class _Identified(msgspec.Struct):
+    ID: str
+
+
+class _Identity(msgspec.Struct):
+    """The part of an instance that tells it from others."""
+
+    Node: _Named
+    Service: _Identified
+
+
+_identity = msgspec.json.Decoder(_Identity).decode
+_decode = msgspec.json.decode
+
+Key = tuple[str, str]
+
+
+class Subscription:
+    """``pieces`` gives events: all instances, the end of the snapshot, then what changes. It ends by EndedError."""
+
+    def __init__(self, endpoints: Endpoints, turns: Turns, request: bytes) -> None:
+        try:
+            fields = protobuf.read(request)
+            subject = protobuf.read(_bytes(fields, 10))
+            name, peer = _bytes(subject, 1) or _bytes(fields, 2), _bytes(subject, 4) or _bytes(fields, 8)
+            self._secret, self._datacenter = _bytes(fields, 3), _bytes(fields, 5)
+        except DecodeError as error:
+            raise EndedError(INVALID, str(error)) from error
+        topic = fields.get(1)
+        if topic not in TOPICS:
+            raise EndedError(UNIMPLEMENTED, f"this server does not tell changes of topic {topic!r}")
+        if not name:
+            raise EndedError(INVALID, "a subscription needs the name of a service")
+        self._topic, self._name, self._peer = int(topic), name, peer
+        self._index = index if isinstance(index := fields.get(4, 0), int) else 0
+        """Up to which the client agent has been told before."""
+        self._endpoints = endpoints
+        self._turns = turns
+        self._known: dict[Key, int] = {}
+        """What was told of each instance, as a hash."""
+        self._basis: object = None
+        """With which the first read was answered."""
+        self._wait_ns = 0
+
+    async def pieces(self) -> AsyncGenerator[bytes, None]:
+        """The framed events."""
+        neighbours, datacenter = self._endpoints.neighbours, to_text(self._datacenter)
+        if neighbours is not None and datacenter not in ("", neighbours.datacenter):
+            began = False
+            try:
+                async with aclosing(neighbours.stream(datacenter, SUBSCRIBE, self._forwarded(neighbours))) as pieces:
+                    async for piece in pieces:
+                        began = True
+                        yield piece
+                        await self._turns.next()
+                return
+            except PyconsulError as error:
+                if began:
+                    raise EndedError(UNAVAILABLE, str(error)) from error
+            except EndedError as error:
+                if began or error.code != UNIMPLEMENTED:
+                    raise
+            # Its servers do not stream. Only another read shows that rights have changed there.
+            self._wait_ns = int(LOOK_SECONDS * SECOND)
+        async for event in self._events():
+            yield framed(event)
+
+    def _forwarded(self, neighbours: Neighbours) -> bytes:
+        """The request for the servers of its datacenter. Older ones know the name of the service as field 2."""
+        secret = neighbours.forwarded_secret(to_text(self._secret))
+        subject = sized(1, self._name) + sized(4, self._peer)
+        return b"".join(
+            (
+                integer(1, self._topic), sized(2, self._name), text(3, secret), integer(4, self._index),
+                sized(5, self._datacenter), sized(8, self._peer), sized(10, subject),
+            )
+        )  # fmt: skip
+
+    async def _events(self) -> AsyncIterator[bytes]:
+        if self._index:
+            yield integer(3, 1)  # what the client agent knows from before does not count
+        self._basis = await self._basis_now()
+        response, index = await self._read(0)
+        async for changes in self._changes(response, index):
+            yield _event(index, changes)
+        yield integer(1, index) + integer(2, 1)
+        while True:
+            before = index
+            response, index = await self._read(before)
+            if index < before:
+                raise EndedError(ABORTED, "the state of this server was replaced by an older one")
+            changes = b"".join([part async for part in self._changes(response, index)])
+            if len(changes) > EVENT_BYTES_MAX:
+                raise EndedError(ABORTED, "too much has changed for one event")
+            if changes:
+                yield _event(index, changes)
+
+    async def _read(self, index: int) -> tuple[Response, int]:
+        """Waits for a newer state than that of ``index``. Returns its index, too."""
+        query = (("peer", to_text(self._peer)),) if self._peer else ()
+        options = ReadOptions(ReadMode.STALE, index, self._wait_ns)
+        asked = Asked(TOPICS[self._topic], self._name, query, options=options)
+        reading = asyncio.ensure_future(
+            response_of(self._endpoints.ask(self._turns, asked, self._secret, self._datacenter))
+        )
+        try:
+            while True:
+                await asyncio.wait([reading], timeout=LOOK_SECONDS)
+                if await self._basis_now() != self._basis:
+                    raise EndedError(ABORTED, "the rights of the token have changed, or the state was replaced")
+                if reading.done():
+                    break
+        finally:
+            reading.cancel()
+        response = reading.result()
+        if not has_value(response):
+            raise EndedError(UNKNOWN, error_of(response))
+        return response, max(1, told_by(response.head)["Index"])
+
+    async def _basis_now(self) -> object:
+        """The epoch of the state, and the rights of the token if it needs some and holds here."""
+        api, rights = self._endpoints.api(self._turns), None
+        if api.resolver is not None:
+            with suppress(CallerError):
+                access = await judged(api.resolver, to_text(self._secret))
+                rights = access.accessor_id, access.authorizer is MANAGE_ALL, access.authorizer.rules
+        return api.consensus.store.epoch, rights
+
+    async def _changes(self, response: Response, index: int) -> AsyncIterator[bytes]:
+        """What is not known yet, in parts."""
+        gone = set(self._known)
+        batch = bytearray()
+        async for piece in pieces_of(response, self._turns.next):
+            for rows in rows_in(piece):
+                for row in rows:
+                    batch += self._changed(row, gone, index)
+                    if len(batch) >= BATCH_BYTES:
+                        yield bytes(batch)
+                        batch.clear()
+                        await self._turns.next()
+                await self._turns.next()
+        if batch:
+            yield bytes(batch)
+        for key in gone:
+            del self._known[key]
+        if gone:
+            yield b"".join(
+                _change(index, integer(1, DEREGISTERED), {"Node": {"Node": node}, "Service": {"ID": service}})
+                for node, service in sorted(gone)
+            )
+
+    def _changed(self, row: msgspec.Raw, gone: set[Key], index: int) -> bytes:
+        """The instance, if it is new or not as it was. It is taken out of ``gone``."""
+        identity, content = _identity(row), hash(bytes(row))
+        key = (identity.Node.Node, identity.Service.ID)
+        gone.discard(key)
+        if self._known.get(key) == content:
+            return b""
+        self._known[key] = content
+        return _change(index, b"", _decode(row))
+
+
+def _event(index: int, changes: bytes) -> bytes:
+    return integer(1, index) + sized(4, changes)
+
+
+def _change(index: int, operation: bytes, instance: dict[str, Any]) -> bytes:
+    return sized(1, integer(1, index) + sized(10, operation + INSTANCE(2, instance)))
+
+
+def _bytes(fields: dict[int, int | bytes], number: int) -> bytes:
+    value = fields.get(number, b"")
+    if not isinstance(value, bytes):
+        raise DecodeError(f"protobuf: field {number} is a number")
+    return value

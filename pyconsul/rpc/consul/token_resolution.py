@@ -1,0 +1,71 @@
+"""What a client agent of Consul reads to resolve a token by itself: the token, its policies and its roles.
+
+Whoever has the secret may read them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Any
+
+from pyconsul.acl.resolver import ANONYMOUS_SECRET, PERMISSION_DENIED
+from pyconsul.api.acl.as_json import show_expanded, show_policy, show_role, show_token
+from pyconsul.api.acl.shared import AclRead, RecordRead
+from pyconsul.api.acl.tokens import existing
+from pyconsul.api.call import Call
+from pyconsul.api.endpoint import Route
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import CallerError
+from pyconsul.model.acl import Token
+from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+
+TOKEN_PATH, POLICIES_PATH, ROLES_PATH = "/resolved/token/{secret}", "/resolved/policies", "/resolved/roles"
+
+
+def _token_of(call: Call, acl: AclTables, secret: str) -> Token:
+    return existing(acl.tokens.get(secret), int(call.api.clock.wall() * SECOND))
+
+
+def _token(call: Call) -> RecordRead:
+    def find(acl: AclTables) -> dict[str, Any]:
+        token = _token_of(call, acl, call.argument_text)
+        expanded = show_expanded(acl, token, call.api.config.acl) if "expanded" in call.query else {}
+        return {**show_token(acl, token), **expanded, "SourceDatacenter": call.api.backend.datacenter}
+
+    return RecordRead(TOKENS, find)
+
+
+def _linked(
+    table: str, links: Callable[[AclTables, Token], Collection[str]], show: Callable[[AclTables, Any], dict[str, Any]]
+) -> Callable[[Call], RecordRead]:
+    """Reads records of the caller's token by their IDs.
+
+    Agents cache a record that is left out as deleted, for all tokens. So one that is not this token's is refused, upon
+    which they read the token again.
+    """
+
+    def read(call: Call) -> RecordRead:
+        def find(acl: AclTables) -> list[dict[str, Any]]:
+            wanted = call.query.get("ids").split()
+            if not set(wanted).issubset(links(acl, _token_of(call, acl, call.token or ANONYMOUS_SECRET))):
+                raise CallerError(PERMISSION_DENIED, 403)
+            return [show(acl, record) for record in map(acl.tables[table].get, wanted) if record is not None]
+
+        return RecordRead(table, find)
+
+    return read
+
+
+def _policy_ids(acl: AclTables, token: Token) -> list[str]:
+    roles = filter(None, map(acl.roles.get, token.roles))
+    return [*token.policies, *(id_ for role in roles for id_ in role.policies)]
+
+
+_policies = _linked(POLICIES, _policy_ids, lambda acl, policy: show_policy(policy))
+_roles = _linked(ROLES, lambda acl, token: token.roles, show_role)
+
+ROUTES = (
+    Route(TOKEN_PATH, GET=AclRead(_token, "A token by its secret", "", "expanded")),
+    Route(POLICIES_PATH, GET=AclRead(_policies, "Policies of the caller's token", "", "ids")),
+    Route(ROLES_PATH, GET=AclRead(_roles, "Roles of the caller's token", "", "ids")),
+)

@@ -1,0 +1,144 @@
+"""Searches the catalogs of other datacenters, for DNS and for prepared queries that fail over."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import msgspec
+
+from pyconsul.api.catalog.prepared_queries import NOT_FOUND
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.model.catalog import Health, Service
+from pyconsul.model.prepared_query import PreparedQuery
+from pyconsul.rpc.federation import responses
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.backend import KeyringAnswer
+from pyconsul.server.others import FoundElsewhere
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import in_steps
+
+ALL_SECONDS = 20.0
+"""For what needs an answer of each datacenter."""
+SEARCH_SECONDS = 4.0
+"""Then whoever asked by DNS has given up, and a query is better off with the next datacenter."""
+
+
+class FarSearch:
+    """Implements ``Others``. ``nearest``: all datacenters by distance, the own one first. ``translates``: whether
+    their WAN addresses are wanted."""
+
+    def __init__(
+        self,
+        neighbours: Neighbours,
+        nearest: Callable[[], list[str]],
+        translates: Callable[[], bool],
+        logger: logging.Logger,
+    ) -> None:
+        self._translates = translates
+        self._neighbours = neighbours
+        self._nearest = nearest
+        self._logger = logger
+
+    def knows(self, datacenter: str) -> bool:
+        return datacenter in self._neighbours.datacenters()
+
+    async def _ask(self, datacenter: str, method: str, secret: str, **fields: Any) -> Any:
+        argument = {"Token": self._neighbours.forwarded_secret(secret), "AllowStale": True, **fields}
+        found = await self._neighbours.ask(datacenter, method, argument, SEARCH_SECONDS)
+        if not isinstance(found, dict):
+            raise DecodeError(f"unreadable answer to {method} from datacenter {datacenter}")
+        return await responses.all_over_wan(found) if self._translates() else found
+
+    async def node(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
+        found = (await self._ask(datacenter, "Catalog.NodeServices", secret, Node=name)).get("NodeServices")
+        if not found or not found.get("Node"):
+            return FoundElsewhere([], datacenter)
+        health = _health({"Node": found["Node"], "Service": {}, "Checks": []})
+        return FoundElsewhere([health._replace(service=Service(health.node.node, "", ""))], datacenter)
+
+    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> FoundElsewhere:
+        tags = {"TagFilter": True, "ServiceTags": [tag]} if tag else {}
+        result = await self._ask(datacenter, "Health.ServiceNodes", secret, ServiceName=name, Connect=connect, **tags)
+        return FoundElsewhere(await _instances(result), datacenter)
+
+    async def execute(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
+        try:
+            result = await self._ask(datacenter, "PreparedQuery.Execute", secret, QueryIDOrName=name)
+        except CallerError as error:
+            if NOT_FOUND in str(error):
+                return FoundElsewhere([], datacenter)
+            raise
+        return await _executed(result, datacenter)
+
+    async def _ask_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
+        """All datacenters at the same time. Raises PyconsulError if one does not answer."""
+        argument = {"Token": self._neighbours.forwarded_secret(secret), **fields}
+        others = self._neighbours.datacenters()
+        return await asyncio.gather(*(self._neighbours.ask(name, method, argument, ALL_SECONDS) for name in others))
+
+    async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringAnswer]:
+        results = await self._ask_all(
+            "Internal.KeyringOperation", secret, Operation=operation, Key=key, RelayFactor=relay_factor, Forwarded=True
+        )
+        return [
+            KeyringAnswer(
+                bool(each["WAN"]), each["Datacenter"] or "", each["Keys"] or {}, each["PrimaryKeys"] or {},
+                each["NumNodes"] or 0, each["Messages"] or {}, each["Error"] or "",
+            )
+            for result in results
+            for each in responses.readable(result)["Responses"] or ()
+        ]  # fmt: skip
+
+    async def usage(self, secret: str) -> dict[str, Any]:
+        results = await self._ask_all("Operator.Usage", secret)
+        return {
+            name: found for result in results for name, found in (responses.readable(result)["Usage"] or {}).items()
+        }
+
+    async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> FoundElsewhere | None:
+        found, tried = None, 0
+        for datacenter in self._candidates(query):
+            tried += 1
+            definition = msgspec.to_builtins(query)
+            try:
+                result = await self._ask(
+                    datacenter, "PreparedQuery.ExecuteRemote", secret, Query=definition, Limit=limit,
+                    Connect=query.service.connect,
+                )  # fmt: skip
+            except PyconsulError as error:
+                why = pairs(datacenter=datacenter, error=error)
+                self._logger.warning("Failed querying for service in datacenter", extra=why)
+                continue
+            found = await _executed(result, datacenter)
+            if found.instances:
+                break
+        if not tried:
+            return None
+        return (found or FoundElsewhere([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
+
+    def _candidates(self, query: PreparedQuery) -> Iterator[str]:
+        """The nearest ones first, then those with names. None twice, and none that nobody knows."""
+        failover, others = query.service.failover, self._nearest()[1:]
+        given = [*(failover.datacenters or ()), *(target.datacenter for target in failover.targets or ())]
+        yield from dict.fromkeys([*others[: failover.nearest_n], *(name for name in given if name in others)])
+
+
+async def _instances(result: Any) -> list[Health]:
+    return [_health(item) async for item in in_steps(result.get("Nodes") or ())]
+
+
+def _health(value: Any) -> Health:
+    """Raises DecodeError, whatever it is that another server sent."""
+    try:
+        return responses.health(value)
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        raise DecodeError(f"unreadable instance: {error!r}") from error
+
+
+async def _executed(result: Any, datacenter: str) -> FoundElsewhere:
+    ttl = (result.get("DNS") or {}).get("TTL") or ""
+    instances = await _instances(result)
+    return FoundElsewhere(instances, result.get("Datacenter") or datacenter, result.get("Service") or "", ttl)

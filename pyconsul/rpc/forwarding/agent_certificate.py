@@ -1,0 +1,126 @@
+"""``auto_encrypt``: client agents get their own certificates from the cluster's certificate authority.
+
+An agent without a certificate connects over TLS and names ``CERTIFY_PROTOCOL``. There it may only ask for one. The
+private key never leaves the agent, and is never on its disk.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from pyconsul.acl.resolver import Resolver
+from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.formats import SECOND
+from pyconsul.local.certificates import until_due
+from pyconsul.model.authority import Certificate
+from pyconsul.net.connection import FrameConnection
+from pyconsul.net.dial import Dialler
+from pyconsul.net.frames import CERTIFY_PROTOCOL
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.net.rpc_client import RpcClient
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.server.answering import Answering
+from pyconsul.server.authority import AuthorityApi, computed
+from pyconsul.server.spiffe import AGENT
+from pyconsul.server.tokens import judged
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+
+CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", SECOND)
+"""Argument: secret of a token, name of the node, certificate signing request."""
+
+NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"
+AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.5, 30.0
+
+
+class AgentCertificates:
+    """The server's side. ``allowed``: ``auto_encrypt.allow_tls``."""
+
+    def __init__(self, authority: AuthorityApi, resolver: Resolver | None) -> None:
+        self.allowed = False
+        self._authority = authority
+        self._resolver = resolver
+        self._rpc = RpcServer()
+        self._rpc.register_for_clients(CERTIFY_AGENT, self._on_certify)
+        self._answering = Answering()
+        self.stop = self._answering.stop
+
+    def accept(self) -> FrameConnection:
+        return self._rpc.accept()
+
+    def _on_certify(self, argument: tuple[str, str, str], reply: Reply) -> None:
+        self._answering.answer(self._certify(*argument), reply)
+
+    async def _certify(self, secret: str, node: str, request: str) -> Certificate:
+        if not self.allowed:
+            raise CallerError(NOT_ALLOWED, 500)
+        if self._resolver is not None:
+            (await judged(self._resolver, secret)).require("node:write", node)
+        return await self._authority.certify(node, request, AGENT)
+
+
+class OwnCertificate:
+    """The client agent's side: keeps a valid certificate as long as ``run`` runs.
+
+    ``pem``: certificate and key, empty until a server has answered. ``changed`` is called with each new one.
+    """
+
+    def __init__(
+        self,
+        node: str,
+        servers: ServerList,
+        authority: AuthorityApi,
+        secret: Callable[[], str],
+        changed: Callable[[], None],
+        clock: Clock,
+        random: Random,
+        logger: logging.Logger,
+    ) -> None:
+        self.pem = ""
+        self.dialler = Dialler()
+        """How to reach servers without a certificate."""
+        self._node = node
+        self._servers = servers
+        self._authority = authority
+        self._secret = secret
+        self._changed = changed
+        self._clock = clock
+        self._random = random
+        self._logger = logger
+
+    async def run(self) -> None:
+        """Gets a certificate and renews it in time. While no server answers, it tries again and again."""
+        pause = AGAIN_SECONDS_MIN
+        while True:
+            try:
+                certificate = await self._obtain()
+            except PyconsulError as error:
+                if len(self._servers):
+                    self._logger.warning("cannot get a certificate for this agent", extra=pairs(error=error))
+                    pause = min(2 * pause, AGAIN_SECONDS_MAX)
+                await asyncio.sleep(pause * self._random.uniform(0.5, 1.0))
+                continue
+            pause = AGAIN_SECONDS_MIN
+            self._logger.info("this agent has a new certificate", extra=pairs(uri=certificate.uri))
+            self._changed()
+            await until_due(self._authority, certificate, self._clock, self._random)
+
+    async def _obtain(self) -> Certificate:
+        """Asks one server after the other. Raises PyconsulError."""
+        private_key, request = await computed(lambda x509: x509.new_request())
+        error: PyconsulError = CallerError("No known Consul servers", 500)
+        for address in sorted(self._servers.addresses(), key=lambda _: self._random.random()):
+            client = RpcClient(address, self.dialler, CERTIFY_PROTOCOL)
+            try:
+                certificate = await client.ask(CERTIFY_AGENT, (self._secret(), self._node, request))
+            except PyconsulError as failed:
+                error = failed
+            else:
+                self.pem = certificate.chain + private_key
+                return certificate
+            finally:
+                client.close()
+        raise error

@@ -1,0 +1,333 @@
+"""How a client agent sends requests to the servers.
+
+All requests go to one server until it fails. Then the next server is tried; after all servers failed, there is a pause.
+A request fails for good when the hold time has passed since its first failure. A read is repeated in any case. A write
+that may have reached a server is never sent again, because it might be carried out twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
+from pyconsul.net.dial import Dialler
+from pyconsul.net.http.request import READ_METHODS
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import RpcFailure
+from pyconsul.net.rpc_client import Done, RpcClient
+from pyconsul.rpc.forwarding.answer_body import AnswerBody, tell_end
+from pyconsul.rpc.forwarding.first_release import OLDER
+from pyconsul.rpc.forwarding.http_messages import HTTP_BODY, HTTP_CALL, PIECE_BYTES, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.server import rpc_methods
+from pyconsul.server.backend import result_of
+from pyconsul.system.clock import Clock, Random
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.names import CLIENT_RPC, CLIENT_RPC_FAILED
+
+A = TypeVar("A")
+R = TypeVar("R")
+
+NO_SERVERS = "No known Consul servers"
+
+PAUSE_SECONDS = 0.25
+
+Answered = Callable[[HttpAnswer | PyconsulError, AnswerBody | None], None]
+"""Takes the answer, and its body if that comes in pieces."""
+
+
+class ClientRpc:
+    """A client agent's connections to the servers."""
+
+    def __init__(
+        self,
+        servers: ServerList,
+        clock: Clock,
+        random: Random,
+        hold_seconds: float,
+        metrics: Metrics | None = None,
+    ) -> None:
+        metrics = metrics or Metrics()
+        self.sent, self.failed = metrics.count(CLIENT_RPC), metrics.count(CLIENT_RPC_FAILED)
+        self.servers = servers
+        self.dialler = Dialler()
+        self.pool = rpc_methods.RpcPool(self.dialler, OLDER)
+        self.clock = clock
+        self.hold_seconds = hold_seconds
+        self._random = random
+        self._number = 0
+
+    def http(
+        self,
+        node: str,
+        method: bytes,
+        target: bytes,
+        headers: dict[bytes, bytes],
+        body: bytes | None,
+        announced: int | None,
+        answered: Answered,
+        pieces: AsyncIterator[bytes] | None = None,
+    ) -> HttpExchange:
+        """Forwards an HTTP request, whose body may come in ``pieces``.
+
+        ``answered`` is called once on the event loop, never before this call returns.
+        """
+        self._number += 1
+        call = HttpCall(self._number, node, method, target, headers, body, announced, pieces is not None)
+        exchange = HttpExchange(self, call, pieces, answered)
+        exchange.ask()
+        return exchange
+
+    async def request(self, node: str, method: bytes, target: bytes, body: bytes = b"", secret: str = "") -> HttpAnswer:
+        """Sends a request of the agent itself. Raises PyconsulError if no server answers."""
+        future: asyncio.Future[tuple[HttpAnswer | PyconsulError, AnswerBody | None]] = (
+            asyncio.get_running_loop().create_future()
+        )
+
+        def answered(result: HttpAnswer | PyconsulError, pieces: AnswerBody | None) -> None:
+            if not future.done():
+                future.set_result((result, pieces))
+
+        headers = {b"x-consul-token": secret.encode()} if secret else {}
+        exchange = self.http(node, method, target, headers, body, len(body), answered)
+        try:
+            result, pieces = await future
+        except asyncio.CancelledError:
+            exchange.cancel()
+            raise
+        if isinstance(result, PyconsulError):
+            raise result
+        if pieces is None:
+            return result
+        return msgspec.structs.replace(result, body=b"".join([piece async for piece in pieces]), streamed=False)
+
+    def pause(self) -> float:
+        """The seconds to wait after all servers failed."""
+        return PAUSE_SECONDS * (1 + self._random.random())
+
+
+class _Attempts:
+    """A request and the servers tried so far. ``repeatable``: it may be sent again even if a server may have received
+    it.
+    """
+
+    __slots__ = (
+        "_asked", "_deadline", "_number", "_timer", "_tried", "address", "client", "over", "repeatable", "rpc",
+    )  # fmt: skip
+
+    def __init__(self, rpc: ClientRpc, repeatable: bool) -> None:
+        self.rpc = rpc
+        self.repeatable = repeatable
+        self.address = ""
+        self.over = False
+        self._tried = 0
+        self._asked = 0.0
+        self._deadline = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+        self.client: RpcClient | None = None
+        """Carries the request, also when the pool has replaced it."""
+        self._number = 0
+
+    def ask(self) -> None:
+        self._timer = None
+        server = self.rpc.servers.current
+        if server is None:
+            asyncio.get_running_loop().call_soon(self.fail, CallerError(NO_SERVERS, 500))
+            return
+        self.address = server.rpc_address
+        self._asked = self.rpc.clock.monotonic()
+        self.send()
+
+    def send(self) -> None:
+        """Sends the request to ``address`` with ``call``."""
+        raise NotImplementedError
+
+    def call(self, method: Method[A, Any], argument: A, done: Done) -> None:
+        self.rpc.sent.total += 1
+        self.client = self.rpc.pool.client(self.address)
+        self._number = self.client.call(method, argument, done)
+
+    def end(self, error: PyconsulError) -> None:
+        """The request was given up."""
+        raise NotImplementedError
+
+    def fail(self, error: PyconsulError) -> None:
+        if not self.over:
+            self.stop()
+            self.end(error)
+
+    def stop(self) -> None:
+        self.over = True
+        if self.client is not None:
+            self.client.forget(self._number)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def unanswered(self, failure: RpcFailure | RpcError) -> None:
+        """Tries another server, or fails with the error."""
+        if isinstance(failure, RpcFailure):
+            self.fail(rpc_methods.error_of(failure))
+            return
+        rpc = self.rpc
+        rpc.failed.total += 1
+        rpc.servers.failed(self.address)
+        now = rpc.clock.monotonic()
+        if not self._deadline or now - self._asked > rpc.hold_seconds:
+            self._deadline = now + rpc.hold_seconds
+        if (failure.sent and not self.repeatable) or now >= self._deadline:
+            self.fail(rpc_methods.rpc_error(failure))
+            return
+        self._tried += 1
+        delay = 0.0 if self._tried % max(1, len(rpc.servers)) else rpc.pause()
+        self._timer = asyncio.get_running_loop().call_later(delay, self._again)
+
+    def _again(self) -> None:
+        if not self.over:
+            self.ask()
+
+
+def _nobody(result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    """Takes the place of who got the answer, or has gone: it refers to the exchange, and could not be freed."""
+
+
+class HttpExchange(_Attempts):
+    """A forwarded request until its response. ``body``: the request body, if it is sent in pieces."""
+
+    __slots__ = ("_answered", "_body", "_call", "_uploading")
+
+    def __init__(self, rpc: ClientRpc, call: HttpCall, body: AsyncIterator[bytes] | None, answered: Answered) -> None:
+        super().__init__(rpc, call.method in READ_METHODS)
+        self._call = call
+        self._body = body
+        self._answered = answered
+        self._uploading: asyncio.Task[None] | None = None
+
+    def send(self) -> None:
+        self.call(HTTP_CALL, self._call, self._result)
+        if self._body is not None:
+            self._uploading = asyncio.get_running_loop().create_task(self._upload(self._body))
+
+    def end(self, error: PyconsulError) -> None:
+        self._answer(error, None)
+
+    def _answer(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+        answered, self._answered = self._answered, _nobody
+        answered(result, body)
+
+    def stop(self) -> None:
+        super().stop()
+        self._stop_uploading()
+
+    def _stop_uploading(self) -> None:
+        uploading, self._uploading = self._uploading, None
+        if uploading is not None:
+            uploading.cancel()
+
+    def cancel(self) -> None:
+        """The client is gone; tells the server to stop."""
+        if not self.over:
+            self.stop()
+            self._answered = _nobody
+            self._tell(hurry=False)
+
+    def hurry(self) -> None:
+        """Asks the server to answer a blocking read now."""
+        if not self.over:
+            self._tell(hurry=True)
+
+    def _tell(self, hurry: bool) -> None:
+        if self.client is not None:
+            tell_end(self.client, self._call.id, hurry)
+
+    async def _upload(self, body: AsyncIterator[bytes]) -> None:
+        """Sends the body, one piece each time the server asks. Errors are ignored here: the response reports them."""
+        client, number = self.client, self._call.id
+        assert client is not None
+        with suppress(RpcError):
+            await client.ask(HTTP_BODY, (number, b"", False), None)
+            try:
+                async for piece in body:
+                    for begin in range(0, len(piece), PIECE_BYTES):
+                        part = piece[begin : begin + PIECE_BYTES]
+                        await client.ask(HTTP_BODY, (number, part, False), None)
+            except CallerError as error:  # what the client sends is no body
+                self._tell(hurry=False)
+                self._uploading = None
+                self.fail(error)
+                return
+            await client.ask(HTTP_BODY, (number, b"", True), None)
+
+    def _result(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+        if self.over:
+            return
+        if failure is not None:
+            self._stop_uploading()
+            self.unanswered(failure)
+            return
+        try:
+            answer = HTTP_CALL.read_result(result)
+        except DecodeError as error:
+            self.fail(error)
+            return
+        assert self.client is not None
+        body = AnswerBody(self.client, self._call.id) if answer.streamed else None
+        self.stop()
+        self._answer(answer, body)
+
+
+class _Question(_Attempts, Generic[A, R]):
+    """An RPC call. ``done`` is called once, with the decoded result or a PyconsulError."""
+
+    __slots__ = ("_argument", "_done", "_method")
+
+    def __init__(
+        self,
+        rpc: ClientRpc,
+        method: Method[A, R],
+        argument: A,
+        done: Callable[[R | PyconsulError], None],
+        repeatable: bool,
+    ) -> None:
+        super().__init__(rpc, repeatable)
+        self._method = method
+        self._argument = argument
+        self._done = done
+
+    def send(self) -> None:
+        self.call(self._method, self._argument, self._result)
+
+    def end(self, error: PyconsulError) -> None:
+        self._done(error)
+
+    def _result(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+        if failure is not None:
+            self.unanswered(failure)
+            return
+        self.stop()
+        try:
+            decoded = self._method.read_result(result)
+        except DecodeError as error:
+            self._done(error)
+        else:
+            self._done(decoded)
+
+
+def call_server(
+    rpc: ClientRpc,
+    method: Method[A, R],
+    argument: A,
+    done: Callable[[R | PyconsulError], None],
+    repeatable: bool = True,
+) -> None:
+    """Calls a method on whichever server answers."""
+    _Question(rpc, method, argument, done, repeatable).ask()
+
+
+async def ask_server(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:
+    """As ``call_server``. Raises PyconsulError."""
+    return await result_of(lambda done: call_server(rpc, method, argument, done))

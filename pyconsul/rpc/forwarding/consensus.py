@@ -1,0 +1,93 @@
+"""What a client agent has in place of a server's consensus, for its own services and checks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError
+from pyconsul.model.session import Session
+from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
+from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice
+from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import Command, R
+from pyconsul.state.store import Store
+
+
+class ClientConsensus:
+    """ConsensusApi (server/backend.py) for a client agent's own services and checks.
+
+    Commands are sent to a server. ``read`` fetches what the agent needs from the catalog (its node with the
+    services and checks) into ``store``. The requests of HTTP clients do not come here: ``ClientRpc.http`` forwards
+    them. ``secret_for`` chooses the token for a command, or for a read (None).
+    """
+
+    is_leader = False
+
+    def __init__(
+        self, rpc: ClientRpc, node: str, secret_for: Callable[[Command[Any] | None], str] = lambda command: ""
+    ) -> None:
+        self._rpc = rpc
+        self._node = node
+        self._secret_for = secret_for
+        self._store = Store()
+
+    @property
+    def store(self) -> Store:
+        """The result of the last ``read``; empty before the first."""
+        return self._store
+
+    def read_now(self, mode: ReadMode) -> ReadMeta | None:
+        return None
+
+    def read_then(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
+        def found(result: CatalogSlice | PyconsulError) -> None:
+            if isinstance(result, PyconsulError):
+                done(result)
+                return
+            store = Store()
+            store.catalog.node_table.load(result.nodes)
+            store.catalog.service_table.load(result.services)
+            store.catalog.check_table.load(result.checks)
+            self._store = store
+            done(ReadMeta(known_leader=True, last_contact_ms=0, forwarded=True))
+
+        call_server(self._rpc, CLIENT_CATALOG, (self._secret_for(None), self._node, mode), found)
+
+    async def read(self, mode: ReadMode) -> ReadMeta:
+        return await result_of(lambda done: self.read_then(mode, done))
+
+    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+        def decoded(result: bytes | PyconsulError) -> None:
+            if isinstance(result, PyconsulError):
+                done(result)
+                return
+            try:
+                done(commands.decode_result(command, result))
+            except DecodeError as error:
+                done(error)
+
+        argument = self._secret_for(command), commands.encode(command)
+        call_server(self._rpc, CLIENT_APPLY, argument, decoded, repeatable=False)
+
+    async def write(self, command: Command[R], by: bytes = b"") -> R:
+        return await result_of(lambda done: self.submit(command, done))
+
+    def renew_now(self, session_id: str) -> Session | None:
+        return None
+
+    async def renew_session(self, session_id: str) -> Session | None:
+        raise CallerError("sessions are renewed by servers", 500)
+
+    async def session_times(self) -> dict[str, float]:
+        return {}
+
+    def leader_address(self) -> str:
+        return ""
+
+    def peer_addresses(self) -> list[str]:
+        return []
+
+    async def raft_configuration(self, stale: bool) -> tuple[list[RaftPeer], int]:
+        raise NoLeaderError

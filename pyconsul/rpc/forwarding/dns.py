@@ -1,0 +1,40 @@
+"""How a client agent answers DNS questions: a server looks them up, with the settings of the asked agent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+import msgspec
+
+from pyconsul.dns.directory import Asked, Directory, Done
+from pyconsul.dns.settings import DnsSettings
+from pyconsul.dns.zone import Reply
+from pyconsul.formats import SECOND
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import RpcServer
+from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
+from pyconsul.server.answering import send
+
+CLIENT_DNS = Method[Asked, Reply]("client.dns", SECOND)
+
+
+class ServersDirectory:
+    """The directory of a client agent, whose node is ``node``. ``secret`` gives that of the token to ask with."""
+
+    def __init__(self, rpc: ClientRpc, node: str, secret: Callable[[], str] = str) -> None:
+        self._rpc = rpc
+        self._node = node
+        self._secret = secret
+
+    def version_of_nodes(self, settings: DnsSettings) -> None:
+        return None
+
+    def ask(self, asked: Asked, done: Done) -> None:
+        asked = msgspec.structs.replace(asked, secret=self._secret(), node=self._node)
+        call_server(self._rpc, CLIENT_DNS, asked, done)
+
+
+def answer_clients(server: RpcServer, directory: Directory) -> None:
+    """Registers the method on a server."""
+    server.register_for_clients(CLIENT_DNS, lambda asked, reply: directory.ask(asked, partial(send, reply)))

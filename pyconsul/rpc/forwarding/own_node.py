@@ -1,0 +1,110 @@
+"""RPC methods that client agents use to synchronize their services and checks with the catalog."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from pyconsul.acl.resolver import PERMISSION_DENIED, Resolved, Resolver
+from pyconsul.api.catalog.rights import may_deregister, may_register
+from pyconsul.api.sight import seen_by
+from pyconsul.codec.go_json import DEPTH_MAX
+from pyconsul.errors import CallerError
+from pyconsul.formats import SECOND
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.server.answering import Answering, send
+from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.tokens import judged
+from pyconsul.state.catalog import Catalog
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import AnyCommand, Deregister, KVLock, Register
+
+
+class CatalogSlice(msgspec.Struct, array_like=True):
+    """A node, if it is there, with its services and checks."""
+
+    nodes: list[Node]
+    services: list[Service]
+    checks: list[Check]
+
+
+CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", SECOND)
+"""Argument: secret of a token, command. Any server passes the command on to the leader. Result: that of the command."""
+
+CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", SECOND)
+"""Argument: secret of a token, node, mode of the read. Result: what the token may see."""
+
+
+class ClientAnswers:
+    """Registers the RPC methods on a server. ``resolver`` None: access control is off."""
+
+    def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
+        self._consensus = consensus
+        self._resolver = resolver
+        self._answering = Answering()
+        self.stop = self._answering.stop
+        rpc.register_for_clients(CLIENT_APPLY, self.on_apply)
+        rpc.register_for_clients(CLIENT_CATALOG, self.on_catalog)
+
+    def on_apply(self, argument: tuple[str, bytes], reply: Reply) -> None:
+        secret, data = argument
+        command = commands.decode(data)
+        if not isinstance(command, Register | Deregister | KVLock) or is_too_deep(command):
+            send(reply, CallerError(PERMISSION_DENIED, 403))  # client agents never send it
+        elif self._resolver is None:
+            self._consensus.submit(command, partial(send, reply))
+        else:
+            self._answering.answer(self._apply_if_allowed(self._resolver, secret, command), reply)
+
+    async def _apply_if_allowed(
+        self, resolver: Resolver, secret: str, command: Register | Deregister | KVLock
+    ) -> object:
+        await self._consensus.read(ReadMode.DEFAULT)
+        may_write(await judged(resolver, secret), self._consensus.store.catalog, command)
+        return await self._consensus.write(command)
+
+    def on_catalog(self, argument: tuple[str, str, ReadMode], reply: Reply) -> None:
+        self._answering.answer(self._catalog(*argument), reply)
+
+    async def _catalog(self, secret: str, node: str, mode: ReadMode) -> CatalogSlice:
+        await self._consensus.read(mode)
+        store = self._consensus.store
+        if self._resolver is not None:
+            store = seen_by(await judged(self._resolver, secret), store)
+        catalog = store.catalog
+        found = catalog.node(node)
+        return CatalogSlice(
+            [] if found is None else [found], catalog.services_of_node(node), catalog.checks_of_node(node)
+        )
+
+
+def is_too_deep(command: AnyCommand) -> bool:
+    """Whether free-form settings have more levels than HTTP lets in: to apply them could fail."""
+    level: list[Any] = []
+    if isinstance(command, Register):
+        service = command.service
+        level += [each.definition for each in command.checks]
+        level += [service.proxy, service.connect, service.tagged_addresses] if service is not None else []
+    for _ in range(DEPTH_MAX):
+        level = [
+            inner
+            for each in level
+            for inner in (each.values() if isinstance(each, dict) else each if isinstance(each, list) else ())
+        ]
+        if not level:
+            return False
+    return True
+
+
+def may_write(access: Resolved, catalog: Catalog, command: Register | Deregister | KVLock) -> None:
+    """Raises CallerError (403)."""
+    if isinstance(command, Register):
+        may_register(access, catalog, command)
+    elif isinstance(command, Deregister):
+        may_deregister(access, catalog, command)
+    else:
+        access.require("key:write", command.key)

@@ -1,0 +1,115 @@
+"""The HTTP API of a client agent: ``/v1/agent/…`` is answered here, everything else is forwarded to a server.
+
+Paths, methods, blocked endpoints and allowed networks are checked before forwarding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from pyconsul.api.call import Call, token_of
+from pyconsul.api.context import Api
+from pyconsul.api.endpoint import Endpoint, Route
+from pyconsul.api.errors import error_response
+from pyconsul.api.query import Query
+from pyconsul.api.waiting import in_task
+from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.net.http.request import READ_METHODS, Request
+from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.rpc.forwarding.answer_body import AnswerBody
+from pyconsul.rpc.forwarding.client_side import ClientRpc
+from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
+
+
+class ForwardedAnswer(Deferred):
+    """The response to a forwarded request."""
+
+    __slots__ = ("_exchange", "_sends_body")
+
+    def __init__(self, rpc: ClientRpc, node: str, request: Request) -> None:
+        super().__init__()
+        self._sends_body = request.method != b"HEAD"
+        body, headers = request.body, request.headers
+        if request.method not in READ_METHODS:
+            headers = {**headers, CLIENT_HEADER: request.peer.encode()}
+        self._exchange = rpc.http(
+            node, request.method, request.target, headers, body, request.announced, self._answered,
+            request.stream if body is not None else None,
+        )  # fmt: skip
+
+    def cancel(self) -> None:
+        self._exchange.cancel()
+        super().cancel()
+
+    def _answered(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+        if isinstance(result, PyconsulError):
+            self.resolve(error_response(result))
+        elif body is None:
+            self.resolve(Response(result.status, result.body, result.head, result.is_json))
+        elif self._sends_body:
+            self.resolve(StreamedResponse(result.status, head=result.head, pieces=body, size=result.size))
+        else:
+            in_task(_whole(result, body)).then(self.resolve)
+
+
+async def _whole(answer: HttpAnswer, body: AnswerBody) -> Response:
+    """Reads the whole body. For HEAD requests, whose response needs the length."""
+    return Response(answer.status, b"".join([piece async for piece in body]), answer.head)
+
+
+class ForwardedWait(ForwardedAnswer):
+    """A forwarded blocking read."""
+
+    __slots__ = ()
+
+    @property
+    def waits_for_news(self) -> bool:
+        return True
+
+    def hurry(self) -> None:
+        self._exchange.hurry()
+
+
+Forward = Callable[[Api, Request, Query], Answer]
+
+
+class Forwarded(Endpoint):
+    """An endpoint that forwards requests to a server, which checks them."""
+
+    passed_on = True
+
+    def __init__(self, endpoint: Endpoint, forward: Forward) -> None:
+        super().__init__(_refuse, endpoint.summary, endpoint.right, guard=endpoint.guard)
+        self.failed_head = endpoint.failed_head
+        self.body = endpoint.body
+        self._forward = forward
+
+    def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+        return self._forward(api, request, query)
+
+
+def _refuse(call: Call) -> Response:
+    raise CallerError("a client agent forwards nothing but HTTP requests", 500)
+
+
+def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Route]:
+    """The routes of a client agent, whose node is named ``node``."""
+
+    def forward(api: Api, request: Request, query: Query) -> Answer:
+        if api.tokens.default and not token_of(query, request.headers):
+            request.headers = {**request.headers, b"x-consul-token": api.tokens.default.encode()}
+        if request.target.startswith(b"/v1/query/"):  # whose results may depend on where the client is
+            request.headers = {b"x-forwarded-for": request.peer.encode(), **request.headers}
+        waits = request.method == b"GET" and query.get("index") not in ("", "0")
+        return (ForwardedWait if waits else ForwardedAnswer)(rpc, node, request)
+
+    return [
+        type(route)(
+            route.template,
+            **{
+                method.decode(): endpoint if endpoint.by_agent else Forwarded(endpoint, forward)
+                for method, endpoint in route.endpoints.items()
+            },
+        )
+        for route in routes
+    ]

@@ -1,0 +1,50 @@
+"""Chooses the server that a client agent uses. It changes after a failure, and now and then to balance the load.
+No IO.
+"""
+
+from __future__ import annotations
+
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import Random
+
+
+class ServerList:
+    """The known servers, the current one first.
+
+    Every client has its own random order, so the clients spread over the servers. A new server gets its share at the
+    next ``rebalance``.
+    """
+
+    def __init__(self, random: Random) -> None:
+        self._random = random
+        self._servers: list[ServerInfo] = []
+
+    def __len__(self) -> int:
+        return len(self._servers)
+
+    @property
+    def current(self) -> ServerInfo | None:
+        return self._servers[0] if self._servers else None
+
+    def addresses(self) -> set[str]:
+        return {server.rpc_address for server in self._servers}
+
+    def update(self, servers: list[ServerInfo]) -> None:
+        """Replaces the list of servers. Known ones keep their places; new ones are added at the end in random order."""
+        given = {server.name: server for server in servers}
+        kept = [given.pop(old.name) for old in self._servers if old.name in given]
+        new = list(given.values())
+        self._random.shuffle(new)
+        self._servers = kept + new
+
+    def failed(self, address: str) -> None:
+        """Moves on to the next server, if ``address`` is the current one.
+
+        Many requests fail together when a server dies; only the first one has an effect.
+        """
+        if len(self._servers) > 1 and self._servers[0].rpc_address == address:
+            self._servers.append(self._servers.pop(0))
+
+    def rebalance(self) -> None:
+        """Shuffles the list."""
+        self._random.shuffle(self._servers)

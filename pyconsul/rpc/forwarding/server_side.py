@@ -1,0 +1,273 @@
+"""Handles HTTP requests that client agents forwarded to this server."""
+
+from __future__ import annotations
+
+import math
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Any, TypeVar
+
+import msgspec
+
+from pyconsul.acl.resolver import Resolver
+from pyconsul.api.app import App
+from pyconsul.api.context import KEPT_BYTES_MAX, AgentBackend, Api, KeptBody
+from pyconsul.api.endpoint import Read, Route
+from pyconsul.api.routes import ROUTES
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.errors import NoLeaderError, PyconsulError
+from pyconsul.local.certificates import ServiceCertificates
+from pyconsul.local.events import EventBuffer
+from pyconsul.local.services import LocalServices
+from pyconsul.model.session import Session
+from pyconsul.net.http.encoder import as_stream
+from pyconsul.net.http.large_answers import LARGE_BYTES
+from pyconsul.net.http.request import READ_METHODS, Request
+from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_service import Done
+from pyconsul.server.authority import AuthorityApi
+from pyconsul.server.backend import AgentApi, ConsensusApi, OperatorApi, RaftPeer, ReadMeta, ReadMode
+from pyconsul.server.others import Others
+from pyconsul.state.fsm.commands import Command, R
+from pyconsul.state.kept import Kept
+from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.time_slices import Turns
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.names import RPC_QUERY
+
+T = TypeVar("T")
+
+APPS_MAX = 256
+"""Client agents whose view of the API is kept."""
+
+
+class ForwardedConsensus:
+    """This server's consensus, for forwarded requests: errors are marked as coming from another server."""
+
+    is_leader = False  # a refusal by the leader itself is one of another server too
+
+    def __init__(self, inner: ConsensusApi) -> None:
+        self._inner = inner
+
+    @property
+    def store(self) -> Store:
+        return self._inner.store
+
+    def read_now(self, mode: ReadMode) -> ReadMeta | None:
+        meta = self._inner.read_now(mode)
+        return None if meta is None else _told_by_another(meta)
+
+    def read_then(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
+        def mark(result: ReadMeta | PyconsulError) -> None:
+            done(_forwarded(result) if isinstance(result, PyconsulError) else _told_by_another(result))
+
+        self._inner.read_then(mode, mark)
+
+    async def read(self, mode: ReadMode) -> ReadMeta:
+        return _told_by_another(await _marked(self._inner.read(mode)))
+
+    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+        def mark(result: R | PyconsulError) -> None:
+            done(_forwarded(result) if isinstance(result, PyconsulError) else result)
+
+        self._inner.submit(command, mark, by)
+
+    async def write(self, command: Command[R], by: bytes = b"") -> R:
+        return await _marked(self._inner.write(command, by))
+
+    def renew_now(self, session_id: str) -> Session | None:
+        return self._inner.renew_now(session_id)
+
+    async def renew_session(self, session_id: str) -> Session | None:
+        return await _marked(self._inner.renew_session(session_id))
+
+    async def session_times(self) -> dict[str, float]:
+        return await self._inner.session_times()
+
+    def leader_address(self) -> str:
+        return self._inner.leader_address()
+
+    def peer_addresses(self) -> list[str]:
+        return self._inner.peer_addresses()
+
+    async def raft_configuration(self, stale: bool) -> tuple[list[RaftPeer], int]:
+        return await _marked(self._inner.raft_configuration(stale))
+
+
+async def _marked(asked: Awaitable[T]) -> T:
+    try:
+        return await asked
+    except PyconsulError as error:
+        _forwarded(error)
+        raise
+
+
+def _forwarded(error: PyconsulError) -> PyconsulError:
+    """Marks an error as coming from another server, except NoLeaderError, which reads the same everywhere."""
+    error.forwarded = not isinstance(error, NoLeaderError)
+    return error
+
+
+def _told_by_another(meta: ReadMeta) -> ReadMeta:
+    return meta if meta.forwarded else msgspec.structs.replace(meta, forwarded=True)
+
+
+class ForwardedBackend:
+    """This server, for forwarded requests: where a request names no node, the client agent's node is meant."""
+
+    def __init__(self, inner: AgentBackend, node_name: str) -> None:
+        self._inner = inner
+        self.node_name = node_name
+        self.node_id = inner.node_id
+        self.datacenter = inner.datacenter
+        self.consensus = ForwardedConsensus(inner.consensus)
+
+    @property
+    def operators(self) -> OperatorApi:
+        return self._inner.operators
+
+    @property
+    def agent(self) -> AgentApi:
+        return self._inner.agent
+
+    @property
+    def authority(self) -> AuthorityApi:
+        return self._inner.authority
+
+    @property
+    def certificates(self) -> ServiceCertificates:
+        return self._inner.certificates
+
+    @property
+    def local(self) -> LocalServices:
+        return self._inner.local
+
+    def datacenters(self) -> list[str]:
+        return self._inner.datacenters()
+
+
+class ForwardedApi(Api):
+    """The handlers' context for forwarded requests. Errors found here are marked as coming from another server."""
+
+    def pass_on(self, call: Any, datacenter: str) -> Answer:
+        try:
+            return super().pass_on(call, datacenter)
+        except PyconsulError as error:
+            raise _forwarded(error)  # noqa: B904 - the same error
+
+
+class ForwardedHttp:
+    """``serve`` handles a request for the HttpService.
+
+    The client agent has already checked blocked endpoints, networks and its rate. Size limits and tokens are checked
+    here. What an agent answers by itself is not for others.
+    """
+
+    def __init__(
+        self,
+        backend: AgentBackend,
+        config: RuntimeConfig,
+        clock: Clock,
+        random: Random,
+        metrics: Metrics,
+        routes: Iterable[Route] = ROUTES,
+        resolver: Resolver | None = None,
+    ) -> None:
+        self.elsewhere: Callable[[Any, str], Answer] | None = None
+        self.others: Others | None = None
+        """As those of Api."""
+        self._resolver = resolver
+        self._metrics = metrics
+        self._queries = metrics.count(RPC_QUERY)
+        self._kept: Kept[KeptBody] = Kept(KEPT_BYTES_MAX)
+        """For all client agents together."""
+        self._backend = backend
+        self._routes = [route for route in routes if not any(each.by_agent for each in route.endpoints.values())]
+        self._clock = clock
+        self._random = random
+        self._apps: OrderedDict[tuple[str, Turns], App] = OrderedDict()
+        self.configure(config)
+
+    def configure(self, config: RuntimeConfig) -> None:
+        """Applies a new configuration to all later requests."""
+        change = msgspec.structs.replace
+        self._config = change(
+            config,
+            http=change(config.http, block_endpoints=(), allow_write_http_from=(), response_headers={}),
+            limits=change(config.limits, rpc_rate=math.inf),
+            ui=change(config.ui, enabled=False, dir=""),
+        )
+        self._apps.clear()
+
+    def serve(self, call: HttpCall, turns: Turns, body: AsyncIterator[bytes] | None, done: Done) -> Serving:
+        given = b"" if call.method in READ_METHODS else call.body  # a waiting read would keep it
+        peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
+        request = Request(call.method, call.target, call.headers, given, call.announced, peer)
+        request.stream = body
+        serving = Serving(self._app(call.node, turns), request, done)
+        if isinstance(request.subject, Read):
+            self._queries.total += 1
+        return serving
+
+    def api(self, turns: Turns, node: str = "") -> Api:
+        """For callers that speak no HTTP. ``node``: what ``_agent`` stands for."""
+        return self._app(node, turns).api
+
+    def _app(self, node: str, turns: Turns) -> App:
+        app = self._apps.get((node, turns))
+        if app is None:
+            backend = ForwardedBackend(self._backend, node)
+            api = ForwardedApi(backend, self._config, EventBuffer(), self._clock, self._random, self._metrics)
+            api.resolver = self._resolver
+            api.learn = self._resolver.learn if self._resolver is not None else None
+            api.elsewhere = self.elsewhere
+            api.others = self.others
+            api.kept = self._kept
+            api.turns = turns
+            app = App(api, self._routes)
+            self._apps[node, turns] = app
+            if len(self._apps) > APPS_MAX:
+                self._apps.popitem(last=False)
+        else:
+            self._apps.move_to_end((node, turns))
+        return app
+
+
+class Serving:
+    """A forwarded request that is being handled."""
+
+    __slots__ = ("_deferred", "_done", "_request", "_stream")
+
+    def __init__(self, app: App, request: Request, done: Done) -> None:
+        self._request = request
+        self._done = done
+        self._deferred: Deferred | None = None
+        self._stream: StreamedResponse | None = None
+        answer = app.handle(request)
+        if isinstance(answer, Response):
+            self._answered(answer)
+            return
+        self._deferred = answer
+        answer.then(self._answered)
+
+    def cancel(self) -> None:
+        deferred, self._deferred = self._deferred, None
+        if deferred is not None:
+            deferred.cancel()
+
+    def hurry(self) -> None:
+        if self._deferred is not None:
+            self._deferred.hurry()
+        elif self._stream is not None and self._stream.hurry is not None:
+            self._stream.hurry()
+
+    def _answered(self, response: Response) -> None:
+        self._deferred = None
+        if isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES:
+            response = self._stream = as_stream(self._request, response)
+            head = HttpAnswer(response.status, response.head, False, b"", True, response.size)
+            self._done(head, response.pieces)
+        else:
+            self._done(HttpAnswer(response.status, response.head, response.is_json, response.body), None)

@@ -1,0 +1,296 @@
+"""Calls the methods of one server, as Consul's agents do: many calls on one connection, each on a stream of its own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+import msgpack
+
+from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
+from pyconsul.net.connection import UNSENT_BYTES_MAX, Dialled, prepared
+from pyconsul.net.dial import Dialler
+from pyconsul.rpc.wire.calls import ValueReader, pack
+from pyconsul.rpc.wire.grpc_client import GrpcCaller
+from pyconsul.rpc.wire.yamux import STREAM_IDS, OpeningSession
+
+MULTIPLEXED = b"\x04"
+ANSWER_BYTES_MAX = 64 * 1024 * 1024
+FIRST_BYTES = 4096
+"""Room that each call has from the beginning, also while it waits."""
+
+Done = Callable[[Any], None]
+"""Takes the result, or the PyconsulError in its place. Called once, never before ``call`` returns."""
+
+_REFUSED = ("Permission denied", "ACL not found")
+_LIMITED = "rate limit"
+
+
+def refusal(text: str) -> CallerError:
+    """What a server said instead of a result. The status is that of the same refusal over HTTP."""
+    status = 403 if any(each in text for each in _REFUSED) else 429 if _LIMITED in text else 500
+    error = CallerError(text, status)
+    error.forwarded = True
+    return error
+
+
+class _Sizes(ValueReader):
+    """Looks at what comes before anything is made of it: a few bytes could announce lists of any length."""
+
+    VALUES_MAX = 5_000_000
+
+    def look(self, piece: bytes) -> bool:
+        """Whether all is there. Raises DecodeError."""
+        self.feed(piece)
+        is_whole = self.is_complete()
+        seen = min(self._at, len(self._data))
+        del self._data[:seen]
+        self._at -= seen
+        return is_whole
+
+
+class _Answer:
+    """An answer that is arriving. It is decoded piece by piece, because it may be long."""
+
+    __slots__ = ("_came", "_sizes", "_unpacker", "_values")
+
+    def __init__(self) -> None:
+        self._came = 0
+        self._values: list[Any] = []
+        self._sizes = _Sizes(ANSWER_BYTES_MAX, 2)
+        self._unpacker = msgpack.Unpacker(
+            raw=False, unicode_errors="surrogateescape", strict_map_key=False, max_buffer_size=ANSWER_BYTES_MAX,
+            read_size=FIRST_BYTES,
+        )  # fmt: skip
+
+    def feed(self, piece: bytes) -> bool:
+        """Whether it is complete. Raises DecodeError."""
+        self._came += len(piece)
+        if self._came > ANSWER_BYTES_MAX:
+            raise DecodeError(f"an answer of more than {ANSWER_BYTES_MAX} bytes")
+        is_whole = self._sizes.look(piece)
+        try:
+            self._unpacker.feed(piece)
+            self._values.extend(self._unpacker)
+        except (ValueError, TypeError, msgpack.UnpackException) as error:
+            raise DecodeError(f"unreadable answer: {error!r}") from error
+        return is_whole
+
+    def result(self) -> Any:
+        head, result = self._values[:2]
+        if not isinstance(head, dict):
+            return DecodeError("unreadable answer: it has no head")
+        return refusal(str(head["Error"])) if head.get("Error") else result
+
+
+class Caller:
+    """The calls of this agent to one server. It dials when there is no connection, or that has no stream IDs left.
+
+    ``server_name``: for which its certificate has to be, if the dialler checks that.
+    """
+
+    def __init__(self, address: str, dialler: Dialler, server_name: str = "") -> None:
+        self.address = address
+        self._dialler = dialler
+        self._server_name = server_name
+        self.grpc = GrpcCaller(address, dialler, server_name)
+        self._connection: CallingConnection | None = None
+        self._exhausted: list[CallingConnection] = []
+        """Earlier connections, until their calls are answered."""
+        self._dialling: asyncio.Task[None] | None = None
+        self._queued: dict[int, tuple[bytes, Done]] = {}
+        """What is to be sent when there is a connection."""
+        self._number = 0
+        self._finishing = False
+
+    def call(self, method: str, argument: dict[str, Any], done: Done) -> int:
+        """Returns the number of the call, for ``forget``."""
+        self._number += 1
+        data = pack({"ServiceMethod": method, "Seq": self._number}) + pack(argument)
+        if self._connection is not None and self._connection.calls_left <= 0:
+            self._exhausted.append(self._connection)
+            self._connection = None
+        if self._connection is not None and not self._connection.closed:
+            self._connection.call(self._number, data, done)
+            return self._number
+        self._queued[self._number] = data, done
+        if self._dialling is None:
+            self._dialling = asyncio.get_running_loop().create_task(self._dial())
+        return self._number
+
+    def forget(self, number: int) -> None:
+        """The answer is not needed any more: the server is told, and ``done`` is not called."""
+        self._queued.pop(number, None)
+        for connection in self._connections:
+            connection.forget(number)
+        self._close_if_finished()
+
+    @property
+    def _connections(self) -> list[CallingConnection]:
+        return self._exhausted if self._connection is None else [*self._exhausted, self._connection]
+
+    async def _dial(self) -> None:
+        connection = CallingConnection(self._close_if_finished)
+        try:
+            await self._dialler.reach(self.address, connection, self._server_name)
+        except RpcError as error:
+            self._dialling = None
+            queued, self._queued = self._queued, {}
+            for _, done in queued.values():
+                done(error)
+            return
+        self._dialling = None
+        self._connection = connection
+        queued, self._queued = self._queued, {}
+        for number, (data, done) in queued.items():
+            connection.call(number, data, done)
+        self._close_if_finished()
+
+    def finish(self) -> None:
+        """Closes as soon as all calls are answered."""
+        self._finishing = True
+        self._close_if_finished()
+
+    def _close_if_finished(self) -> None:
+        for connection in [each for each in self._exhausted if not each.waiting]:
+            self._exhausted.remove(connection)
+            connection.close()
+        if self._finishing and not self._queued and not any(each.waiting for each in self._connections):
+            self.close()
+
+    def close(self, reason: str = "closed") -> None:
+        """Closes; calls that are not answered fail for this reason."""
+        self.grpc.close(reason)
+        if self._dialling is not None:
+            self._dialling.cancel()
+            self._dialling = None
+        queued, self._queued = self._queued, {}
+        for _, done in queued.values():
+            done(RpcError(reason, sent=False))
+        connections, self._connection, self._exhausted = self._connections, None, []
+        for connection in connections:
+            connection.close(reason)
+
+
+class CallingConnection(Dialled):
+    """The dialling end of a connection. ``waiting``: the calls without an answer, by their numbers."""
+
+    def __init__(self, on_idle: Callable[[], None]) -> None:
+        self._closed = False
+        self.waiting: dict[int, Done] = {}
+        self.calls_left = STREAM_IDS
+        self._on_idle = on_idle
+        self._session = OpeningSession()
+        self._loop = asyncio.get_running_loop()
+        self._transport: asyncio.Transport | None = None
+        self._streams: dict[int, tuple[int, _Answer]] = {}
+        """The number of the call on each, and its answer."""
+        self._stream_of: dict[int, int] = {}
+        self._later: deque[tuple[int, bytes]] = deque()
+        """Calls that have no stream yet."""
+        self._flushes = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = prepared(transport)
+        self._transport.write(MULTIPLEXED)
+
+    @property
+    def closed(self) -> bool:
+        return self._closed
+
+    def call(self, number: int, data: bytes, done: Done) -> None:
+        if self.closed or self._unsent_bytes > UNSENT_BYTES_MAX:
+            why = "the connection is closed" if self.closed else "the server does not keep up"
+            self._loop.call_soon(done, RpcError(why, sent=False))
+            return
+        self.calls_left -= 1
+        self.waiting[number] = done
+        self._later.append((number, data))
+        self._flush_soon()
+
+    @property
+    def _unsent_bytes(self) -> int:
+        assert self._transport is not None
+        return self._session.unsent_bytes + self._transport.get_write_buffer_size()
+
+    def forget(self, number: int) -> None:
+        self.waiting.pop(number, None)
+        stream = self._stream_of.pop(number, None)
+        if stream is not None:
+            del self._streams[stream]
+            self._session.end(stream)
+            self._flush_soon()
+
+    def data_received(self, data: bytes) -> None:
+        if self.closed:
+            return
+        try:
+            for stream, piece in self._session.feed(data):
+                self._take(stream, piece)
+        except DecodeError as error:
+            self._end(RpcError(str(error), sent=True))
+            return
+        self._flush_soon()
+
+    def _take(self, stream: int, piece: bytes | None) -> None:
+        if stream not in self._streams:
+            return
+        number, answer = self._streams[stream]
+        if piece is None:
+            self._answered(number, RpcError("the server ended the call", sent=True))
+            return
+        try:
+            if answer.feed(piece):
+                self._answered(number, answer.result())
+            else:
+                self._session.take(stream, len(piece))
+        except DecodeError as error:
+            self._answered(number, error)
+
+    def _answered(self, number: int, result: Any) -> None:
+        done = self.waiting.get(number)
+        self.forget(number)
+        if done is not None:
+            done(result)
+        if not self.waiting:
+            self._on_idle()
+
+    def _flush_soon(self) -> None:
+        if not self._flushes and not self.closed:
+            self._flushes = True
+            self._loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._flushes = False
+        if self.closed or self._transport is None:
+            return
+        while self._later and self._session.may_open:
+            number, data = self._later.popleft()
+            if number in self.waiting:
+                stream = self._session.open()
+                self._streams[stream] = number, _Answer()
+                self._stream_of[number] = stream
+                self._session.send(stream, data)
+        data = self._session.to_send()
+        if data:
+            self._transport.write(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._end(RpcError(str(exc) if exc else "EOF", sent=True))
+
+    def close(self, reason: str = "closed") -> None:
+        self._end(RpcError(reason, sent=True))
+
+    def _end(self, error: PyconsulError) -> None:
+        if self.closed:
+            return
+        self._closed = True
+        if self._transport is not None:
+            self._transport.abort()
+        waiting, self.waiting = self.waiting, {}
+        self._streams.clear()
+        self._stream_of.clear()
+        for done in waiting.values():
+            done(error)

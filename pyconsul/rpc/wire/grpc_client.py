@@ -1,0 +1,204 @@
+"""Calls streaming methods of one server by gRPC. Streams share connections, each with a window of its own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from typing import TYPE_CHECKING
+from urllib.parse import unquote
+
+from pyconsul.codec.protobuf import framed
+from pyconsul.codec.utf8 import to_text
+from pyconsul.errors import RpcError
+from pyconsul.net.connection import Dialled, prepared
+from pyconsul.net.dial import Dialler
+from pyconsul.rpc.wire.grpc_status import GRPC, INVALID, UNKNOWN, EndedError
+from pyconsul.system.libraries import load
+
+if TYPE_CHECKING:
+    from h2.events import Event
+
+STREAMS_MAX = 1024
+"""On one connection. The library for HTTP/2 looks at all of them whenever it opens one."""
+STREAM_ID_MAX = 2**31 - 1
+REQUEST_BYTES_MAX = 16_384
+"""One frame, which every server takes."""
+
+
+class GrpcCaller:
+    """``server_name``: for which the server's certificate has to be, if the dialler checks that."""
+
+    def __init__(self, address: str, dialler: Dialler, server_name: str = "") -> None:
+        self._address = address
+        self._dialler = dialler
+        self._server_name = server_name
+        self._connections: list[_Connection] = []
+
+    async def stream(self, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
+        """The framed messages of the answer, in pieces as they come. The server sends no faster than they are taken.
+
+        Raises EndedError with the server's status unless that is success, RpcError if the connection fails.
+        """
+        data = framed(request)
+        if len(data) > REQUEST_BYTES_MAX:
+            raise EndedError(INVALID, f"a request for another datacenter has at most {REQUEST_BYTES_MAX} bytes")
+        await load("h2.connection")
+        connection = self._with_room(len(data))
+        number, stream = connection.open(path, data)
+        try:
+            while True:
+                await stream.came.wait()
+                if stream.data:
+                    piece, size, stream.data, stream.size = bytes(stream.data), stream.size, bytearray(), 0
+                    yield piece
+                    connection.widen(number, size)
+                elif stream.error is not None:
+                    raise stream.error
+                elif number not in connection.streams:
+                    return
+                else:
+                    stream.came.clear()
+        finally:
+            connection.forget(number)
+
+    def _with_room(self, size: int) -> _Connection:
+        self._connections = [each for each in self._connections if not each.closed]
+        connection = next((each for each in self._connections if each.has_room(size)), None)
+        if connection is None:
+            connection = _Connection(self._address, self._dialler, self._server_name)
+            self._connections.append(connection)
+        return connection
+
+    def close(self, reason: str) -> None:
+        for connection in self._connections:
+            connection.close(reason)
+
+
+class _Stream:
+    """``data``: what has come and is not taken yet; ``size``: how much of the window it has used."""
+
+    __slots__ = ("came", "data", "error", "size")
+
+    def __init__(self) -> None:
+        self.came = asyncio.Event()
+        self.data = bytearray()
+        self.size = 0
+        self.error: EndedError | RpcError | None = None
+
+
+class _Connection(Dialled):
+    """Takes streams while it is still being dialled, and closes after the last one. ``streams``: the open ones."""
+
+    def __init__(self, address: str, dialler: Dialler, server_name: str) -> None:
+        from h2.config import H2Configuration
+        from h2.connection import H2Connection
+
+        self.streams: dict[int, _Stream] = {}
+        self._address = address
+        self._h2 = H2Connection(H2Configuration(header_encoding=None))
+        self._h2.initiate_connection()
+        self._transport: asyncio.Transport | None = None
+        self._closed = False
+        self._dialling = asyncio.get_running_loop().create_task(self._dial(dialler, server_name))
+
+    async def _dial(self, dialler: Dialler, server_name: str) -> None:
+        try:
+            await dialler.reach(self._address, self, server_name)
+        except RpcError as error:
+            self.close(str(error))
+
+    @property
+    def closed(self) -> bool:
+        return self._closed
+
+    def has_room(self, size: int) -> bool:
+        """For one more stream, with a request of this size."""
+        h2 = self._h2
+        return (
+            len(self.streams) < min(STREAMS_MAX, h2.remote_settings.max_concurrent_streams)
+            and size <= min(h2.outbound_flow_control_window, h2.remote_settings.initial_window_size)
+            and h2.highest_outbound_stream_id < STREAM_ID_MAX
+        )
+
+    def open(self, path: bytes, data: bytes) -> tuple[int, _Stream]:
+        number = self._h2.get_next_available_stream_id()
+        head = {":method": "POST", ":scheme": "http", ":path": path.decode(), ":authority": self._address}
+        self._h2.send_headers(number, [*head.items(), ("content-type", "application/grpc"), ("te", "trailers")])
+        self._h2.send_data(number, data, end_stream=True)
+        stream = self.streams[number] = _Stream()
+        self._flush()
+        return number, stream
+
+    def widen(self, number: int, size: int) -> None:
+        if number in self.streams:
+            self._h2.increment_flow_control_window(size, number)
+            self._flush()
+
+    def forget(self, number: int) -> None:
+        if self.streams.pop(number, None) is not None:
+            self._h2.reset_stream(number)
+            self._flush()
+        if not self.streams:
+            self._dialling.cancel()
+            self.close()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = prepared(transport)
+        if self._closed:
+            self._transport.abort()
+            return
+        self._transport.write(bytes([GRPC]))
+        self._flush()
+
+    def data_received(self, data: bytes) -> None:
+        from h2.exceptions import ProtocolError
+
+        try:
+            for event in self._h2.receive_data(data):
+                self._on_event(event)
+        except ProtocolError as error:
+            self.close(repr(error))
+        self._flush()
+
+    def _on_event(self, event: Event) -> None:
+        from h2 import events
+
+        if isinstance(event, events.DataReceived) and event.flow_controlled_length:
+            self._h2.increment_flow_control_window(event.flow_controlled_length)  # a slow reader holds up no others
+            if (stream := self.streams.get(event.stream_id)) is not None:
+                stream.data += event.data
+                stream.size += event.flow_controlled_length
+                stream.came.set()
+        elif isinstance(event, events.ResponseReceived | events.TrailersReceived) and event.stream_ended:
+            self._end(event.stream_id, _error_in(dict(event.headers)))
+        elif isinstance(event, events.StreamEnded | events.StreamReset):
+            self._end(event.stream_id, RpcError("the server ended the call", sent=True))
+        elif isinstance(event, events.ConnectionTerminated):
+            self.close("the server closed the connection")
+
+    def _end(self, number: int, error: EndedError | RpcError | None) -> None:
+        if (stream := self.streams.pop(number, None)) is not None:
+            stream.error = error
+            stream.came.set()
+
+    def _flush(self) -> None:
+        if self._transport is not None and not self._closed and (data := self._h2.data_to_send()):
+            self._transport.write(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.close(str(exc) if exc else "EOF")
+
+    def close(self, reason: str = "closed here") -> None:
+        self._closed = True
+        if self._transport is not None:
+            self._transport.abort()
+        for number in list(self.streams):
+            self._end(number, RpcError(reason, sent=True))
+
+
+def _error_in(trailers: dict[bytes, bytes]) -> EndedError | None:
+    status = trailers.get(b"grpc-status", b"")
+    if status == b"0":
+        return None
+    code = int(status) if status.isdigit() and len(status) <= 2 else UNKNOWN
+    return EndedError(code, unquote(to_text(trailers.get(b"grpc-message", b""))))

@@ -1,0 +1,284 @@
+"""The servers of other datacenters, and calls to them. Their methods are Consul's, whoever serves them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import ssl
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import aclosing
+from typing import Any, TypeVar
+
+from pyconsul.api.context import NO_PATH
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import CallerError, PyconsulError, RpcError
+from pyconsul.gossip.member import ALIVE, LEFT
+from pyconsul.net.connection import Dialled
+from pyconsul.net.dial import Dialler
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.wire.client import Caller, Done
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.clock import Random
+from pyconsul.system.log import pairs
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.names import RPC_CROSS_DC
+
+End = TypeVar("End", bound=Dialled)
+
+CALL_SECONDS = 60.0
+"""For an answer, if whoever asks gives no other time."""
+
+WAIT_SECONDS = 600.0
+"""The longest that a read waits for a change, if it names no time."""
+
+LOG_SECONDS = 1.0
+REBALANCE_SECONDS = (120.0, 180.0)
+
+GONE = "the server has failed or left"
+NONE_REACHABLE = "Remote DC has no server currently reachable"
+
+
+def seconds_for(argument: dict[str, Any]) -> float:
+    """How long a call may take. Servers add up to a sixteenth to the time that a read waits."""
+    if not argument.get("MinQueryIndex"):
+        return CALL_SECONDS
+    return (argument.get("MaxQueryTime", 0) / SECOND or WAIT_SECONDS) * 17 / 16 + CALL_SECONDS
+
+
+log = logging.getLogger("agent.server.rpc")
+
+
+class Neighbours:
+    """``server_name``: for which the certificates of a datacenter's servers are, as ``server.dc2.consul``."""
+
+    def __init__(
+        self,
+        datacenter: str,
+        server_name: Callable[[str], str],
+        dialler: Dialler,
+        random: Random,
+        metrics: Metrics | None = None,
+    ) -> None:
+        self._metrics = metrics or Metrics()
+        self.datacenter = datacenter
+        self.server_name = server_name
+        self.dialler = dialler
+        self._random = random
+        self.server_came: Callable[[str], None] = lambda datacenter: None
+        """Called when a datacenter has one more server that can be asked."""
+        self.forwarded_secret: Callable[[str], str] = str
+        """Gives the secret with which a caller's request goes to another datacenter."""
+        self._servers: dict[str, ServerList] = {}
+        self._callers: dict[str, Caller] = {}
+        """By address."""
+        self._told: dict[str, float] = {}
+        """When the log last told of each datacenter that a call there failed."""
+
+    def update(self, servers: Iterable[ServerInfo]) -> None:
+        """Takes the servers of all datacenters, in any status."""
+        before = {name: len(servers) for name, servers in self._servers.items()}
+        found: dict[str, list[ServerInfo]] = {}
+        for server in servers:
+            if server.datacenter != self.datacenter and server.status != LEFT:
+                alive = found.setdefault(server.datacenter, [])
+                if server.status == ALIVE:
+                    alive.append(server)
+        self._servers = {name: self._servers.get(name) or ServerList(self._random) for name in found}
+        for name, alive in found.items():
+            self._servers[name].update(alive)
+        addresses = {server.rpc_address for alive in found.values() for server in alive}
+        for name, alive in found.items():
+            if len(alive) > before.get(name, 0):
+                self.server_came(name)
+        for address in self._callers.keys() - addresses:
+            self._callers.pop(address).close(GONE)  # what waits there for an answer is asked elsewhere
+
+    def datacenters(self) -> list[str]:
+        """Those that are known, reachable or not."""
+        return sorted(self._servers)
+
+    def servers(self, datacenter: str) -> ServerList:
+        """Those that can be asked. Raises CallerError if there are none."""
+        servers = self._servers.get(datacenter)
+        if servers is None:
+            raise CallerError(NO_PATH, 500)
+        if not len(servers):
+            raise CallerError(f"{NONE_REACHABLE}: {datacenter}", 500)
+        return servers
+
+    def caller(self, server: ServerInfo) -> Caller:
+        address = server.rpc_address
+        caller = self._callers.get(address)
+        if caller is None:
+            caller = self._callers[address] = Caller(address, self.dialler, self._name_of(server))
+        return caller
+
+    async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], End]) -> End:
+        """A connection for what is no call, which does TLS by itself. Raises RpcError."""
+        connection = make(self.dialler.context, self._name_of(server))
+        await self.dialler.reach(server.rpc_address, connection, "", own_tls=True)
+        return connection
+
+    def _name_of(self, server: ServerInfo) -> str:
+        """Empty: its certificate is for whomever."""
+        return self.server_name(server.datacenter) if self.dialler.server_name else ""
+
+    def begin(
+        self,
+        datacenter: str,
+        method: str,
+        argument: Any,
+        done: Done,
+        repeatable: bool = True,
+        seconds_max: float = CALL_SECONDS,
+    ) -> Exchange:
+        """Calls a method there. ``argument``: with the datacenter. ``repeatable``: also after a server may have carried
+        it out. Raises CallerError if nobody can be asked."""
+        exchange = Exchange(self, datacenter, method, argument, done, repeatable)
+        exchange.begin(seconds_max)
+        self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
+        return exchange
+
+    async def ask(
+        self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0, repeatable: bool = True
+    ) -> Any:
+        """The result of a method there, whose argument gets the datacenter.
+
+        Raises CallerError if it is refused, RpcError if nobody answers in time."""
+        future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+
+        def done(result: Any) -> None:
+            if not future.done():
+                future.set_result(result)
+
+        exchange = self.begin(datacenter, method, {**argument, "Datacenter": datacenter}, done, repeatable, seconds_max)
+        try:
+            result = await future
+        finally:
+            exchange.cancel()
+        if isinstance(result, PyconsulError):
+            raise result
+        return result
+
+    async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
+        """As ``GrpcCaller.stream``. Until something has come, each server is tried once.
+
+        Raises CallerError if nobody can be asked, too."""
+        servers, tried, began = self.servers(datacenter), set[str](), False
+        self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
+        while (server := self.servers(datacenter).current) is not None and server.rpc_address not in tried:
+            tried.add(server.rpc_address)
+            try:
+                async with aclosing(self.caller(server).grpc.stream(path, request)) as pieces:
+                    async for piece in pieces:
+                        began = True
+                        yield piece
+            except RpcError:
+                servers.failed(server.rpc_address)
+                if began:
+                    raise
+            else:
+                return
+        raise RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
+
+    def failed(self, datacenter: str, method: str, server: str, error: RpcError) -> None:
+        """Logs a call that nobody answered, unless a second has not passed since the last one."""
+        now = asyncio.get_running_loop().time()
+        if now - self._told.get(datacenter, -LOG_SECONDS) >= LOG_SECONDS:
+            self._told[datacenter] = now
+            what = pairs(server=server, datacenter=datacenter, method=method, error=error)
+            log.warning("RPC failed to server in DC", extra=what)
+
+    async def rebalance(self) -> None:
+        """Asks other servers of each datacenter now and then, so that a restarted one gets calls again."""
+        while True:
+            await asyncio.sleep(self._random.uniform(*REBALANCE_SECONDS))
+            for servers in self._servers.values():
+                servers.rebalance()
+
+    def redial(self) -> None:
+        """Makes new connections for later calls, because their rules have changed."""
+        callers, self._callers = self._callers, {}
+        for caller in callers.values():
+            caller.finish()
+
+    async def stop(self) -> None:
+        callers, self._callers = self._callers, {}
+        for caller in callers.values():
+            caller.close()
+
+
+class Exchange:
+    """One call until its answer. Each server is tried once."""
+
+    __slots__ = (
+        "_argument", "_caller", "_datacenter", "_done", "_method", "_neighbours", "_number", "_repeatable", "_servers",
+        "_timer", "_tried",
+    )  # fmt: skip
+
+    def __init__(
+        self, neighbours: Neighbours, datacenter: str, method: str, argument: Any, done: Done, repeatable: bool
+    ) -> None:
+        self._neighbours = neighbours
+        self._servers = neighbours.servers(datacenter)
+        self._datacenter = datacenter
+        self._method = method
+        self._argument = argument
+        self._done: Done | None = done
+        self._repeatable = repeatable
+        self._caller: Caller | None = None
+        self._number = 0
+        self._tried: set[str] = set()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def begin(self, seconds_max: float) -> None:
+        self._timer = asyncio.get_running_loop().call_later(seconds_max, self._too_late, seconds_max)
+        self._ask()
+
+    def _ask(self) -> None:
+        server = self._servers.current
+        assert server is not None
+        self._tried.add(server.rpc_address)
+        self._caller = self._neighbours.caller(server)
+        self._number = self._caller.call(self._method, self._argument, self._answered)
+
+    def _answered(self, result: Any) -> None:
+        if self._done is None:
+            return
+        if isinstance(result, RpcError):
+            assert self._caller is not None
+            self._servers.failed(self._caller.address)
+            current = self._servers.current
+            again = current is not None and current.rpc_address not in self._tried
+            if again and (self._repeatable or not result.sent):
+                self._ask()
+                return
+            self._neighbours.failed(self._datacenter, self._method, self._caller.address, result)
+            result = self._failure(str(result), result.sent)
+        self._end(result)
+
+    def _too_late(self, seconds: float) -> None:
+        assert self._caller is not None
+        self._caller.forget(self._number)
+        error = self._failure(f"no answer in {seconds:g} s", sent=True)
+        self._neighbours.failed(self._datacenter, self._method, self._caller.address, error)
+        self._end(error)
+
+    def _failure(self, why: str, sent: bool) -> RpcError:
+        return RpcError(f"rpc error making call: {self._method} in datacenter {self._datacenter}: {why}", sent)
+
+    def _end(self, result: Any) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        done, self._done = self._done, None
+        if done is not None:
+            done(result)
+
+    def cancel(self) -> None:
+        """The answer is not needed any more."""
+        if self._done is not None:
+            self._done = None
+            if self._timer is not None:
+                self._timer.cancel()
+            if self._caller is not None:
+                self._caller.forget(self._number)

@@ -1,0 +1,32 @@
+"""Config entries as Consul packs them: the kind says what the fields are."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgpack
+
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_fields import ONLY_NAMES, check_kind, from_record, to_record
+
+
+def config_entry_from(kind: str, entry: Any) -> ConfigEntry:
+    """``entry``: with bytes for texts. Raises DecodeError."""
+    if isinstance(entry, bytes):  # of proxy-defaults
+        entry = msgpack.unpackb(entry, raw=True, strict_map_key=False)
+    check_kind(kind)
+    fields = from_record(kind, entry)
+    fields.pop("Kind", None)
+    create, modify = (fields.pop(name, 0) for name in ("CreateIndex", "ModifyIndex"))
+    return ConfigEntry(kind, fields.pop("Name", "") or ONLY_NAMES[kind], fields, create, modify)
+
+
+def config_entry_to(entry: ConfigEntry) -> Any:
+    fields = {
+        **to_record(entry.kind, entry.fields),
+        "Kind": entry.kind,
+        "Name": entry.name,
+        "CreateIndex": entry.create_index,
+        "ModifyIndex": entry.modify_index,
+    }
+    return msgpack.packb(fields, use_bin_type=False) if entry.kind == "proxy-defaults" else fields

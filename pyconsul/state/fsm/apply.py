@@ -1,0 +1,129 @@
+"""The state machine: applies committed log entries in order."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from pyconsul.errors import ApplyError, DecodeError, StorageError
+from pyconsul.formats import FIRST, SECOND
+from pyconsul.state.effects import Effect
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import Command, R
+from pyconsul.state.fsm.first_release import is_of_first_release
+from pyconsul.state.fsm.signature import UNSIGNED, signature_of, without_signature
+from pyconsul.state.fsm.state_stream import read_snapshot, write_snapshot
+from pyconsul.state.store import Store
+from pyconsul.system.invariant import invariant
+
+TIDY_KEYS = 8192
+"""Freeing so many takes a few milliseconds."""
+
+
+def from_newer_version(index: int) -> StorageError:
+    """Without the entry, this server would end up with another state than the others."""
+    return StorageError(f"entry {index} of the log is unknown to this version: start the newer version that wrote it")
+
+
+class StateMachine:
+    """Applies commands to a store. Nothing else writes to the store."""
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self.applied: defaultdict[type[Command[Any]], int] = defaultdict(int)
+        """How many commands of each kind were applied, for whoever measures. It may be emptied."""
+        self._watches = store.watches
+        self._signature = b""
+        """The signature of the last entry that had one, and what it says: when, and by whom."""
+        self._by = UNSIGNED
+
+    @property
+    def applied_index(self) -> int:
+        """The index of the last entry that is in the store."""
+        return self.store.applied_index
+
+    def apply(self, index: int, command: Command[R], data: bytes = b"") -> R | ApplyError:
+        """Returns the command's result, or the error if it is refused. Wakes the affected watches first.
+
+        ``data``: of its entry in the log, which may tell who wrote it, and which release. Raises StorageError if the
+        command has data that this version cannot read.
+        """
+        store = self.store
+        if command.tells_release and data and store.format <= SECOND:
+            is_first = is_of_first_release(command, data)
+            if is_first is not None and is_first != (store.format == FIRST):
+                store.use_format(FIRST if is_first else SECOND)
+        if index <= store.applied_index:
+            invariant(False, "an entry is applied twice", index=index, applied=store.applied_index)
+        store.applied_index = index
+        self.applied[type(command)] += 1
+        result: R | ApplyError
+        try:
+            result = command.apply(index + store.shift, store)
+        except ApplyError as error:
+            result = error
+        except DecodeError as error:
+            raise from_newer_version(index) from error
+        history = store.history
+        if history.notes:
+            if not self._signature or not data.startswith(self._signature):  # most often, it is that of the last one
+                self._by = signature_of(data)
+                self._signature = data[: len(data) - len(without_signature(data))]
+            at, by = self._by
+            history.take(index + store.shift, at, by)
+        if store.successor is not None:
+            self.store, self._watches = store.successor, store.successor.watches
+            store.watches.fire_all()
+        if self._watches.pending:
+            self._watches.fire()
+        return result
+
+    def apply_bytes(self, index: int, data: bytes) -> object:
+        """``apply`` of an entry's data. Raises StorageError, with nothing changed, if this version cannot read it."""
+        try:
+            command = commands.decode(data)
+        except DecodeError as error:
+            raise from_newer_version(index) from error
+        return self.apply(index, command, data)
+
+    def skip(self, index: int) -> None:
+        """Counts an entry without a command as applied, such as a change of the Raft configuration."""
+        invariant(index > self.store.applied_index, "an entry is applied twice", index=index)
+        self.store.applied_index = index
+
+    def drain_effects(self) -> list[Effect]:
+        """Returns the side effects since the last call, in order. The server must handle them."""
+        effects = self.store.effects
+        if not effects:
+            return []
+        drained = effects[:]
+        effects.clear()
+        return drained
+
+    # Snapshots
+
+    def snapshot(self) -> Iterator[bytes]:
+        """The current state in chunks of at most 64 KiB, unaffected by later commands.
+
+        Each step takes some milliseconds at most. Run the steps in the thread that applies commands.
+        """
+        return write_snapshot(self.store.freeze())
+
+    def restore(self, chunks: Iterable[bytes]) -> None:
+        """Replaces the store's content and wakes all watches. Raises DecodeError, with nothing changed."""
+        self.store.replace(read_snapshot(chunks, self.store.parts))
+
+    def tidy(self) -> None:
+        """Does a few milliseconds of the work that large deletes have left. Call it regularly."""
+        left = TIDY_KEYS
+        while left > 0 and (freed := self.store.kv.tidy()):
+            left -= freed
+        self.store.history.tidy()
+
+    def dismantle(self) -> Iterator[None]:
+        """Frees the memory in steps of a few milliseconds, because freeing a million entries at once takes long.
+
+        Nobody may use the state machine or its store any more.
+        """
+        return self.store.kv.dismantle()

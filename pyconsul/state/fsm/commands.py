@@ -1,0 +1,483 @@
+"""The commands in the log: their fields, and how they change the state.
+
+Each command is stored as a msgpack array with an integer tag. Never reuse a tag, and never change a command's fields or
+what it does: what needs that is a new command. Old logs keep the old one. A new command is a class here, a name in
+``AnyCommand``, and a line in ``since.py``. The records in commands may get new fields at their end, with a default;
+``since.py`` tells them, too. A leader writes what is new only when all servers know it. A server that does not know a
+command stops, because it would end up with another state than the others.
+"""
+
+from collections.abc import Callable
+from functools import cache
+from typing import Any, ClassVar, Generic, TypeVar, Union, get_args
+
+import msgspec
+
+from pyconsul.codec.quote import quote
+from pyconsul.errors import ApplyError, DecodeError, StorageError
+from pyconsul.formats import FORMAT
+from pyconsul.model.acl import AclRecord, Token
+from pyconsul.model.authority import Authority
+from pyconsul.model.catalog import Check, Coordinate, Node, Service
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.prepared_query import PreparedQuery
+from pyconsul.model.session import Session
+from pyconsul.model.txn import CheckOp as CheckOp
+from pyconsul.model.txn import KVOp as KVOp
+from pyconsul.model.txn import NodeOp as NodeOp
+from pyconsul.model.txn import ServiceOp as ServiceOp
+from pyconsul.model.txn import TxnOp as TxnOp
+from pyconsul.model.txn import TxnResult
+from pyconsul.state import txn
+from pyconsul.state.fsm.signature import without_signature
+from pyconsul.state.fsm.state_stream import decode_rows
+from pyconsul.state.store import KEYS, Restoring, Store
+
+R = TypeVar("R", covariant=True)
+
+
+class Command(msgspec.Struct, Generic[R], array_like=True, frozen=True, gc=False, forbid_unknown_fields=True):
+    """Base of all commands. ``R``: the type of the result."""
+
+    def apply(self, index: int, store: Store) -> R:
+        """Changes the state; ``index`` is that of the log entry. Raises ApplyError, the refusals of each docstring.
+
+        The same entries give the same state and results on every server: nothing here looks at clocks, randomness,
+        configuration, or the order of a set.
+        """
+        raise NotImplementedError
+
+    tells_release: ClassVar[bool] = False
+    """Whether its entries may show which release wrote them (state/fsm/first_release.py)."""
+
+    signed: ClassVar[bool] = False
+    """Whether its entries tell who wrote them, for the history of keys (state/fsm/signature.py)."""
+
+    refusable: ClassVar[bool] = False
+    """Whether ``refusal`` has to be asked, at a leader that knows all lock-delays."""
+
+    def refusal(self, is_delayed: Callable[[bytes], bool]) -> R | None:
+        """The result when the leader need not write it to the log; None: it must. ``is_delayed``: whether a key cannot
+        be acquired now (lock-delay), which only the leader knows."""
+        return None
+
+
+class KVSet(Command[bool], frozen=True, tag=1):
+    """PUT of a key. Result: True."""
+
+    key: bytes
+    value: bytes
+    flags: int = 0
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.kv.set(index, self.key, self.value, self.flags)
+        return True
+
+
+class KVCas(Command[bool], frozen=True, tag=2):
+    """PUT with check-and-set; ``index`` 0: only if the key does not exist. Result: bool."""
+
+    key: bytes
+    value: bytes
+    flags: int
+    index: int
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.kv.set_cas(index, self.key, self.value, self.flags, self.index) is not None
+
+
+class KVLock(Command[bool], frozen=True, tag=3):
+    """Acquire. Result: bool. Refusals: missing session, invalid session."""
+
+    key: bytes
+    value: bytes
+    flags: int
+    session: str
+    refusable = signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.locks.acquire(index, self.key, self.value, self.flags, self.session) is not None
+
+    def refusal(self, is_delayed: Callable[[bytes], bool]) -> bool | None:
+        return False if is_delayed(self.key) else None
+
+
+class KVUnlock(Command[bool], frozen=True, tag=4):
+    """Release. Result: bool. Refusal: missing session."""
+
+    key: bytes
+    value: bytes
+    flags: int
+    session: str
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.locks.release(index, self.key, self.value, self.flags, self.session) is not None
+
+
+class KVDelete(Command[bool], frozen=True, tag=5):
+    """Result: True."""
+
+    key: bytes
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.kv.delete(index, self.key)
+        return True
+
+
+class KVDeleteCas(Command[bool], frozen=True, tag=6):
+    """Result: bool."""
+
+    key: bytes
+    index: int
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.kv.delete_cas(index, self.key, self.index)
+
+
+class KVDeleteTree(Command[bool], frozen=True, tag=7):
+    """All keys that start with ``prefix``. Result: True."""
+
+    prefix: bytes
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.kv.delete_tree(index, self.prefix)
+        return True
+
+
+class SessionCreate(Command[str], frozen=True, tag=16):
+    """Result: the session's id. Refusals: Missing node registration, Missing check …, Check … critical."""
+
+    session: Session
+
+    def apply(self, index: int, store: Store) -> str:
+        return store.registration.create_session(index, self.session).id
+
+
+class SessionDestroy(Command[bool], frozen=True, tag=17):
+    """Destroyed by a client or by the end of its TTL. Result: True (also when there is none)."""
+
+    id: str
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        session = store.sessions.get(self.id)
+        if session is not None:
+            store.sessions.end(index, session)
+        return True
+
+
+class Register(Command[bool], frozen=True, tag=32):
+    """catalog/register after defaults and validation. Result: True.
+
+    ``skip_node_update``: the node record is only written when it does not exist.
+    """
+
+    node: Node
+    service: Service | None = None
+    checks: list[Check] = []
+    skip_node_update: bool = False
+    tells_release = signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        register = store.registration.register
+        store.atomically(lambda: register(index, self.node, self.service, self.checks, self.skip_node_update))
+        return True
+
+
+class Deregister(Command[bool], frozen=True, tag=33):
+    """Removes a service (``service_id``), a check (``check_id``), or the node with all it has. Result: True."""
+
+    node: str
+    service_id: str = ""
+    check_id: str = ""
+    signed = True
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.registration.deregister(index, self.node, self.service_id, self.check_id)
+        return True
+
+
+class Txn(Command[TxnResult], frozen=True, tag=48):
+    """All or nothing. Result: a TxnResult (records.txn)."""
+
+    ops: list[TxnOp]
+    refusable = tells_release = signed = True
+
+    def apply(self, index: int, store: Store) -> TxnResult:
+        return store.txn(index, self.ops)
+
+    def refusal(self, is_delayed: Callable[[bytes], bool]) -> TxnResult | None:
+        errors = txn.precheck(self.ops, is_delayed)
+        return TxnResult([], errors) if errors else None
+
+
+class TombstoneReap(Command[bool], frozen=True, tag=64):
+    """Drops the traces of deletes up to and including ``index``. Result: True. Moves no index."""
+
+    index: int
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.kv.tombstones.reap(self.index)
+        return True
+
+
+class AutopilotConfigSet(Command[bool], frozen=True, tag=65):
+    """Replaces the autopilot configuration (``config``: its JSON fields). Result: bool (False: ``cas_index`` stale).
+
+    ``cas_index`` -1: unconditional; 0: only if there is none yet.
+    """
+
+    config: dict[str, bool | int | str]
+    cas_index: int = -1
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.autopilot.set(index, self.config, self.cas_index)
+
+
+class CoordinateBatch(Command[bool], frozen=True, tag=66):
+    """Network coordinates by node: (node, vec, error, adjustment, height). Result: True. Moves no KV index."""
+
+    updates: list[tuple[str, list[float], float, float, float]]
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.registration.put_coordinates(index, [Coordinate(*update) for update in self.updates])
+        return True
+
+
+class FormatSet(Command[bool], frozen=True, tag=67):
+    """From here on, the log and the state may hold what came with this data format (formats.py). Result: True.
+
+    ``release``: the first version that reads it. Earlier ones stop here.
+    """
+
+    number: int
+    release: str
+
+    def apply(self, index: int, store: Store) -> bool:
+        if self.number > FORMAT:
+            raise StorageError(f"the log goes on in data format {self.number}: start pyconsul {self.release} or later")
+        store.use_format(self.number)
+        return True
+
+
+class HistoryKeep(Command[bool], frozen=True, tag=68):
+    """From here on, the past of keys is kept, or no more. Result: True.
+
+    ``up_to``: all changes up to this index are dropped; ``at``: when that was, in milliseconds since 1970.
+    """
+
+    on: bool
+    up_to: int = 0
+    at: int = 0
+
+    def apply(self, index: int, store: Store) -> bool:
+        if not self.on:
+            store.history.clear()
+        elif store.history.on:
+            store.history.drop(self.up_to, self.at)
+        else:
+            store.history.begin(index, self.at)
+        return True
+
+
+class HistoryForget(Command[bool], frozen=True, tag=69):
+    """Drops the past of a key, or of all that start with it. Result: True."""
+
+    key: bytes
+    recurse: bool
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.history.forget(self.key, self.recurse, index)
+        return True
+
+
+class AuthoritySet(Command[bool], frozen=True, tag=80):
+    """Replaces the certificate authority for services. Result: bool (False: somebody else was faster).
+
+    ``expected``: its ModifyIndex so far, 0: there is none yet.
+    """
+
+    authority: Authority
+    expected: int
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.authority.set(index, self.authority, self.expected)
+
+
+class ConfigEntrySet(Command[bool], frozen=True, tag=81):
+    """Creates or replaces a config entry. Result: bool (False: ``cas_index`` does not match).
+
+    ``cas_index`` -1: unconditional; 0: only if there is none yet.
+    """
+
+    entry: ConfigEntry
+    cas_index: int = -1
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.config_entries.set(index, self.entry, self.cas_index)
+
+
+class ConfigEntryDelete(Command[bool], frozen=True, tag=82):
+    """Deletes a config entry, if there is one. ``cas_index`` and result: as in ConfigEntrySet."""
+
+    kind: str
+    name: str
+    cas_index: int = -1
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.config_entries.delete(index, self.kind, self.name, self.cas_index)
+
+
+class AclSet(Command[AclRecord], frozen=True, tag=83):
+    """Creates or replaces a record of access control. Result: as it is stored. Refusals: a name or secret in use, an
+    unknown auth method."""
+
+    record: AclRecord
+
+    def apply(self, index: int, store: Store) -> AclRecord:
+        return store.acl.set(index, self.record)
+
+
+class AclDelete(Command[bool], frozen=True, tag=84):
+    """Deletes records of a table (state.acl), as far as they are there. Result: True."""
+
+    table: str
+    keys: list[str]
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.acl.delete(index, self.table, self.keys)
+        return True
+
+
+class AclBootstrap(Command[AclRecord], frozen=True, tag=85):
+    """Makes the first management token. Result: the token. Refusal: there was one, made at another index than
+    ``reset_index``."""
+
+    token: Token
+    reset_index: int = 0
+
+    def apply(self, index: int, store: Store) -> AclRecord:
+        return store.acl.bootstrap(index, self.token, self.reset_index)
+
+
+class PreparedQuerySet(Command[bool], frozen=True, tag=86):
+    """Creates a prepared query, or replaces one. Result: bool (False: there is none to replace). Refusals: a name in
+    use, an unknown session."""
+
+    query: PreparedQuery
+    is_new: bool
+
+    def apply(self, index: int, store: Store) -> bool:
+        if not self.is_new and store.prepared_queries.get(self.query.id) is None:
+            return False
+        if self.query.session and store.sessions.get(self.query.session) is None:
+            raise ApplyError(f"invalid session {quote(self.query.session)}")
+        store.prepared_queries.set(index, self.query)
+        return True
+
+
+class PreparedQueryDelete(Command[bool], frozen=True, tag=87):
+    """Result: bool (False: there is none)."""
+
+    id: str
+
+    def apply(self, index: int, store: Store) -> bool:
+        return store.prepared_queries.delete(index, self.id)
+
+
+class RestorePiece(Command[bool], frozen=True, tag=112):
+    """A piece of a new state. The first one, with ``number`` 0, begins it. ``rows``: of the part ``kind`` (fsm/
+    state_stream.py). Result: bool (False: another snapshot is being restored, or none)."""
+
+    id: str
+    number: int
+    kind: int
+    rows: bytes
+
+    def apply(self, index: int, store: Store) -> bool:
+        if self.number == 0:
+            store.give_up_restoring()
+            store.restoring = Restoring(self.id)
+        new = store.restoring
+        if new is None or (new.id, new.pieces) != (self.id, self.number):
+            return False
+        part = new.store.parts.get(self.kind)
+        if part is None:
+            raise DecodeError(f"the state has rows of an unknown kind: {self.kind}")
+        rows = decode_rows(self.rows, part)
+        part.extend(store.kv.shared(rows) if self.kind == KEYS else rows)
+        new.pieces += 1
+        return True
+
+
+class RestoreEnd(Command[bool], frozen=True, tag=113):
+    """All pieces are there: the new state replaces the old one. ``pieces`` 0: it is given up.
+
+    ``index``, ``key_index``: as in ``Restoring.finish``. Result: as for RestorePiece.
+    """
+
+    id: str
+    pieces: int = 0
+    index: int = 0
+    key_index: int = 0
+
+    def apply(self, index: int, store: Store) -> bool:
+        new = store.restoring
+        if new is None or new.id != self.id or (self.pieces and new.pieces != self.pieces):
+            return False
+        if self.pieces:
+            store.restoring = None
+            store.successor = new.finish(store, self.index, self.key_index)
+        else:
+            store.give_up_restoring()
+        return True
+
+
+# fmt: off
+AnyCommand = Union[  # noqa: UP007
+    KVSet, KVCas, KVLock, KVUnlock, KVDelete, KVDeleteCas, KVDeleteTree, SessionCreate, SessionDestroy, Register,
+    Deregister, Txn, TombstoneReap, AutopilotConfigSet, CoordinateBatch, FormatSet, HistoryKeep, HistoryForget,
+    AuthoritySet, ConfigEntrySet, ConfigEntryDelete, AclSet, AclDelete, AclBootstrap, PreparedQuerySet,
+    PreparedQueryDelete, RestorePiece, RestoreEnd,
+]
+# fmt: on
+
+_encoder = msgspec.msgpack.Encoder()
+_decoder: msgspec.msgpack.Decoder[AnyCommand] = msgspec.msgpack.Decoder(AnyCommand)
+
+encode = _encoder.encode
+"""encode(command) -> bytes"""
+
+
+def decode(data: bytes) -> AnyCommand:
+    """The command in a log entry. Raises DecodeError."""
+    try:
+        return _decoder.decode(without_signature(data))
+    except msgspec.MsgspecError as error:
+        raise DecodeError(f"unreadable command in the log: {error}") from error
+
+
+def _result_type(command: type[Command[Any]]) -> Any:
+    """What stands in the brackets behind ``Command`` in its definition."""
+    (base,) = command.__orig_bases__  # type: ignore[attr-defined]
+    return get_args(base)[0]
+
+
+@cache
+def _result_decoder(command: type[Command[Any]]) -> msgspec.msgpack.Decoder[Any]:
+    return msgspec.msgpack.Decoder(_result_type(command))
+
+
+def decode_result(command: Command[R], data: bytes) -> R:
+    """The result of this command, as another server has sent it. Raises DecodeError."""
+    try:
+        result: R = _result_decoder(type(command)).decode(data)
+    except msgspec.MsgspecError as error:
+        raise DecodeError(f"unreadable result of {type(command).__name__}: {error}") from error
+    return result

@@ -1,0 +1,128 @@
+"""Which data format a command needs, by what ``since.py`` declares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
+from typing import Any, NamedTuple, TypeVar, get_args
+
+import msgspec
+
+from pyconsul.formats import FIRST
+from pyconsul.model.txn import KVOp
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
+from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
+from pyconsul.state.store import Store
+from pyconsul.state.table import Part
+
+V = TypeVar("V")
+
+
+class Need(NamedTuple):
+    """``what``: the part of a request that needs the format; may be empty."""
+
+    format: int
+    what: str
+
+
+class Field(NamedTuple):
+    """A field that a record got later. ``needed`` False: it is dispensable."""
+
+    name: str
+    since: int
+    default: object
+    needed: bool
+
+
+class Look(NamedTuple):
+    """Where values of a type may have something newer than ``FIRST``: in ``later`` fields, or ``inside`` of others."""
+
+    format: int
+    later: Sequence[Field]
+    inside: Sequence[str]
+
+
+@cache
+def newest(kind: Any, dispensable: bool = False) -> int:
+    """The largest format that a value of this type may need; ``dispensable``: or of anything that it may have."""
+    if kind is c.RestorePiece:
+        return max(*PARTS.values(), *(newest(record, dispensable) for record in FIELDS))
+    if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct):
+        return max((newest(part, dispensable) for part in get_args(kind)), default=FIRST)
+    if issubclass(kind, c.Command):
+        own = [COMMANDS[kind]]
+    else:
+        own = [min(FIELDS[kind]), *(field.since for field in _later(kind) if field.needed or dispensable)]
+    if kind is KVOp:
+        own += VERBS.values()
+    return max(*own, *(newest(field.type, dispensable) for field in msgspec.structs.fields(kind)))
+
+
+def needed(command: c.Command[Any]) -> Need:
+    """What a server has to read for this very command."""
+    return max(_needs(command), key=lambda need: need.format)
+
+
+def _needs(value: object) -> Iterator[Need]:
+    if isinstance(value, list):
+        for item in value:
+            yield from _needs(item)
+    if not isinstance(value, msgspec.Struct):
+        return
+    look = _look(type(value))
+    yield Need(look.format, "")
+    for field in look.later:
+        if field.needed and getattr(value, field.name) != field.default:
+            yield Need(field.since, field.name)
+    for name in look.inside:
+        yield from _needs(getattr(value, name))
+    if isinstance(value, KVOp):
+        yield Need(VERBS.get(value.verb, FIRST), value.verb)
+    elif isinstance(value, c.RestorePiece):
+        yield Need(PARTS[value.kind], "")
+        yield from _needs(_rows(value))
+
+
+def without_dispensable(value: V, number: int) -> V:
+    """The same for servers that know formats up to this one."""
+    if isinstance(value, list):
+        return [without_dispensable(item, number) for item in value]  # type: ignore[return-value]
+    if not isinstance(value, msgspec.Struct):
+        return value
+    look = _look(type(value))
+    changed: dict[str, object] = {
+        field.name: field.default for field in look.later if not field.needed and field.since > number
+    }
+    changed |= {name: without_dispensable(getattr(value, name), number) for name in look.inside}
+    if isinstance(value, c.RestorePiece):
+        (changed["rows"],) = encode_rows(without_dispensable(_rows(value), number))
+    return msgspec.structs.replace(value, **changed) if changed else value
+
+
+@cache
+def _look(kind: type[msgspec.Struct]) -> Look:
+    inside = [field.name for field in msgspec.structs.fields(kind) if newest(field.type, True) > FIRST]
+    if issubclass(kind, c.Command):
+        return Look(COMMANDS[kind], (), inside)
+    return Look(min(FIELDS[kind]), _later(kind), inside)
+
+
+def _later(record: type[msgspec.Struct]) -> list[Field]:
+    counts, dispensable = FIELDS[record], DISPENSABLE.get(record, ())
+    return [
+        Field(
+            field.name, next(n for n in sorted(counts) if at < counts[n]), field.default, field.name not in dispensable
+        )
+        for at, field in enumerate(msgspec.structs.fields(record))
+        if at >= counts[min(counts)]
+    ]
+
+
+@cache
+def _parts() -> Mapping[int, Part]:
+    return Store().parts
+
+
+def _rows(piece: c.RestorePiece) -> list[Any]:
+    return decode_rows(piece.rows, _parts()[piece.kind])
