@@ -16,7 +16,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-FROM_ROOT = {"README.md": "index.md", "CHANGELOG.md": "CHANGELOG.md", "SECURITY.md": "SECURITY.md"}
+FROM_ROOT = {"README.md": "index.md"} | {name: name for name in ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")}
 """Pages outside of docs/ that belong to the site, and their names there."""
 
 HELPER = "https://unpkg.com/iframe-worker/shim"
@@ -51,7 +51,7 @@ SECTIONS = {
         "SECURITY.md",
     ),
     "Reference": ("reference/cli.md", "reference/configuration.md", "reference/*", "compatibility*", "CHANGELOG.md"),
-    "Design": ("design/architecture.md", "design/*"),
+    "Design": ("design/architecture.md", "CONTRIBUTING.md", "design/*"),
     "Decisions": ("decisions/*",),
     "More": ("*",),
 }

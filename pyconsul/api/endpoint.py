@@ -1,7 +1,7 @@
 """Endpoints: what they declare, and the checks that every call passes before its handler runs.
 
 A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and rights, so handlers need not
-(HTTP reference, "Order of processing"). How to add an endpoint: docs/design/architecture.md.
+(HTTP reference, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
 """
 
 from __future__ import annotations
