@@ -14,12 +14,12 @@ slow:
 SEEDS ?= 500
 sim:
 	python3 dev.py ready
-	.venv/bin/python tests/sim/run_seeds.py $(SEEDS)
+	.venv/bin/python -m tests.sim.run_seeds $(SEEDS)
 
 # The long evidence: fuzzing, large clusters, ten minutes of faults, many seeds. make soak SOAK_SECONDS=60
 SOAK_SECONDS ?= 600
 soak: sim
-	.venv/bin/python tests/fuzz/soak.py --seconds $(SOAK_SECONDS)
+	.venv/bin/python -m tests.fuzz.soak --seconds $(SOAK_SECONDS)
 	python3 dev.py test -m soak
 	NEMESIS_SECONDS=$(SOAK_SECONDS) python3 dev.py test -m slow tests/process/test_nemesis.py
 
@@ -27,7 +27,7 @@ soak: sim
 ROUNDS ?= 3
 bench:
 	python3 dev.py ready
-	.venv/bin/python compat/bench/bench.py --rounds $(ROUNDS)
+	.venv/bin/python -m compat.bench.bench --rounds $(ROUNDS)
 
 clean:
 	rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

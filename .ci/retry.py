@@ -25,13 +25,13 @@ NEVER_RETRIED = {
         consensus election linearizable nemesis partition quorum raft
     """,
     "storage": """
-        tests/releases/ tests/unit/archive/ tests/unit/state/ tests/unit/test_formats.py tests/process/test_history.py
+        tests/releases/ tests/unit/state/ tests/unit/test_formats.py tests/process/test_history.py
         tests/process/test_upgrade.py tests/process/test_released_settings.py compat/real_consul/test_takeover.py
         backup backups disk fsm migrate restore snapshot snapshots storage
     """,
     "access control": """
-        tests/unit/api/test_door.py tests/unit/api/test_logins.py tests/process/test_expiry.py
-        tests/unit/consul_rpc/test_auto_config.py tests/unit/consul_rpc/test_signing.py
+        tests/unit/api/test_endpoint.py tests/unit/api/test_logins.py tests/process/test_expiry.py
+        tests/unit/rpc/consul/test_auto_config.py tests/unit/rpc/consul/test_signing.py
         compat/real_consul/test_two_datacenters.py tests/process/test_secondary_datacenter.py
         access acl permissions policies policy rights secure secured token tokens
     """,

@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from conform_match import (
+from compat.conform_match import (
     UUID,
     Json,
     Late,

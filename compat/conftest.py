@@ -1,11 +1,6 @@
-"""Makes the folders here importable by name: each is a small program of its own, not part of the package.
+"""Agents that the tests of a module share."""
 
-``real_server`` is one agent for the tests of a module.
-"""
-
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -15,8 +10,6 @@ from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cl
 __all__ = ["three_servers"]
 
 AS_RECORDED = ["-hcl", "connect { enabled = false }"]
-
-sys.path.insert(0, str(Path(__file__).parent))
 
 
 def described(cluster: Cluster) -> Cluster:

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from conform_match import Late, Mismatch
-from conform_run import Run, connection_to
+from compat.conform_match import Late, Mismatch
+from compat.conform_run import Run, connection_to
 
 HERE = Path(__file__).parent
 KV = HERE / "recordings" / "kv"

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import json
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from compat.config_entries import chains, proxies
+
 HERE = Path(__file__).parent / "config_entries"
-sys.path.append(str(HERE))
-import chains  # noqa: E402
-import proxies  # noqa: E402
 
 RECORDED = [
     pytest.param(module, json.loads(line), id=f"{name}-{number}")

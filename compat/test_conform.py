@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conform import main
-from conform_match import Matcher, Mismatch, look_up, name_indexes, soften
-from conform_run import Response, Run
-from replaying import play
+
+from compat.conform import main
+from compat.conform_match import Matcher, Mismatch, look_up, name_indexes, soften
+from compat.conform_run import Response, Run
+from compat.replaying import play
 
 ID = "0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f0"
 

@@ -5,24 +5,21 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import sys
 from pathlib import Path
 
 import pytest
 
+from compat.consul_calls import captured
+from compat.consul_calls.conversation import STEPS, differences, play
+from pyconsul.rpc.consul.auto_encrypt import WITHOUT_CERTIFICATE
+from pyconsul.rpc.consul.methods import METHODS
+from pyconsul.rpc.consul.own import own_answer
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.testing.processes import CLOCK, POLL_EVERY_S, PYCONSUL
+from tests.support.consul_client import ConsulClient
+from tests.support.consul_port import served_port
+
 HERE = Path(__file__).parent
-sys.path[:0] = [str(HERE / "consul_calls"), str(HERE.parent / "tests/unit/consul_rpc")]
-
-import captured  # noqa: E402
-from consul_client import ConsulClient  # noqa: E402
-from consul_port import served_port  # noqa: E402
-from conversation import STEPS, differences, play  # noqa: E402
-
-from pyconsul.rpc.consul.auto_encrypt import WITHOUT_CERTIFICATE  # noqa: E402
-from pyconsul.rpc.consul.methods import METHODS  # noqa: E402
-from pyconsul.rpc.consul.own import own_answer  # noqa: E402
-from pyconsul.rpc.wire.argument import Argument  # noqa: E402
-from pyconsul.testing.processes import CLOCK, POLL_EVERY_S, PYCONSUL  # noqa: E402
 
 RECORDED = [json.loads(line) for line in (HERE / "consul_calls/consul.jsonl").read_text().splitlines()]
 COPIED_S = 15.0

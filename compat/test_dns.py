@@ -7,8 +7,8 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from dns_player import AGENTS, ENTRIES, Player, outside_server
 
+from compat.dns_player import AGENTS, ENTRIES, Player, outside_server
 from pyconsul.testing.processes import AgentProcess, sees, wait_for, whole_cluster
 
 BETTER = ("reverse: unknown",)

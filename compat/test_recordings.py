@@ -15,8 +15,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from replaying import CATALOG, KV, Results, files, judge, play, play_all, summary
 
+from compat.replaying import CATALOG, KV, Results, files, judge, play, play_all, summary
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.model.session import Session

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from replaying import HERE, Results, judge, play, summary
 
+from compat.replaying import HERE, Results, judge, play, summary
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 
 RECORDINGS = HERE / "recordings" / "acl"

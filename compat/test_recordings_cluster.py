@@ -9,8 +9,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from replaying import AGENT, KV, files, judge, play_all, scenarios_of, summary
 
+from compat.replaying import AGENT, KV, files, judge, play_all, scenarios_of, summary
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 

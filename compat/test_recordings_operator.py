@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from replaying import HERE, Results, judge, play, summary
 
+from compat.replaying import HERE, Results, judge, play, summary
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 

@@ -1,17 +1,14 @@
-#!/usr/bin/env python3
 """Writes docs/compatibility.md from the recordings. The replay fails if any of them differs."""
 
 from __future__ import annotations
 
 import json
 import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parent))
+from compat.replaying import AGENT, CATALOG, KV, files
+from tests.support.paths import ROOT
 
-from replaying import AGENT, CATALOG, KV, files
-
-PAGE = Path(__file__).parents[1] / "docs" / "compatibility.md"
+PAGE = ROOT / "docs" / "compatibility.md"
 NOT_PLAYED = {
     "agent-anti-entropy-slow": "takes minutes; unit tests cover it",
     "agent-metrics-slow": "an idle server counts nothing for a while",
@@ -75,10 +72,10 @@ The tests in `compat/` run these with a real agent:
 
 ## Rights
 
-`compat/real_consul/test_rights.py` asks three of our datacenters and three of Consul's the same: 18 kinds of tokens,
-154 requests, and 27 routes (a server, our client agent or Consul's, in each datacenter for each datacenter). One
-secondary replicates tokens, and one does not. CI takes 8,316 of the cells; `python3 dev.py test -s -m soak
-compat/real_consul/test_rights.py` takes all that Consul serves:
+`compat/real_consul/test_permissions.py` asks three of our datacenters and three of Consul's the same: 18 kinds of
+tokens, 154 requests, and 27 routes (a server, our client agent or Consul's, in each datacenter for each datacenter).
+One secondary replicates tokens, and one does not. CI takes 8,316 of the cells; `python3 dev.py test -s -m soak
+compat/real_consul/test_permissions.py` takes all that Consul serves:
 
 | outcome | cells |
 | --- | --: |

@@ -26,7 +26,7 @@ VERSION_FILE = Path("pyconsul/version.py")
 FORMAT_FILE = Path("pyconsul/formats.py")
 CHANGELOG = Path("CHANGELOG.md")
 RELEASES = Path("tests/releases/releases.toml")
-LOGS, OFFERS = Path("tests/releases/logs.py"), Path("tests/releases/offers.py")
+LOGS, OFFERS = "tests.releases.logs", "tests.releases.offers"
 """They write what tests keep of a release."""
 
 VERSION = re.compile(r'(?<=^VERSION = ")[^"]*', re.MULTILINE)
@@ -131,11 +131,11 @@ def begin_next(folder: Path, version: str) -> str:
         file.write(f'\n[[release]]\nversion = "{version}"\nname = "v{version}"\nformat = {found[0]}\n')
     python = folder / ".venv" / "bin" / "python"  # has the packages, if a step has needed them
     run(
-        {"logs": f"{LOGS} v{version}", "offers": str(OFFERS)},
+        {"logs": f"-m {LOGS} v{version}", "offers": f"-m {OFFERS}"},
         folder,
         str(python) if python.exists() else sys.executable,
     )
-    git("add", str(LOGS.parent), folder=folder)
+    git("add", str(RELEASES.parent), folder=folder)
     replace(folder / VERSION_FILE, VERSION, following)
     replace(folder / CHANGELOG, HEADING, lambda heading: f"## [{following}] - {UNRELEASED}\n\n{heading[0]}")
     return commit(folder, f"Begin {following}")

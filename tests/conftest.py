@@ -3,26 +3,18 @@
 from __future__ import annotations
 
 import gc
-import sys
 from collections.abc import Generator
 from itertools import chain
-from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from pyconsul.logs.loop_watch import MESSAGE as BLOCKED
 from pyconsul.testing.processes import blocked_ms
-
-sys.path[:0] = [
-    str(Path(__file__).parent / "releases"),  # what released versions are like
-    str(Path(__file__).parent / "check"),
-]
-
-from seed_of_commit import seed  # noqa: E402 (from there)
+from tests.support.seed_of_commit import seed
 
 ORDER = (
-    "compat/real_consul/test_rights.py",
+    "compat/real_consul/test_permissions.py",
     "tests/process/test_partition.py", "tests/process/test_operator.py", "tests/process/test_nemesis.py",
     "compat/test_recordings", "compat/docker_cluster_store/", "compat/cli/", "compat/", "tests/process/", "tests/sim/",
     "tests/ui/",

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Measures pyconsul beside etcd in turn, ABAB, and prints the table. ``--peer`` adds Consul or an earlier version.
 
-    python compat/bench/bench.py [--rounds 3] [--groups one,three] [--out DIR]
+    python -m compat.bench.bench [--rounds 3] [--groups one,three] [--out DIR]
 
 Needs ``wrk`` and ``dnsperf``, and ``etcd`` for the comparison with it. ``--out`` also writes table.md,
 chart.svg and results.json there.
@@ -19,11 +18,9 @@ from contextlib import ExitStack, closing
 from itertools import zip_longest
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-import report
-from peers import Peer, PeerMaker, peer_makers
-from rows import GROUPS, Settings, Values, folder_of
+from compat.bench import report
+from compat.bench.peers import Peer, PeerMaker, peer_makers
+from compat.bench.rows import GROUPS, Settings, Values, folder_of
 
 SERVERS_MAX = 3
 

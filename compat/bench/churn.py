@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Shows how memory goes while short-lived services, keys and sessions come and go: at the leader, a follower that is
 asked for all of them, and a client agent.
 
-    python compat/bench/churn.py [--minutes 60] [--rate 30] [--first-address 127.0.0.10]
+    python -m compat.bench.churn [--minutes 60] [--rate 30] [--first-address 127.0.0.10]
 
 ``--rate``: so many of each kind come and go in a second. One line a minute: the items so far, the resident memory of
 the three in MB, and the share of a core that the busiest of them took.
@@ -20,9 +19,7 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-from peers import Peer, Pyconsul, Server
+from compat.bench.peers import Peer, Pyconsul, Server
 
 MB = 1_048_576
 LANES = 10

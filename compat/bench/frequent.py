@@ -10,11 +10,11 @@ import json
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-import load
-from peers import Peer, Server
+from compat.bench import load
+from compat.bench.peers import Peer, Server
 
 if TYPE_CHECKING:
-    from rows import Settings, Values
+    from compat.bench.rows import Settings, Values
 
 SESSIONS = 200
 EACH_KEY = """

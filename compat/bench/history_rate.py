@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Shows writes per second of one server with and without the history of keys, in turns. Needs ``wrk``.
 
-    python compat/bench/history_rate.py [--rounds 15] [--seconds 2] [--keys 500,1000000000]
+    python -m compat.bench.history_rate [--rounds 15] [--seconds 2] [--keys 500,1000000000]
 
 ``--keys``: so many are written in turn; with more than there are writes, each one is new. One line for each number: the
 medians of both rates, and of their difference in a round, with its quartiles.
@@ -15,10 +14,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-import load
-from peers import Pyconsul, Server
+from compat.bench import load
+from compat.bench.peers import Pyconsul, Server
 
 CONNECTIONS = 64
 

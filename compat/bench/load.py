@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import cast
 
-from peers import HTTPS_PORT, Peer, Server
+from compat.bench.peers import HTTPS_PORT, Peer, Server
 
 _UNITS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
 

@@ -7,7 +7,7 @@ import platform
 import statistics
 from pathlib import Path
 
-from rows import ROWS, Row
+from compat.bench.rows import ROWS, Row
 
 Results = dict[str, dict[str, list[float]]]
 """peer → row → one value a turn."""

@@ -8,10 +8,10 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import load
-from frequent import frequent
-from peers import Guarded, Peer, Pyconsul
-from services import few_nodes, many_nodes
+from compat.bench import load
+from compat.bench.frequent import frequent
+from compat.bench.peers import Guarded, Peer, Pyconsul
+from compat.bench.services import few_nodes, many_nodes
 
 Values = dict[str, float]
 """Measured values by row name."""

@@ -12,11 +12,11 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-import load
-from peers import Peer, Server
+from compat.bench import load
+from compat.bench.peers import Peer, Server
 
 if TYPE_CHECKING:
-    from rows import Settings, Values
+    from compat.bench.rows import Settings, Values
 
 CONNECTIONS = 16
 CHANGES_PER_SECOND = 50

@@ -9,9 +9,7 @@ from pathlib import Path
 
 import pytest
 
-BENCH = Path(__file__).with_name("bench.py")
-CHURN = Path(__file__).with_name("churn.py")
-HISTORY = Path(__file__).with_name("history_rate.py")
+from tests.support.paths import ROOT
 
 
 @pytest.mark.slow
@@ -19,8 +17,9 @@ HISTORY = Path(__file__).with_name("history_rate.py")
 @pytest.mark.timeout(900)
 def test_tiny(tmp_path: Path) -> None:
     groups = "frequent,one,access,https,three,services,many-services,growth"
-    command = [sys.executable, str(BENCH), "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}"]
-    ended = subprocess.run([*command, f"--out={tmp_path}"], capture_output=True, text=True, check=False, timeout=880)
+    command = [sys.executable, "-m", "compat.bench.bench", "--tiny", "--rounds=1", "--peers=pyconsul"]
+    command += [f"--groups={groups}", f"--out={tmp_path}"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=880)
     assert ended.returncode == 0, ended.stderr
     table = (tmp_path / "table.md").read_text()
     for title in (
@@ -37,8 +36,8 @@ def test_tiny(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_memory_is_shown() -> None:
-    command = [sys.executable, str(CHURN), "--minutes=0"]
-    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    command = [sys.executable, "-m", "compat.bench.churn", "--minutes=0"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
     assert ended.returncode == 0, ended.stderr
     title, row = ended.stdout.splitlines()
     assert title.split() == ["minute", "items", "leader", "follower", "client", "busiest"]
@@ -48,8 +47,8 @@ def test_memory_is_shown() -> None:
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("wrk"), reason="wrk is not installed")
 def test_writes_with_and_without_the_history_are_shown() -> None:
-    command = [sys.executable, str(HISTORY), "--rounds=1", "--seconds=1", "--keys=10"]
-    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    command = [sys.executable, "-m", "compat.bench.history_rate", "--rounds=1", "--seconds=1", "--keys=10"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
     assert ended.returncode == 0, ended.stderr
     title, row = ended.stdout.splitlines()
     assert title.split()[:3] == ["keys", "without/s", "with/s"]

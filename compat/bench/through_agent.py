@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """GET and PUT through a client agent of Consul, whose three servers are pyconsul's and Consul's in turn.
 
-    python compat/bench/through_agent.py PATH/consul [--rounds 3]
+    python -m compat.bench.through_agent PATH/consul [--rounds 3]
 
 Needs ``wrk``.
 """
@@ -10,16 +9,12 @@ from __future__ import annotations
 
 import argparse
 import statistics
-import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-import load
-import report
-from peers import Consul, Peer, Pyconsul, Server
-from rows import Values
+from compat.bench import load, report
+from compat.bench.peers import Consul, Peer, Pyconsul, Server
+from compat.bench.rows import Values
 
 SERVERS = 3
 SECONDS = 3

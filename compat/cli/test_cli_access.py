@@ -13,10 +13,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from cli_exceptions import lacking
-from cli_recordings import UUID, Recording, difference, load
-from cli_runner import run_line
 
+from compat.cli.exceptions import lacking
+from compat.cli.recordings import UUID, Recording, difference, load
+from compat.cli.runner import run_line
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server

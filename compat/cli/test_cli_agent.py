@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from cli_agent_runs import Run
-from cli_agents import Stage
-from cli_recordings import Recording, load
 
+from compat.cli.agent_runs import Run
+from compat.cli.agents import Stage
+from compat.cli.recordings import Recording, load
 from pyconsul.testing.processes import PYCONSUL
 
 INTERFACES = "needs its own network interfaces; unit tests cover the banner"

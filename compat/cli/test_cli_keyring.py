@@ -9,9 +9,9 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from cli_agents import Stage
-from cli_recordings import load
 
+from compat.cli.agents import Stage
+from compat.cli.recordings import load
 from pyconsul.testing.processes import sees, wait_for
 
 SETUP = "server enc1 (127.0.0.47) and client enc2 (127.0.0.48) with gossip encryption"

@@ -6,14 +6,14 @@ import re
 from collections import Counter
 from pathlib import Path
 
-import cli_exceptions
 import msgspec
 import pytest
-from cli_files import write_files
-from cli_recordings import Recording, difference, load
-from cli_runner import run_line
-from cli_server import Direct
 
+from compat.cli import exceptions
+from compat.cli.files import write_files
+from compat.cli.recordings import Recording, difference, load
+from compat.cli.runner import run_line
+from compat.cli.server import Direct
 from pyconsul.testing.local_thread import running_in_thread
 
 GROUPS = ("config", "connect", "intention")
@@ -22,7 +22,7 @@ RECORDED_ID = "aaaaaaaa-0004-4000-8000-000000000004"
 """Of the intention whose source is ``*``."""
 CREATED = re.compile(r"(?<=Created At:).*")
 EXCEPTIONS = {
-    **cli_exceptions.EXCEPTIONS,
+    **exceptions.EXCEPTIONS,
     "intention: delete beside an intention with meta": "it is deleted; Consul fails to write the others back",
 }
 

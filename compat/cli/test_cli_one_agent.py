@@ -11,10 +11,10 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from cli_agents import Stage, signal_after, sorted_lines
-from cli_files import write_files
-from cli_recordings import TIMESTAMP, Recording, load
 
+from compat.cli.agents import Stage, signal_after, sorted_lines
+from compat.cli.files import write_files
+from compat.cli.recordings import TIMESTAMP, Recording, load
 from pyconsul.testing.connections import connected_to
 from pyconsul.testing.processes import HTTP_PORT, wait_for
 

@@ -12,10 +12,11 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from cli_exceptions import GROUPS_NOT_PLAYED, reason
-from cli_files import write_described, write_files
-from cli_recordings import Recording, difference, load
-from cli_runner import run_line
+
+from compat.cli.exceptions import GROUPS_NOT_PLAYED, reason
+from compat.cli.files import write_described, write_files
+from compat.cli.recordings import Recording, difference, load
+from compat.cli.runner import run_line
 
 REFUSED = re.compile(r'(Get|Put|Post|Delete) "[^"]*": dial tcp [^ ]*: connect: connection refused')
 DEAD_HOST = "127.0.0.59"

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from cli_agents import Stage, sorted_lines
-from cli_recordings import Recording, load
 
+from compat.cli.agents import Stage, sorted_lines
+from compat.cli.recordings import Recording, load
 from pyconsul.testing.processes import AgentProcess, sees, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

@@ -7,10 +7,10 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from cli_agents import Stage
-from cli_recordings import Recording, load
-from test_cli_three_servers import masked
 
+from compat.cli.agents import Stage
+from compat.cli.recordings import Recording, load
+from compat.cli.test_cli_three_servers import masked
 from pyconsul.gossip.member import FAILED, LEFT
 from pyconsul.testing.processes import wait_for
 

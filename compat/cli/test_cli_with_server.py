@@ -7,13 +7,14 @@ import shutil
 from collections import Counter
 from pathlib import Path
 
-import cli_exceptions
 import pytest
-from cli_exceptions import lacking
-from cli_files import write_files
-from cli_recordings import UUID, Recording, difference, load
-from cli_runner import run_line
-from cli_server import RECORDED_ADDRESS, Direct, running_server
+
+from compat.cli import exceptions
+from compat.cli.exceptions import lacking
+from compat.cli.files import write_files
+from compat.cli.recordings import UUID, Recording, difference, load
+from compat.cli.runner import run_line
+from compat.cli.server import RECORDED_ADDRESS, Direct, running_server
 
 ONE_SERVER = "one server s1 of dc1 on 127.0.0.41, no ACLs"
 
@@ -28,7 +29,7 @@ FOO_AGAIN = ("kv get: leading slash is stripped", "http options: -http-addr host
 """Before these, somebody wrote bar to foo again."""
 
 EXCEPTIONS = {
-    **cli_exceptions.EXCEPTIONS,
+    **exceptions.EXCEPTIONS,
     "http options: -http-addr with trailing slash": "the slash does no harm here; Consul asks for a wrong path",
     "watch: service": "the test's store registers the service consul without metadata",
     "watch: -filter on services by name": "the metadata has no grpc_tls_port, because that port is closed",

@@ -1,6 +1,6 @@
 """Config entries that lead requests for a few services anywhere, and what Consul makes of them.
 
-    python compat/config_entries/chains.py http://10.0.0.1:8500 48 > compat/config_entries/chains.jsonl
+    python -m compat.config_entries.chains http://10.0.0.1:8500 48 > compat/config_entries/chains.jsonl
 
 writes 48 of them to the server at this address, which must be new and have access control off, and prints for each
 which entries it took or refused, and its discovery chains.
@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import random
 
-from consul_server import Entry, Server, differences, record, site_with, some
+from compat.config_entries.consul_server import Entry, Server, differences, record, site_with, some
 
 PROTOCOLS = ("http", "http", "http", "http", "http2", "tcp", "HTTP", "")
 OVERRIDES: list[Entry] = [

@@ -1,6 +1,6 @@
 """Proxies whose settings come from registrations and config entries, and what Consul makes of them.
 
-    python compat/config_entries/proxies.py http://10.0.0.1:8500 48 > compat/config_entries/proxies.jsonl
+    python -m compat.config_entries.proxies http://10.0.0.1:8500 48 > compat/config_entries/proxies.jsonl
 
 has 48 of them resolved by the server at this address, which must be new and have access control off.
 """
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 
-from consul_server import Entry, Server, differences, record, site_with, some
+from compat.config_entries.consul_server import Entry, Server, differences, record, site_with, some
 
 MODES = ("", "", "direct", "transparent")
 LUA = {"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "return"}

@@ -4,7 +4,7 @@ A file of ``captured/`` has a call on each line: what makes something first, the
 the IDs that its answer had in the capture, by which later calls name things. ``answer``: that of new servers of Consul
 to the calls in this order.
 
-    python compat/consul_calls/captured.py PATH/consul
+    python -m compat.consul_calls.captured PATH/consul
 
 writes the answers anew.
 """
@@ -23,8 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from conversation import NO_TIME, CallError, ConsulClient, plain
-
+from compat.consul_calls.conversation import NO_TIME, CallError, ConsulClient, plain
 from pyconsul.rpc.wire.calls import unpack_all
 from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
 

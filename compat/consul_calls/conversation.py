@@ -1,6 +1,6 @@
 """A conversation that a client agent of Consul could have with its server, and how to compare two of them.
 
-    python compat/consul_calls/conversation.py 10.0.0.1 > compat/consul_calls/consul.jsonl
+    python -m compat.consul_calls.conversation 10.0.0.1 > compat/consul_calls/consul.jsonl
 
 has it with the server at this address, which must be new and have access control off, and prints the answers.
 """
@@ -14,12 +14,9 @@ import sys
 from base64 import b64encode
 from collections.abc import Iterator
 from ctypes import c_float
-from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "tests/unit/consul_rpc"))
-
-from consul_client import CallError, ConsulClient, pack, unpack
+from tests.support.consul_client import CallError, ConsulClient, pack, unpack
 
 NODE = {
     "Datacenter": "dc1",

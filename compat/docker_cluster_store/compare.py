@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from docker_cluster_store.trace import Exchange
-from docker_cluster_store.wire import Answer
+from compat.docker_cluster_store.trace import Exchange
+from compat.docker_cluster_store.wire import Answer
 
 SESSION_ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 ENTRY_TYPES = {"LockIndex": int, "Key": str, "Flags": int, "CreateIndex": int, "ModifyIndex": int}

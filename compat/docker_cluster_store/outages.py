@@ -8,11 +8,11 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
-from docker_cluster_store.trace import SERVER_CLOSED, Exchange, Step
-from docker_cluster_store.wire import Answer, ClosedEarly, ConnectFailed, Connection
+from compat.docker_cluster_store.trace import SERVER_CLOSED, Exchange, Step
+from compat.docker_cluster_store.wire import Answer, ClosedEarly, ConnectFailed, Connection
 
 if TYPE_CHECKING:
-    from docker_cluster_store.replay import Controller
+    from compat.docker_cluster_store.replay import Controller
 
 RETRY_EVERY_S = 0.5
 RETRIES_MAX = 60

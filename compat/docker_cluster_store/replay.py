@@ -15,11 +15,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
 
-from docker_cluster_store import trace
-from docker_cluster_store.compare import Comparer, Difference
-from docker_cluster_store.outages import Outage
-from docker_cluster_store.trace import Exchange, Scenario, SessionEnd, Step
-from docker_cluster_store.wire import Answer, ClosedEarly, ConnectFailed, Connection
+from compat.docker_cluster_store import trace
+from compat.docker_cluster_store.compare import Comparer, Difference
+from compat.docker_cluster_store.outages import Outage
+from compat.docker_cluster_store.trace import Exchange, Scenario, SessionEnd, Step
+from compat.docker_cluster_store.wire import Answer, ClosedEarly, ConnectFailed, Connection
 
 PATIENCE_S = 90.0
 FOLLOW_UP_S = 2.0

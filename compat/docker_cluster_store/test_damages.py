@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Iterator
 
 import pytest
-from docker_cluster_store.trace import SCENARIOS, Exchange, load
 
+from compat.docker_cluster_store.trace import SCENARIOS, Exchange, load
 from pyconsul.docker.look import NETWORK_KEYS, Look
 from pyconsul.docker.rules import LASTS_S, find_damages
 from pyconsul.model.kv import KVEntry

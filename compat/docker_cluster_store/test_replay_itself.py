@@ -7,10 +7,11 @@ import lzma
 from functools import cache
 
 import pytest
-from docker_cluster_store.compare import IndexMap
-from docker_cluster_store.fake_store import DEFECTS, FakeStore
-from docker_cluster_store.replay import Report, replay
-from docker_cluster_store.trace import SCENARIOS, TRACES, Exchange, load
+
+from compat.docker_cluster_store.compare import IndexMap
+from compat.docker_cluster_store.fake_store import DEFECTS, FakeStore
+from compat.docker_cluster_store.replay import Report, replay
+from compat.docker_cluster_store.trace import SCENARIOS, TRACES, Exchange, load
 
 # Where a defect shows, and the heading of RULES.md under which it must be reported.
 EXPECTED = {

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from docker_cluster_store.replay import replay
 
+from compat.docker_cluster_store.replay import replay
 from pyconsul.testing.processes import AgentProcess, Cluster
 
 

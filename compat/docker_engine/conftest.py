@@ -1,22 +1,13 @@
-"""Three hosts with an engine each; lets the tests here import their helpers, and those of the tutorial's hosts."""
+"""Three hosts with an engine each."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-HERE = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parent.parent / "tests" / "process")]
-
-import package  # noqa: E402 (found by the line above)
-import tutorial  # noqa: E402
-from engine import Engine, engines_on  # noqa: E402
-from tutorial import Host  # noqa: E402
-
-
-def with_cluster_store(host: Host) -> dict[str, object]:
-    return {"cluster-store": f"consul://{host.address}:8500", "cluster-advertise": "ens33:2375"}
+from compat.docker_engine import package
+from compat.docker_engine.engine import Engine, engines_on, with_cluster_store
+from tests.support import tutorial
 
 
 @pytest.fixture

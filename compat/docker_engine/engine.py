@@ -9,10 +9,9 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from machine import Machine
-from tutorial import Host
-
+from compat.docker_engine.machine import Machine
 from pyconsul.testing.processes import LOG_TAIL_LINES, wait_for
+from tests.support.tutorial import Host
 
 COMMAND_S = 60.0
 IMAGE = "busybox"
@@ -154,3 +153,7 @@ def remove_cgroups() -> None:
         if run == str(os.getpid()) or not Path("/proc", run).exists():
             for folder in [*parent.glob("*/"), parent]:
                 folder.rmdir()
+
+
+def with_cluster_store(host: Host) -> dict[str, object]:
+    return {"cluster-store": f"consul://{host.address}:8500", "cluster-advertise": "ens33:2375"}

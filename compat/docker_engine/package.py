@@ -8,9 +8,10 @@ import shutil
 import tarfile
 from pathlib import Path
 
-import fetching
-import netns
 import pytest
+
+from compat import fetching
+from tests.support import netns
 
 SCRIPT = Path(__file__).with_name("fetch_engine.sh")
 OLD = ("bullseye", "docker.io=20.10.5+dfsg1-1+deb11u2")

@@ -13,11 +13,10 @@ from itertools import permutations
 from pathlib import Path
 from typing import IO
 
-import tutorial
-from engine import Engine, engines_on
-from tutorial import Host
-
+from compat.docker_engine.engine import Engine, engines_on
 from pyconsul.testing.processes import LOG_TAIL_LINES, wait_for
+from tests.support import tutorial
+from tests.support.tutorial import Host
 
 NAME_SERVER = "169.254.53.53"
 CONFIG: dict[str, object] = {"dns": [NAME_SERVER], "live-restore": True}

@@ -6,7 +6,7 @@ import base64
 import json
 from pathlib import Path
 
-from tutorial import Host
+from tests.support.tutorial import Host
 
 STORES = Path(__file__).with_name("stores")
 NETWORKS = "docker/network/v1.0/"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import subprocess
 
 import pytest
-import store
-from engine import Engine
 
+from compat.docker_engine import store
+from compat.docker_engine.engine import Engine
 from pyconsul.testing.processes import wait_for
 
 DAMAGED = 2

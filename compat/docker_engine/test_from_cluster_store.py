@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-import package
 import pytest
-from engine import Engine
-from plugin import NAME_SERVER, PluginHost, ping_by_name
-from test_tutorial_with_engines import register
 
+from compat.docker_engine import package
+from compat.docker_engine.engine import Engine
+from compat.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
+from compat.docker_engine.test_tutorial_with_engines import register
 from pyconsul.testing.processes import wait_for
 
 pytestmark = pytest.mark.slow

@@ -8,9 +8,10 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import package
 import pytest
-import tutorial
+
+from compat.docker_engine import package
+from tests.support import tutorial
 
 pytestmark = pytest.mark.slow
 

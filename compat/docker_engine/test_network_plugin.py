@@ -10,12 +10,12 @@ from functools import partial
 from itertools import permutations
 from pathlib import Path
 
-import package
 import pytest
-import tutorial
-from plugin import PluginHost, ping_by_name, plugin_hosts
 
+from compat.docker_engine import package
+from compat.docker_engine.plugin import PluginHost, ping_by_name, plugin_hosts
 from pyconsul.testing.processes import wait_for
+from tests.support import tutorial
 
 pytestmark = pytest.mark.slow
 

@@ -8,15 +8,15 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-import package
 import pytest
-import tutorial
-from engine import Engine, engines_on
-from plugin import NAME_SERVER, PluginHost, ping_by_name
-from test_tutorial_with_engines import register, share_a_network
-from tutorial import Host
 
+from compat.docker_engine import package
+from compat.docker_engine.engine import Engine, engines_on
+from compat.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
+from compat.docker_engine.test_tutorial_with_engines import register, share_a_network
 from pyconsul.testing.processes import run_command, wait_for
+from tests.support import tutorial
+from tests.support.tutorial import Host
 
 pytestmark = pytest.mark.slow
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-import store
 
+from compat.docker_engine import store
 from pyconsul.docker.look import Look
 from pyconsul.docker.rules import find_damages
 from pyconsul.model.kv import KVEntry

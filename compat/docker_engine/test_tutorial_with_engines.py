@@ -6,12 +6,10 @@ from functools import partial
 from itertools import permutations
 from pathlib import Path
 
-import package
-import store
-import tutorial
-from engine import Engine
-
+from compat.docker_engine import package, store
+from compat.docker_engine.engine import Engine
 from pyconsul.testing.processes import wait_for
+from tests.support import tutorial
 
 
 def register(engines: list[Engine], image: Path) -> None:

@@ -9,11 +9,11 @@ import sys
 from functools import partial
 from pathlib import Path
 
-import netns
 import pytest
-from machine import Machine
 
+from compat.docker_engine.machine import Machine
 from pyconsul.testing.processes import wait_for
+from tests.support import netns
 
 DO = """
 import json, sys

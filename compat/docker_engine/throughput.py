@@ -1,6 +1,6 @@
 """Compares the plugin's networks with Docker's own overlay networks, on the same hosts at the same time.
 
-    python compat/docker_engine/throughput.py
+    python -m compat.docker_engine.throughput
 
 Containers on two hosts are in one network of each kind, and send to each other by turns in each network.
 """
@@ -12,14 +12,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-HERE = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parent), str(HERE.parent.parent / "tests" / "process")]
-
-import package  # noqa: E402 (found by the line above)
-from conftest import with_cluster_store  # noqa: E402
-from plugin import CONFIG, PluginHost, plugin_hosts  # noqa: E402
-
-from pyconsul.testing.processes import wait_for  # noqa: E402
+from compat.docker_engine import package
+from compat.docker_engine.engine import with_cluster_store
+from compat.docker_engine.plugin import CONFIG, PluginHost, plugin_hosts
+from pyconsul.testing.processes import wait_for
 
 ROUNDS = 20
 SECONDS = 1.0

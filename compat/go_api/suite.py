@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from fetching import FETCH_S, go
+
+from compat.fetching import FETCH_S, go
 
 MODULE = Path(__file__).parent
 CLIENT = "github.com/hashicorp/consul/api"

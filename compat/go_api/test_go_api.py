@@ -6,8 +6,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from not_passing import NOT_PASSING
-from suite import Suite, suite
+
+from compat.go_api.not_passing import NOT_PASSING
+from compat.go_api.suite import Suite, suite
 
 ACCESS_CONTROL = re.compile("ACL|Token|AuthMethod")
 

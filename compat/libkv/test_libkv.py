@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from fetching import go_test
 
+from compat.fetching import go_test
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess
 
 

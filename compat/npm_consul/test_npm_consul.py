@@ -4,8 +4,8 @@ import os
 from pathlib import Path
 
 import pytest
-from fetching import npm_client, run
 
+from compat.fetching import npm_client, run
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess
 
 HERE = Path(__file__).parent

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,8 +11,6 @@ from pathlib import Path
 import pytest
 
 from pyconsul.testing.processes import AgentProcess, whole_cluster
-
-sys.path.insert(0, str(Path(__file__).parent))
 
 
 @pytest.fixture

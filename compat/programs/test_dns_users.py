@@ -22,8 +22,8 @@ import dns.rrset
 import dns.zone
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
-from use_with import example, needs, running
 
+from compat.programs.use_with import example, needs, running
 from pyconsul.testing.processes import AgentProcess, wait_for
 
 pytestmark = pytest.mark.slow

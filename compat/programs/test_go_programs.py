@@ -7,9 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from fetching import cache_folder, fetch, go
-from use_with import example, running
 
+from compat.fetching import cache_folder, fetch, go
+from compat.programs.use_with import example, running
 from pyconsul.testing.processes import AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

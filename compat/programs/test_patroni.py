@@ -11,8 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from use_with import example, needs, running
 
+from compat.programs.use_with import example, needs, running
 from pyconsul.testing.processes import Cluster, request, wait_for
 
 POSTGRES_BIN = next(iter(sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), Path("/none"))

@@ -16,8 +16,8 @@ from typing import Any
 import dns.message
 import dns.query
 import pytest
-from use_with import needs, running
 
+from compat.programs.use_with import needs, running
 from pyconsul.testing.processes import AgentProcess, wait_for, whole_cluster
 
 pytestmark = [

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fetching import cache_folder, fetch
-from use_with import running
 
+from compat.fetching import cache_folder, fetch
+from compat.programs.use_with import running
 from pyconsul.testing.processes import AgentProcess, run_command, wait_for
 from pyconsul_cli.certificates import create_authority, create_certificate
 

@@ -8,9 +8,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from fetching import cache_folder, fetch, go
-from use_with import example
 
+from compat.fetching import cache_folder, fetch, go
+from compat.programs.use_with import example
 from pyconsul.testing.processes import AgentProcess
 
 MODULE = "github.com/hashicorp/terraform@v1.5.7"

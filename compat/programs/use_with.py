@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
-PAGES = Path(__file__).parents[2] / "docs" / "use-with"
+from tests.support.paths import ROOT
+
+PAGES = ROOT / "docs" / "use-with"
 
 
 def needs(program: str, package: str) -> pytest.MarkDecorator:

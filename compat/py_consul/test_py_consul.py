@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from fetching import python_client, run
 
+from compat.fetching import python_client, run
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess
 
 HERE = Path(__file__).parent

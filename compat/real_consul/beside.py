@@ -1,6 +1,6 @@
 """Holds the same conversation with a real Consul and with pyconsul, and tells what differs.
 
-    python compat/real_consul/beside.py http://127.0.0.2:8500 http://127.0.0.3:8500 keys 1 2 3
+    python -m compat.real_consul.beside http://127.0.0.2:8500 http://127.0.0.3:8500 keys 1 2 3
 
 Both are single servers with the same name and the management token of variations.py, and used by nobody else: in the
 end they are as they were before.
@@ -13,15 +13,13 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-sys.path.insert(0, str(Path(__file__).parents[1]))
-from conform_match import Mismatch, short
-from conform_run import Response, Run, connection_to
-from replaying import remove_services
-from variations import MANAGEMENT, conversation
+from compat.conform_match import Mismatch, short
+from compat.conform_run import Response, Run, connection_to
+from compat.real_consul.variations import MANAGEMENT, conversation
+from compat.replaying import remove_services
 
 REFUSED = (400, 403, 500)
 """All say that a request is wrong. Which of them, and in which words, is compared by the recordings."""

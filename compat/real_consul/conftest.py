@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-sys.path.extend(
-    str(Path(__file__).parents[up] / name) for up, name in ((0, ""), (1, ""), (2, "tests/process"), (2, "tests/check"))
-)
-import consul_release
-
+from compat.real_consul import consul_release
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"

@@ -1,4 +1,4 @@
-"""Consul 1.16.1 as a program and as source. Run with ``compat`` in PYTHONPATH, it builds the program in advance."""
+"""Consul 1.16.1 as a program and as source. Run as a module, it builds the program in advance."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 from unittest import SkipTest
 
-from fetching import FETCH_S, cache_folder, fetch, go
+from compat.fetching import FETCH_S, cache_folder, fetch, go
 
 T = TypeVar("T")
 

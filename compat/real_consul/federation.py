@@ -17,10 +17,10 @@ from typing import NamedTuple
 import dns.message
 import dns.query
 import dns.rcode
-from access import MANAGEMENT, asked
-from fleet import client_agent
 
+from compat.real_consul.fleet import client_agent
 from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AgentProcess, Response, wait_for
+from tests.support.acl_cluster import MANAGEMENT, asked
 
 DATACENTERS = PRIMARY, ASKING, REPLICATING = "dc1", "dc2", "dc3"
 SERVER, OUR_CLIENT, CONSUL_CLIENT = "server", "our client agent", "Consul's client agent"

@@ -13,9 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
-from access import asked
-
 from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
+from tests.support.acl_cluster import asked
 
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="
 XDS, SERVICE_PORT, UPSTREAM_PORT = 8502, 7001, 7101

@@ -1,6 +1,6 @@
 """Policies as people write them, with the mistakes that Consul lets pass, and questions that tell what they mean.
 
-    python compat/real_consul/policies.py http://127.0.0.2:8500 http://127.0.0.3:8500 tests/unit/acl/data
+    python -m compat.real_consul.policies http://127.0.0.2:8500 http://127.0.0.3:8500 tests/unit/acl/data
 
 records what Consul says of them: the policies and tokens as a snapshot, and each token's answers. Both are single
 servers with the management token of variations.py, the first with ``default_policy = "deny"``, the second with
@@ -17,9 +17,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).parents[1]))
-from conform_run import connection_to
-from variations import MANAGEMENT
+from compat.conform_run import connection_to
+from compat.real_consul.variations import MANAGEMENT
 
 NAMED = ("agent", "event", "key", "node", "query", "service", "session")
 UNNAMED = ("acl", "keyring", "mesh", "operator", "peering")

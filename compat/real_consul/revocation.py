@@ -7,8 +7,8 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import NamedTuple
 
-from access import MANAGEMENT, asked
-from federation import (
+from compat.real_consul.acl_data import rules
+from compat.real_consul.federation import (
     ASKING,
     CONSUL_CLIENT,
     DATACENTERS,
@@ -22,9 +22,8 @@ from federation import (
     receive,
     send,
 )
-from rights_data import rules
-
 from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.support.acl_cluster import MANAGEMENT, asked
 
 OLD, NEW = "198.51.100.1", "198.51.100.2"
 """The address of a node before and after the change. A key of this name comes with each."""

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fleet import KEY, XDS, client_agent, connect, is_reached
-from proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
 
+from compat.real_consul.fleet import KEY, XDS, client_agent, connect, is_reached
+from compat.real_consul.proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
 from pyconsul.testing.processes import AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built

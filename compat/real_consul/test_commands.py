@@ -11,9 +11,9 @@ from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
-from access import asked
 
 from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.support.acl_cluster import asked
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 

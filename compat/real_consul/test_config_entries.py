@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from compat.config_entries import chains, proxies
+from compat.config_entries.consul_server import Server
 from pyconsul.testing.processes import AgentProcess
-
-sys.path.append(str(Path(__file__).parents[1] / "config_entries"))
-import chains
-import proxies
-from consul_server import Server
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 

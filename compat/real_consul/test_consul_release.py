@@ -6,8 +6,9 @@ import sys
 from pathlib import Path
 from unittest import SkipTest
 
-import consul_release
 import pytest
+
+from compat.real_consul import consul_release
 
 
 def fake(folder: Path, version: str) -> str:

@@ -17,14 +17,14 @@ from typing import NamedTuple
 
 import jwt
 import pytest
-from access import asked
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from fleet import KEY, client_agent, connect, is_reached
-from rpc_tls import SETTINGS, make_files
-from shifted_clock import ShiftedClock
 
+from compat.real_consul.fleet import KEY, client_agent, connect, is_reached
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.support.acl_cluster import asked
+from tests.support.rpc_tls import SETTINGS, make_files
+from tests.support.shifted_clock import ShiftedClock
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 

@@ -15,13 +15,13 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-import history
 import pytest
-from load import last_reads, under_load
-from netns import in_namespace, reason_against
-from sites import Site
 
 from pyconsul.testing.processes import CLOCK, PYCONSUL, AddressBlock, AgentProcess, wait_for
+from tests.support import history
+from tests.support.load import last_reads, under_load
+from tests.support.netns import in_namespace, reason_against
+from tests.support.wan import Site
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 

@@ -10,10 +10,10 @@ from http.client import HTTPException
 from pathlib import Path
 
 import pytest
-from access import asked
-from fleet import XDS, client_agent, register
 
+from compat.real_consul.fleet import XDS, client_agent, register
 from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.support.acl_cluster import asked
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 

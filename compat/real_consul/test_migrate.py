@@ -8,11 +8,11 @@ from contextlib import ExitStack
 from functools import partial
 
 import pytest
-from key_writer import Writer
 
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
+from tests.support.key_writer import Writer
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 

@@ -8,8 +8,8 @@ from contextlib import closing
 from random import Random
 
 import pytest
-from policies import WRITTEN, Server, some
 
+from compat.real_consul.policies import WRITTEN, Server, some
 from pyconsul.testing.processes import AgentProcess
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built

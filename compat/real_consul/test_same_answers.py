@@ -10,9 +10,9 @@ import dns.message
 import dns.query
 import dns.rcode
 import pytest
-from beside import call, compare
-from variations import THEMES
 
+from compat.real_consul.beside import call, compare
+from compat.real_consul.variations import THEMES
 from pyconsul.testing.processes import AgentProcess
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
-from variations import NO_NULL, Maker
 
+from compat.real_consul.variations import NO_NULL, Maker
 from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
-KEPT = Path(__file__).parents[2] / "tests/unit/archive/data/entries116.json"
+KEPT = ROOT / "tests/unit/state/archive/data/entries116.json"
 SERVICE = {"ID": "web1", "Service": "web", "Port": 80, "Tags": ["a"], "Weights": {"Passing": 3, "Warning": 1}}
 CHECK = {"CheckID": "c1", "Name": "c", "Status": "passing", "ServiceID": "web1"}
 SOURCE, POLICY = {"Name": "db", "Action": "allow"}, {"Name": "p1"}

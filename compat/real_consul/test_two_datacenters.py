@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 from cryptography import x509
-from fleet import client_agent
 
+from compat.real_consul.fleet import client_agent
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built

@@ -10,18 +10,17 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import netns
 import pytest
-from built import build
-from fetching import cache_folder, fetch
 
+from compat.fetching import cache_folder, fetch
 from pyconsul.testing.processes import wait_for
 from pyconsul_cli.docker_network.installation import SERVICE, UNIT, changes_to_install
+from tests.support import netns
+from tests.support.packages import build
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the first test fetches a whole system
 
 HERE = Path(__file__).parent
-ROOT = HERE.parents[1]
 RELEASE = "bookworm"
 PACKAGES = "systemd,systemd-sysv,dbus"
 COMMAND_S = 60.0

@@ -6,7 +6,8 @@ import random
 from pathlib import Path
 
 import pytest
-from history import Book, Violated, judge, load
+
+from tests.support.history import Book, Violated, judge, load
 
 
 def test_a_history_survives_saving_and_is_judged(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """Looks for inputs that cost too much or surprise a parser: changes the corpus, keeps what gets further or costs more.
 
-    python tests/fuzz/soak.py --seconds 300 [TARGET...]
+    python -m tests.fuzz.soak --seconds 300 [TARGET...]
 
 What it finds is made shorter and left in the corpus as ``TARGET/found-…``: mend the program, keep the file.
 """
@@ -15,11 +15,10 @@ import time
 from pathlib import Path
 from random import Random
 
-HERE = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parent / "check")]
+from tests.fuzz.limits import Finding, count, judge
+from tests.fuzz.targets import TARGETS, Target
 
-from fuzz_judge import Finding, count, judge  # noqa: E402
-from targets import TARGETS, Target  # noqa: E402
+HERE = Path(__file__).parent
 
 CORPUS = HERE / "corpus"
 SIZE_MAX = 16 * 1024

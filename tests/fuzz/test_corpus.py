@@ -5,9 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from fuzz_judge import Finding, judge
-from large import LARGE
-from targets import TARGETS, Turn
+
+from tests.fuzz.large import LARGE
+from tests.fuzz.limits import Finding, judge
+from tests.fuzz.targets import TARGETS, Turn
 
 CORPUS = Path(__file__).parent / "corpus"
 INPUTS = [path for path in sorted(CORPUS.rglob("*")) if path.is_file()]
@@ -29,7 +30,7 @@ def test_every_target_has_inputs() -> None:
 
 
 def test_the_judge_sees_work_memory_and_surprises(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fuzz_judge.STEPS_MAX", 1000)
+    monkeypatch.setattr("tests.fuzz.limits.STEPS_MAX", 1000)
 
     def busy(data: bytes, turn: Turn) -> None:
         for _ in range(1000):

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Loads the leader of three servers with the worst work that clients may ask for, and shows what it costs consensus.
 
-    python tests/process/floods.py [NAME …]
+    python -m tests.process.floods [NAME …]
 
 For each flood: the longest time for which one piece of work kept the leader's event loop (0: below 50 ms), how long a
 follower heard nothing of the leader, and how many elections there were. A heartbeat is due every 100 ms, and followers

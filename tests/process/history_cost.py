@@ -1,6 +1,6 @@
 """What the history of keys costs: processor time of a write with and without it, in turns, and a day's churn on disk.
 
-Run it: python tests/process/history_cost.py
+Run it: python -m tests.process.history_cost
 """
 
 from __future__ import annotations

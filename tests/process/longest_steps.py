@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Asks a server with a large catalog for everything, and shows for how long each request keeps its event loop.
 
-    python tests/process/longest_steps.py [PART OF A NAME …]
+    python -m tests.process.longest_steps [PART OF A NAME …]
 
 There are 5,000 nodes, 25,000 instances, as many checks, and tens of thousands of keys, sessions and tokens. A step is
 an iteration of the loop: nothing else can happen meanwhile. It is measured in processor time of the loop's thread, so
@@ -28,7 +27,6 @@ from types import FrameType
 from typing import Any
 
 import dns.message
-from access import MANAGEMENT
 
 from pyconsul import Server
 from pyconsul.acl.rules import parse_rules
@@ -52,6 +50,7 @@ from pyconsul.state.fsm.commands import (
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.processes import HTTP_PORT, AddressBlock, is_too_long
+from tests.support.acl_cluster import MANAGEMENT
 
 NODES, ON_EACH, SERVICES = 5_000, 5, 500
 KEYS, SESSIONS, TOKENS, QUERIES = 100_000, 20_000, 20_000, 5_000

@@ -6,11 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from access import FLAGS, MANAGEMENT, asked, new_token
-from rights_table import IDS, SITE, TABLE, TOKENS, complaint, with_ids
 
 from pyconsul.api.routes import ROUTES
 from pyconsul.testing.processes import AgentProcess, Cluster, request, wait_for, whole_cluster
+from tests.support.acl_cluster import FLAGS, MANAGEMENT, asked, new_token
+from tests.support.permissions_table import IDS, SITE, TABLE, TOKENS, complaint, with_ids
 
 RIGHTS = {
     f"{method.decode()} {route.template}": endpoint.right

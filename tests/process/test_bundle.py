@@ -10,16 +10,16 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-import bare_host
 import pytest
-from bare_host import BareHost
-from built import build
 
 from pyconsul.testing.processes import AddressBlock, AgentProcess, closing_agents, wait_for
+from tests.process import bare_host
+from tests.process.bare_host import BareHost
+from tests.support.packages import build
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[2]
 FILE = "/usr/bin/pyconsul"
 PLACE = "var/cache/pyconsul"
 """Where root's first start unpacks it."""

@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from floods import raft_stats
 
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.process.floods import raft_stats
 
 FAULTY = (sys.executable, str(Path(__file__).with_name("faulty_agent.py")))
 SMALL_MIB = 24

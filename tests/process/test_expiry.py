@@ -23,13 +23,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from access import MANAGEMENT, asked, new_token
 from cryptography import x509
-from shifted_clock import ShiftedClock
-from test_logins import Issuer, Provider
 
 from pyconsul.system.clock import random_uuid
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, closing_agents, wait_for
+from tests.support.acl_cluster import MANAGEMENT, asked, new_token
+from tests.support.identity_provider import Issuer, Provider
+from tests.support.shifted_clock import ShiftedClock
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 SETTINGS = f"""

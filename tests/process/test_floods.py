@@ -9,9 +9,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from floods import BODY_MAX, FLOODS, Flooding, costs, fill, get
 
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, wait_for
+from tests.process.floods import BODY_MAX, FLOODS, Flooding, costs, fill, get
 
 SOME = ["small reads", "large values", "JSON of objects", "body that is no text", "query of escapes", "query of names"]
 FLOOD_BYTES = 2_000_000

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from released import RELEASES
 
 from pyconsul.formats import SECOND
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
+from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
 

@@ -9,9 +9,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from floods import raft_stats
 
 from pyconsul.testing.processes import PYCONSUL, Cluster, run_command, wait_for
+from tests.process.floods import raft_stats
 
 PORT = 8501
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from released import RELEASES
 
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, run_command, wait_for
+from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
 

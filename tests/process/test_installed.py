@@ -13,8 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.testing.processes import AddressBlock
-
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 PARTS = """
 import asyncio

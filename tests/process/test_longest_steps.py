@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
+
+from tests.support.paths import ROOT
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_no_request_blocks_the_loop_of_a_large_server() -> None:
-    program = Path(__file__).with_name("longest_steps.py")
-    run = subprocess.run([sys.executable, program], capture_output=True, text=True, check=False)
+    command = [sys.executable, "-m", "tests.process.longest_steps"]
+    run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stdout + run.stderr[-5000:]

@@ -11,12 +11,12 @@ from json import dumps
 from pathlib import Path
 
 import pytest
-from access import FLAGS, MANAGEMENT, new_token
-from key_writer import Writer
 
 from pyconsul.client.blocking import Client
 from pyconsul.testing.memory_server import server
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
+from tests.support.acl_cluster import FLAGS, MANAGEMENT, new_token
+from tests.support.key_writer import Writer
 
 KEYS = 20_000
 WRITERS = 3

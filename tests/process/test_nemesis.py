@@ -17,13 +17,12 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-import access
-import history
 import pytest
-from load import last_reads, reads, under_load
-from netns import ADDRESSES, in_namespace, reason_against, three_hosts
 
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Response, request, wait_for
+from tests.support import acl_cluster, history
+from tests.support.load import last_reads, reads, under_load
+from tests.support.netns import ADDRESSES, in_namespace, reason_against, three_hosts
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "60"))
 GUARDED = bool(os.environ.get("NEMESIS_ACCESS"))
@@ -58,8 +57,8 @@ class NamespaceAgent(AgentProcess):
         self.arguments = ["-server", "-bootstrap-expect", "3", "-data-dir", str(self.data_dir), "-node", self.name]
         self.arguments += ["-bind", address, "-client", "0.0.0.0"]
         if GUARDED:
-            self.arguments += access.FLAGS
-            self.token = access.MANAGEMENT
+            self.arguments += acl_cluster.FLAGS
+            self.token = acl_cluster.MANAGEMENT
         for other in ADDRESSES:
             if other != address:
                 self.arguments += ["-retry-join", other]

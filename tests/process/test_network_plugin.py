@@ -17,7 +17,6 @@ from pathlib import Path
 
 import dns.message
 import dns.rrset
-import netns
 import pytest
 
 from pyconsul.client.http.settings import Settings
@@ -34,6 +33,8 @@ from pyconsul_cli.docker_network.overlay.view import View
 from pyconsul_cli.docker_network.paths import Paths
 from pyconsul_cli.docker_network.segments import Segments
 from pyconsul_cli.docker_network.trials import Place, find_problems_with_names
+from tests.support import netns
+from tests.support.paths import ROOT
 
 VNI = 0x700001
 MACHINE = (
@@ -274,8 +275,8 @@ def test_alone(scenario: Scenario) -> None:
     if reason:
         pytest.skip(reason)
     alone = ["unshare", "--net", "--pid", "--fork", "--mount-proc"]  # what it has started ends with it
-    command = [*alone, "sh", "-c", MACHINE, sys.executable, __file__, scenario.__name__]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    command = [*alone, "sh", "-c", MACHINE, sys.executable, "-m", __name__, scenario.__name__]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import access
 import pytest
-from everything import Everything
-from released import RELEASES, Release, each_release
-from rpc_tls import flags_with_certificates_from_servers, make_files
 
 from pyconsul.testing.processes import PYCONSUL, Cluster, sees, wait_for
+from tests.process.forwarded_requests import Everything
+from tests.releases.released import RELEASES, Release, each_release
+from tests.support import acl_cluster
+from tests.support.rpc_tls import flags_with_certificates_from_servers, make_files
 
 pytestmark = pytest.mark.slow
 
-GUARDED = [*access.FLAGS, "-hcl", f'acl {{ tokens {{ default = "{access.MANAGEMENT}" }} }}']
+GUARDED = [*acl_cluster.FLAGS, "-hcl", f'acl {{ tokens {{ default = "{acl_cluster.MANAGEMENT}" }} }}']
 """Names are asked for without a token."""
 
 PLAIN = RELEASES[0]
@@ -27,7 +27,7 @@ def test_a_client_agent(tmp_path: Path, release: Release, newer: str) -> None:
     older = release.program(tmp_path / "release")
     plain = release is PLAIN
     flags = flags_with_certificates_from_servers(make_files(tmp_path / "tls"))
-    with Cluster(tmp_path, 1, () if plain else GUARDED, token="" if plain else access.MANAGEMENT) as cluster:
+    with Cluster(tmp_path, 1, () if plain else GUARDED, token="" if plain else acl_cluster.MANAGEMENT) as cluster:
         [server] = cluster.agents
         client = cluster.new_client(9)
         for agent, kind in ((server, "server"), (client, "client")):

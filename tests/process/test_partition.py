@@ -8,10 +8,10 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-import netns
 import pytest
 
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, closing_agents, run_command, wait_for
+from tests.support import netns
 
 NAMES = ("docker1", "docker2", "docker3")
 

@@ -18,15 +18,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from access import MANAGEMENT, asked, new_token
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
-from released import RELEASES, Release, each_release
-from rpc_tls import make_files
 
 from pyconsul.config import schema
 from pyconsul.config.deprecated import MOVED
 from pyconsul.formats import SECOND, THIRD
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
+from tests.releases.released import RELEASES, Release, each_release
+from tests.support.acl_cluster import MANAGEMENT, asked, new_token
+from tests.support.rpc_tls import make_files
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,6 @@ RULES = 'key_prefix "app/" { policy = "read" }'
 
 PRINT_KEYS = """\
 import json, sys
-sys.path.insert(0, sys.argv[1])
 from importlib import import_module
 def leaves(keys, above=()):
     for key in keys:
@@ -42,7 +41,7 @@ def leaves(keys, above=()):
             yield from leaves(key.keys, (*above, key.name))
         else:
             yield (*above, key.name), key.kind, key.default
-print(json.dumps(list(leaves(import_module(sys.argv[2]).CONFIG.keys))))
+print(json.dumps(list(leaves(import_module(sys.argv[1]).CONFIG.keys))))
 """
 
 LEFT_OUT = """
@@ -119,8 +118,8 @@ def particular_values(release: Release, address: str, folder: Path) -> dict[str,
 def configuration(release: Release, sources: Path, values: dict[str, Any], old_names: bool) -> dict[str, Any]:
     """``old_names``: of a key that has two, only the deprecated name is set, because the other one would win."""
     module = "pyconsul.config.keys" if release.format >= SECOND else "pyconsul.agent.config_keys"
-    command = [sys.executable, "-I", "-c", PRINT_KEYS, str(sources), module]
-    keys = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    command = [sys.executable, "-E", "-c", PRINT_KEYS, module]
+    keys = json.loads(subprocess.run(command, cwd=sources, stdout=subprocess.PIPE, check=True).stdout)
     names = {".".join(path) for path, _, _ in keys}
     left_out = [*LEFT_OUT, *(new for old, new in MOVED.items() if old_names and old in names)]
     tree: dict[str, Any] = {}

@@ -8,9 +8,9 @@ import threading
 from pathlib import Path
 
 import pytest
-from rpc_tls import SETTINGS, flags_with_certificates_from_servers, make_files
 
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.support.rpc_tls import SETTINGS, flags_with_certificates_from_servers, make_files
 
 STEPS = [
     "",

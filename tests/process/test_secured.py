@@ -12,13 +12,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-import netns
 import pytest
-from tutorial import NODES, console_script
 
 from pyconsul.testing.processes import AgentProcess, closing_agents, wait_for
+from tests.support import netns
+from tests.support.paths import ROOT
+from tests.support.tutorial import NODES, console_script
 
-README = Path(__file__).parents[2] / "README.md"
+README = ROOT / "README.md"
 MARKER = "a-value-that-nobody-may-see"
 CONTROL = "a-text-that-was-sent-in-clear"
 

@@ -6,12 +6,11 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import netns
 import pytest
-import tutorial
-from tutorial import NODES, Host
 
 from pyconsul.testing.processes import AddressBlock, closing_agents, wait_for
+from tests.support import netns, tutorial
+from tests.support.tutorial import NODES, Host
 
 FLAGS = "3304740253564472344"
 

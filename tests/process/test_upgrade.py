@@ -9,15 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 from io import BytesIO
 from pathlib import Path
 
-import history
 import pytest
-from everything import Everything
-from followers import Programs
-from load import IMMORTAL, last_reads, under_load
-from released import Release, each_release
 
 from pyconsul.formats import FORMAT
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
+from tests.process.client_programs import Programs
+from tests.process.forwarded_requests import Everything
+from tests.releases.released import Release, each_release
+from tests.support import history
+from tests.support.load import IMMORTAL, last_reads, under_load
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ Each line of ``logs/NAME.gz`` is a log: the entries, and then the snapshot after
 ``raft/NAME`` is the directory of a server that has the first of these logs, with a snapshot half way. Both are written
 once, with the sources of the release NAME:
 
-    python tests/releases/logs.py NAME
+    python -m tests.releases.logs NAME
 
 A log is a walk at random through everything that commands can do to each other: names in other capitals, sessions that
 end with their node or check, transactions that fail half way, a history of keys that is cut and forgotten.

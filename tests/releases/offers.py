@@ -4,7 +4,7 @@
 Python name, each type of an argument, and each exception with its base classes. Lines are added, never changed.
 ``dev.py release`` adds those of a release:
 
-    python tests/releases/offers.py
+    python -m tests.releases.offers
 """
 
 from __future__ import annotations
@@ -16,9 +16,6 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-import python_types
-from python_types import offered, signature_of, value_of
-
 from pyconsul.api import openapi
 from pyconsul.api.routes import GROUPS
 from pyconsul.codec import json
@@ -27,6 +24,8 @@ from pyconsul.config import schema
 from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ConfigError
 from pyconsul_cli import registry
+from tests.releases import python_types
+from tests.releases.python_types import offered, signature_of, value_of
 
 KEPT = Path(__file__).parent / "offers"
 

@@ -21,7 +21,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 MUST_RUN = "PYCONSUL_TEST_RELEASES"
 """If this variable is set, a history without the releases is an error, and no reason to skip tests."""
 START = "from pyconsul_cli.main import main\n\nraise SystemExit(main())\n"

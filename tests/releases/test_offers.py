@@ -7,11 +7,10 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
-import offers
 import pytest
-import python_types
 
 import pyconsul
+from tests.releases import offers, python_types
 
 
 @pytest.mark.parametrize("kind", offers.KINDS)

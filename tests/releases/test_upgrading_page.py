@@ -8,14 +8,11 @@ import sys
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from released import RELEASES, Release, each_release
-
 from pyconsul.config.reference import reference
+from tests.releases.released import RELEASES, Release, each_release
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 PRINT_REFERENCE = """\
-import sys
-sys.path.insert(0, sys.argv[1])
 from pyconsul.config.reference import reference
 print(reference())
 """
@@ -58,8 +55,8 @@ def reference_of(release: Release, folder: Path) -> str:
     release.program(folder)
     if not (folder / "pyconsul" / "config" / "reference.py").exists():
         return release.text("docs/reference/configuration.md")
-    command = [sys.executable, "-I", "-c", PRINT_REFERENCE, str(folder)]
-    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    command = [sys.executable, "-E", "-c", PRINT_REFERENCE]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
 @each_release

@@ -6,11 +6,10 @@ import json
 import subprocess
 from itertools import pairwise
 
-from released import RELEASES
-
 from pyconsul import formats
 from pyconsul.testing.processes import PYCONSUL
 from pyconsul.version import VERSION
+from tests.releases.released import RELEASES
 
 
 def numbers(version: str) -> list[int]:

@@ -183,7 +183,7 @@ class Cluster:
             self.run(0.05)
         return self.now - start
 
-    # --- the world ---------------------------------------------------------------------------------------------
+    # --- the runtime ---------------------------------------------------------------------------------------------
 
     def _at(self, when: float, work: Callable[[], None]) -> None:
         heapq.heappush(self._heap, (when, next(self._numbers), work))

@@ -1,7 +1,7 @@
 """Measures the gossip core in simulated clusters, beside what the formulas of its sources predict; prints a table.
 
-    python tests/sim/gossip_tables.py 3 30 300 --seeds 3
-    python tests/sim/gossip_tables.py 1000 --seeds 1 --watched 15
+    python -m tests.sim.gossip_tables 3 30 300 --seeds 3
+    python -m tests.sim.gossip_tables 1000 --seeds 1 --watched 15
 
 SWIM (Das et al. 2002): a crash is first noticed after e/(e-1) probe periods; a probe of a living member fails when the
 direct way and all indirect ones do. Lifeguard (Dadgar et al. 2018): with enough confirmations a suspicion lasts as long
@@ -19,12 +19,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from gossip_cluster import DATA_RETRY, Cluster, Host
-
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.queue import retransmit_limit
 from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
+from tests.sim.gossip_cluster import DATA_RETRY, Cluster, Host
 
 WATCHED_SECONDS = 60.0
 LIMIT_SECONDS = 120.0

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_node import Node
-
 from pyconsul.errors import PyconsulError
 from pyconsul.raft.config import AddNonVoter, AddVoter, Change, DemoteVoter, RemoveServer
+from tests.sim.raft_node import Node
 
 if TYPE_CHECKING:
-    from raft_cluster import Cluster
+    from tests.sim.raft_cluster import Cluster
 
 ADDRESS = "10.0.0.{}:8300"
 
@@ -20,7 +19,7 @@ class Actors:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.judge = cluster.judge
+        self.checker = cluster.checker
         self.commands = 0
 
     def client(self) -> None:
@@ -30,7 +29,7 @@ class Actors:
             node = self.cluster.random.choice(awake)
             assert node.core is not None
             self.commands += 1
-            self.judge.reads[self.commands] = (node.id, self.judge.commit_max)
+            self.checker.reads[self.commands] = (node.id, self.checker.commit_max)
             node.core.read_index(self.commands)
             self.cluster.pump(node)
         leader = self.cluster.leader()
@@ -45,7 +44,7 @@ class Actors:
         try:
             leader.core.propose(datas)
         except PyconsulError as error:
-            self.judge.count(self.judge.operations, type(error).__name__)
+            self.checker.count(self.checker.operations, type(error).__name__)
         self.cluster.pump(leader)
 
     def operator(self) -> None:
@@ -67,11 +66,11 @@ class Actors:
             if change is None:
                 leader.core.transfer_leadership(self.cluster.random.choice([None, target]))
                 self.cluster.log(leader, "hands leadership over", to=target)
-                self.judge.count(self.judge.operations, "transfer")
+                self.checker.count(self.checker.operations, "transfer")
             else:
                 leader.core.propose_configuration(change)
                 self.cluster.log(leader, "changes the configuration:", change=change)
-                self.judge.count(self.judge.operations, "membership change")
+                self.checker.count(self.checker.operations, "membership change")
         except PyconsulError as error:
             self.cluster.log(leader, "refuses:", error=error)
             if "add it without a vote first" in str(error):
@@ -88,7 +87,7 @@ class Actors:
         # Whoever leads is the most rewarding victim.
         node = (cluster.leader() if cluster.chance(0.4) else None) or chance.choice(list(cluster.nodes.values()))
         cluster.log(node, f"nemesis: {kind}")
-        self.judge.count(self.judge.faults, kind)
+        self.checker.count(self.checker.faults, kind)
         everybody = list(cluster.nodes)
         if kind == "crash" and node.up:
             node.crash()

@@ -3,12 +3,12 @@
 In the fault model: messages lost, delayed, duplicated and reordered; partitions, also one-way; crashes at any step of
 the driver, which lose what was not synced (a sync that was under way may or may not have happened); saves that take
 long while the core goes on; clocks whose rates differ by up to 10 %; processes that stand still; snapshots, compaction
-and damaged snapshot transfers; disks that are lost (raft_disk_thief.py); membership changes and leadership transfers
+and damaged snapshot transfers; disks that are lost (raft_disk_loss.py); membership changes and leadership transfers
 during all of it.
 
 Not in the model: bits that flip in memory or on disk, disks that lie about a sync, servers that lie.
 
-Run one seed and see its story:  python tests/sim/raft_cluster.py SEED
+Run one seed and see its story:  python -m tests.sim.raft_cluster SEED
 """
 
 from __future__ import annotations
@@ -21,22 +21,21 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from raft_actors import ADDRESS, Actors
-from raft_disk_thief import DiskThief
-from raft_judge import Judge
-from raft_node import Crash, Node
-from world import Violation
-
 from pyconsul.errors import PyconsulError
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import AnyMessage, AppendRequest, Configuration, Server
+from tests.sim.raft_actors import ADDRESS, Actors
+from tests.sim.raft_disk_loss import DiskThief
+from tests.sim.raft_invariants import Checker
+from tests.sim.raft_node import Crash, Node
+from tests.sim.runtime import Violation
 
 DISKS_LOST_EVERY = 4
 """Of so many seeds one has servers that lose their disks."""
 
 
 class Cluster:
-    """The world around the nodes, and the judge. All that happens is an event at a virtual time in milliseconds."""
+    """The runtime around the nodes, and the checker. All that happens is an event at a virtual time in milliseconds."""
 
     def __init__(self, seed: int, story: bool = False) -> None:
         self.seed = seed
@@ -61,7 +60,7 @@ class Cluster:
         names = [*self.founders, "s8", "s9"]
         self.nodes = {name: Node(self, name) for name in names}
         self.quiet_from = 0.0
-        self.judge = Judge(self)
+        self.checker = Checker(self)
         self.actors = Actors(self)
         self.disk_thief = DiskThief(self)
 
@@ -86,21 +85,21 @@ class Cluster:
     # ---- the network
 
     def send(self, message: AnyMessage) -> None:
-        self.judge.votes.sent(message)
+        self.checker.votes.sent(message)
         if isinstance(message, AppendRequest):
-            self.judge.check_entries(message.prev_term, message.entries)
+            self.checker.check_entries(message.prev_term, message.entries)
         copies = 2 if self.chance(self.duplication) else 1
         for _ in range(copies):
             if self.chance(self.loss):
-                self.judge.count(self.judge.faults, "lost message")
+                self.checker.count(self.checker.faults, "lost message")
                 continue
             delay = self.random.uniform(0.1, self.slow_network)
             if self.chance(0.01):
                 delay += self.random.uniform(0, 300)
-                self.judge.count(self.judge.faults, "late message")
+                self.checker.count(self.checker.faults, "late message")
             self.after(delay, partial(self._deliver, message, self.now))
         if copies == 2:
-            self.judge.count(self.judge.faults, "duplicated message")
+            self.checker.count(self.checker.faults, "duplicated message")
 
     def _deliver(self, message: AnyMessage, sent: float) -> None:
         node = self.nodes[message.to]
@@ -128,11 +127,11 @@ class Cluster:
                     break
                 node.handle(ready)
         except Crash:
-            self.judge.count(self.judge.faults, "crash")
+            self.checker.count(self.checker.faults, "crash")
             node.crash()
             self.after(self.random.uniform(10, 1000), lambda: self.restart(node))
             return
-        self.judge.check_node(node)
+        self.checker.check_node(node)
 
     def restart(self, node: Node) -> None:
         if not node.up and node.back_at <= self.now:
@@ -184,7 +183,7 @@ class Cluster:
         if len(leading) != 1:
             raise Violation(f"no single leader after the faults: {[core.id for core in leading]}")
         leader = leading[0]
-        if leader.commit_index < self.judge.commit_max or leader.commit_index < leader.last_index - 20:
+        if leader.commit_index < self.checker.commit_max or leader.commit_index < leader.last_index - 20:
             raise Violation(f"{leader.id} makes no progress: commit {leader.commit_index} of {leader.last_index}")
         for server in leader.configuration.servers:
             node = self.nodes[server.id]
@@ -193,7 +192,7 @@ class Cluster:
 
 
 def command(seed: int) -> str:
-    return f"python tests/sim/raft_cluster.py {seed}"
+    return f"python -m tests.sim.raft_cluster {seed}"
 
 
 def run_seed(seed: int) -> Cluster:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import hashlib
 
-from world import Violation
-
 from pyconsul.raft.messages import NORMAL, Entry, HardState, SnapshotMeta
+from tests.sim.runtime import Violation
 
 
 class Machine:

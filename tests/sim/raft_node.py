@@ -7,15 +7,14 @@ import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from raft_disk import Disk, Machine
-from world import Violation
-
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft, Role
 from pyconsul.raft.messages import AnyMessage, ChunkRequest, Ready, SnapshotChunk
+from tests.sim.raft_disk import Disk, Machine
+from tests.sim.runtime import Violation
 
 if TYPE_CHECKING:
-    from raft_cluster import Cluster
+    from tests.sim.raft_cluster import Cluster
 
 TICK = 10.0
 CHUNK = 16
@@ -73,7 +72,7 @@ class Node:
         self.core = Raft(config, random.Random(seed), self.disk.hard_state, self.disk.recovered(), meta)
         if not self.core.last_index and self.id in cluster.founders and self.lost_disk is None:
             self.core.bootstrap(cluster.first)
-        cluster.judge.check_memory(self)
+        cluster.checker.check_memory(self)
         cluster.log(self, "starts", term=self.core.term, last=self.core.last_index, commit=self.core.commit_index)
         self._schedule_tick()
         cluster.pump(self)
@@ -96,7 +95,7 @@ class Node:
         self.crash()
         self.lost_disk, self.disk = self.disk, Disk()
         self.back_at = math.inf
-        self.cluster.judge.votes.loses_disk(self.id, self.lost_in_term)
+        self.cluster.checker.votes.loses_disk(self.id, self.lost_in_term)
 
     def held(self, index: int) -> int | None:
         """The term of an entry on its disk. As long as there is none at all, its leader may not know of the loss, and
@@ -140,7 +139,7 @@ class Node:
         core = self.core
         assert core is not None
         life = self.life
-        cluster.judge.check_ready(self, ready)
+        cluster.checker.check_ready(self, ready)
         for message in ready.messages:
             cluster.send(message)
             cluster.maybe_crash(self)
@@ -148,7 +147,7 @@ class Node:
         previous = core.log.term(ready.entries[0].index - 1) or 0 if ready.entries else 0
 
         def stored() -> None:
-            cluster.judge.check_entries(previous, ready.entries)
+            cluster.checker.check_entries(previous, ready.entries)
             self.disk.save(ready.hard_state, ready.entries)
             if self.life == life:
                 for message in ready.messages_after_sync:
@@ -165,12 +164,12 @@ class Node:
         cluster.maybe_crash(self)
         for entry in ready.committed:
             self.machine.apply(entry)
-            cluster.judge.check_applied(self, entry)
+            cluster.checker.check_applied(self, entry)
         if ready.committed:
             core.applied(ready.committed[-1].index)
             self._maybe_snapshot()
         for state in ready.read_states:
-            cluster.judge.check_read(self, state.context, state.index)
+            cluster.checker.check_read(self, state.context, state.index)
 
     def _maybe_snapshot(self) -> None:
         core = self.core
@@ -224,11 +223,11 @@ class Node:
                 raise Violation("the snapshot is not of the index it says")
             self.disk.snapshot = (chunk.meta, data)
             self.machine = machine
-            self.cluster.judge.check_digest(self)
+            self.cluster.checker.check_digest(self)
             kept = core.snapshot_installed(chunk.meta)
             if not kept:
                 self.disk.entries = []
-            self.cluster.judge.count(self.cluster.judge.operations, "snapshot installed")
+            self.cluster.checker.count(self.cluster.checker.operations, "snapshot installed")
             self.cluster.log(self, "installs a snapshot", index=chunk.meta.index, kept=kept)
 
         self.enqueue(stored)

@@ -1,7 +1,6 @@
-# ruff: noqa: E402 (run as a script it has to find the checkers first)
 """Runs seeds of the simulators, one process per core; what fails is shrunk and told with the command that replays it.
 
-python tests/sim/run_seeds.py COUNT [--first N] [--processes N] [--only servers|cores] [--seconds N] [--gossip KIND]
+python -m tests.sim.run_seeds COUNT [--first N] [--processes N] [--only servers|cores] [--seconds N] [--gossip KIND]
 
 ``servers``: whole servers, of which one seed in four has no real gossip; ``cores``: the consensus core alone. What was
 run so far is printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
@@ -19,14 +18,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from multiprocessing import get_context
-from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).parent.parent / "check")]
-
-import raft_cluster
-import server_cluster
-from sim_setting import HEARSAY, MEMBERS, SECONDS
-from world import Violation
+from tests.sim import raft_cluster, server_cluster
+from tests.sim.runtime import Violation
+from tests.sim.servers.fault_model import HEARSAY, MEMBERS, SECONDS
 
 Job = tuple[str, int]
 Outcome = tuple[str, int, float, dict[str, int], str]
@@ -42,15 +37,15 @@ def run_job(job: Job, seconds: float, gossip: str | None) -> Outcome:
     failure = ""
     if kind == "cores":
         try:
-            judge = raft_cluster.run_seed(seed).judge
-            counts = {**judge.faults, **judge.operations}
+            checker = raft_cluster.run_seed(seed).checker
+            counts = {**checker.faults, **checker.operations}
         except Violation as error:
             failure = str(error)
     else:
         try:
             cluster = server_cluster.run_seed(seed, seconds, gossip=gossip)
             kind = f"servers, {'no real gossip' if cluster.setting.gossip == HEARSAY else 'real gossip'}"
-            counts = cluster.judge.counts
+            counts = cluster.checker.counts
         except AssertionError as error:
             failure = f"{error}\nshrunk: {server_cluster.shrink(seed, seconds, gossip)}"
     return kind, seed, time.process_time() - begun, counts, failure

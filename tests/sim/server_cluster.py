@@ -1,33 +1,28 @@
-# ruff: noqa: E402 (run as a script it has to find the checkers first)
 """Whole servers in one thread, from one seed: the real ConsensusServer with all its parts, and the real gossip.
 
 Real: server/consensus_server, raft_loop, disk_writer, snapshots, consensus, expiry, membership; gossip_pool/; of agent/
 what has to do with members; raft; gossip; storage; fsm; state; net/udp and net/stream. Stand-ins: the event loop and
-threads (world.py), sockets (sim_sockets.py), the connections of Raft and of requests between servers
-(sim_surroundings.py), the disk (MemoryFiles). In one seed of four gossip is a stand-in too (sim_hearsay.py). The fault
-model is at the top of sim_setting.py.
+threads (runtime.py), sockets (sockets.py), the connections of Raft and of requests between servers
+(fakes.py), the disk (MemoryFiles). In one seed of four gossip is a stand-in too (fake_gossip.py). The fault
+model is at the top of fault_model.py.
 
 Run one seed and see its story:
-    python tests/sim/server_cluster.py SEED [--without KIND,KIND] [--seconds N] [--gossip members|hearsay]
+    python -m tests.sim.server_cluster SEED [--without KIND,KIND] [--seconds N] [--gossip members|hearsay]
 """
 
 from __future__ import annotations
 
 import argparse
-import sys
-from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).parent.parent / "check")]
-
-from sim_cluster import Cluster
-from sim_setting import FAULTS, HEARSAY, MEMBERS, SECONDS
-from world import Violation
+from tests.sim.runtime import Violation
+from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS, SECONDS
 
 
 def command(seed: int, seconds: float, without: frozenset[str], gossip: str | None = None) -> str:
     kinds = f" --without {','.join(sorted(without))}" if without else ""
     kind = f" --gossip {gossip}" if gossip else ""
-    return f"python tests/sim/server_cluster.py {seed}{kinds}{kind} --seconds {seconds:g}"
+    return f"python -m tests.sim.server_cluster {seed}{kinds}{kind} --seconds {seconds:g}"
 
 
 def run_seed(
@@ -75,7 +70,7 @@ def main() -> None:
         cluster.run()
     finally:
         print("\n".join(cluster.story or []))
-        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.judge.counts.items())))
+        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.checker.counts.items())))
 
 
 if __name__ == "__main__":

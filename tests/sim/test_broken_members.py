@@ -7,9 +7,6 @@ from functools import partial
 from typing import Any
 
 import pytest
-from deliberate import cases, find
-from server_cluster import run_seed
-from sim_setting import MEMBERS
 
 from pyconsul.agent.server_agent import Agent
 from pyconsul.gossip.member import Node
@@ -17,6 +14,9 @@ from pyconsul.gossip.messages import Dead, Suspect
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.serf import Serf
 from pyconsul.gossip.swim import Swim
+from tests.sim.injected_bugs import cases, find
+from tests.sim.server_cluster import run_seed
+from tests.sim.servers.fault_model import MEMBERS
 
 Patch = pytest.MonkeyPatch
 BUGS: dict[str, Callable[[Patch], None]] = {}

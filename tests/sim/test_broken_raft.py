@@ -1,6 +1,6 @@
 """Deliberate bugs, each of which the simulator must find within a bounded number of seeds.
 
-What this guards is the simulator: a judge that has never convicted anybody proves nothing. Rules whose breach needs a
+What this guards is the simulator: a checker that has never convicted anybody proves nothing. Rules whose breach needs a
 rarer accident than a few hundred short seeds bring (patience with a working leader, for one) have unit tests instead.
 """
 
@@ -10,8 +10,6 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-import raft_cluster
-from deliberate import cases, find
 
 from pyconsul.raft import on_append, on_read, on_vote
 from pyconsul.raft.core import Raft, Role
@@ -25,6 +23,8 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
+from tests.sim import raft_cluster
+from tests.sim.injected_bugs import cases, find
 
 Patch = pytest.MonkeyPatch
 BUGS: dict[str, Callable[[Patch], None]] = {}

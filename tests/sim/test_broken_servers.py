@@ -11,11 +11,6 @@ from functools import partial
 from typing import Any
 
 import pytest
-import sim_surroundings
-from deliberate import cases, find
-from server_cluster import run_seed
-from sim_setting import HEARSAY
-from world import SimFiles
 
 from pyconsul.errors import DiskFullError, RpcError, StorageError
 from pyconsul.net.rpc import RpcFailure
@@ -36,6 +31,11 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.snapshots import SnapshotStore
+from tests.sim.injected_bugs import cases, find
+from tests.sim.runtime import SimFiles
+from tests.sim.server_cluster import run_seed
+from tests.sim.servers import fakes
+from tests.sim.servers.fault_model import HEARSAY
 
 Patch = pytest.MonkeyPatch
 BUGS: dict[str, Callable[[Patch], None]] = {}
@@ -78,13 +78,13 @@ def term_and_vote_wait_for_the_next_entries(patch: Patch) -> None:
 
 @bug
 def entries_count_as_stored_before_they_are(patch: Patch) -> None:
-    save = sim_surroundings.SimDiskWriter.save
+    save = fakes.SimDiskWriter.save
 
     def hasty(self: Any, batch: Batch) -> None:
         self._loop.call_soon(batch.done)
         save(self, Batch(batch.hard_state, batch.entries, lambda: None))
 
-    patch.setattr(sim_surroundings.SimDiskWriter, "save", hasty)
+    patch.setattr(fakes.SimDiskWriter, "save", hasty)
 
 
 @bug
@@ -247,8 +247,8 @@ def revoked_tokens_are_remembered(patch: Patch) -> None:
 
 
 @bug
-def tokens_are_judged_by_an_old_state(patch: Patch) -> None:
-    patch.setattr("sim_tokens.MODES", [ReadMode.STALE])
+def tokens_are_resolved_by_an_old_state(patch: Patch) -> None:
+    patch.setattr("tests.sim.servers.token_clients.MODES", [ReadMode.STALE])
 
 
 # Answers
@@ -398,7 +398,7 @@ SHOWN_BY = {
     "sessions_are_renewed_by_the_lease_alone": 25,
     "term_and_vote_wait_for_the_next_entries": 5,
     "the_lease_is_not_checked_after_a_pause": 32,
-    "tokens_are_judged_by_an_old_state": 12,
+    "tokens_are_resolved_by_an_old_state": 12,
     "waiting_writes_survive_leadership": 13,
 }
 

@@ -10,13 +10,6 @@ from functools import partial
 
 import msgspec
 import pytest
-from sim_agent import SimAgent
-from sim_agreement import check_agreement
-from sim_cluster import Cluster
-from sim_node import DATA, Node
-from sim_setting import FAULTS, MEMBERS, faster
-from sim_surroundings import surroundings
-from world import IO
 
 from pyconsul.agent.server_agent import Agent
 from pyconsul.gossip import known_members, queries, user_events
@@ -31,6 +24,13 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AutopilotConfigSet
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.sim.runtime import IO
+from tests.sim.servers.agent import SimAgent
+from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.convergence import check_agreement
+from tests.sim.servers.fakes import surroundings
+from tests.sim.servers.fault_model import FAULTS, MEMBERS, faster
+from tests.sim.servers.node import DATA, Node
 
 pytestmark = pytest.mark.slow
 
@@ -58,36 +58,36 @@ class Ageing(Cluster):
         """Raises Violation, or AssertionError if a request fails while ``cross`` runs."""
         with surroundings(self):
             for each in self.nodes.values():
-                self.world.push(0.0, IO, each.start)
+                self.runtime.push(0.0, IO, each.start)
             for number in range(2):
-                self.world.push(4.0, IO, partial(self.clients.turn, number))
+                self.runtime.push(4.0, IO, partial(self.clients.turn, number))
             self.wait(4.0)
             self._unharmed(cross)
             self.leader().die(False)  # it comes back by itself
             self.wait(8.0)
             self._unharmed(cross)
-            self.setting.quiet_from = self.world.now
+            self.setting.quiet_from = self.runtime.now
             self.wait(3.0)
             check_agreement(self)
-            self.judge.linearizable()
+            self.checker.linearizable()
 
     def _unharmed(self, cross: Callable[[], None]) -> None:
-        before = dict(self.judge.counts)
+        before = dict(self.checker.counts)
         cross()
-        grown = [what for what, count in self.judge.counts.items() if count > before.get(what, 0)]
+        grown = [what for what, count in self.checker.counts.items() if count > before.get(what, 0)]
         assert not [what for what in grown if what.startswith(HARM)]
         assert "writes" in grown and any(what.endswith(" reads") for what in grown)
 
     def wait(self, seconds: float) -> None:
-        self.world.run(self.world.now + seconds)
+        self.runtime.run(self.runtime.now + seconds)
 
     def until(self, condition: Callable[[], object], seconds_max: float = 60.0) -> float:
         """Returns how long it took."""
-        began = self.world.now
+        began = self.runtime.now
         while not condition():
-            assert self.world.now - began < seconds_max, f"not within {seconds_max} s"
+            assert self.runtime.now - began < seconds_max, f"not within {seconds_max} s"
             self.wait(0.1)
-        return self.world.now - began
+        return self.runtime.now - began
 
     def follower(self) -> Node:
         leader = self.leader()
@@ -142,9 +142,9 @@ def test_autopilot_removes_a_dead_server_and_gossip_reaps_it() -> None:
     def cross() -> None:
         lost = cluster.follower()
         cluster.lose(lost)
-        failed_at = cluster.world.now
+        failed_at = cluster.runtime.now
         assert 9 < cluster.until(lambda: cluster.places(lost) == (False, False)) < 25
-        cluster.world.run(failed_at + TOMBSTONE_SECONDS - 1)
+        cluster.runtime.run(failed_at + TOMBSTONE_SECONDS - 1)
         assert cluster.statuses(lost) == {LEFT}
         cluster.until(lambda: cluster.statuses(lost) == {None}, 25.0)
         cluster.take_back(lost)
@@ -250,7 +250,7 @@ def test_events_and_queries_go_round_their_buffers_and_pass_32_bits(monkeypatch:
 def test_a_member_whose_incarnation_wraps_around_comes_back() -> None:
     """The others take its refutation for an old one, so it is dead to them until they have dropped its record."""
     cluster = Ageing()
-    cluster.gossip_judge._look = lambda *_: None  # it wants incarnations to grow
+    cluster.gossip_checker._look = lambda *_: None  # it wants incarnations to grow
 
     def cross() -> None:
         node = cluster.follower()

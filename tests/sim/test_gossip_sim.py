@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from gossip_cluster import Cluster
-from gossip_tables import Measured, crash_formula, datagrams_formula, event_formula, measure
 
 from pyconsul.gossip.messages import STATE_DEAD, STATE_SUSPECT
 from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
+from tests.sim.gossip_cluster import Cluster
+from tests.sim.gossip_tables import Measured, crash_formula, datagrams_formula, event_formula, measure
 
 pytestmark = pytest.mark.timeout(0)
 """Simulated time is what counts; how long it takes depends on the machine."""

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from itertools import combinations
 
 import pytest
-from sim_overlay import NAMES, Host, World
 
 from pyconsul.model.kv import KVEntry
 from pyconsul_cli.docker_network.overlay.changes import forget_host
+from tests.sim.overlay_cluster import NAMES, Host, Runtime
 
 SEEDS = 200
 ACTIONS = 40
@@ -19,75 +19,75 @@ ROUNDS_MAX = 12
 
 class Run:
     def __init__(self, seed: int) -> None:
-        self.world = World(seed)
-        self.hosts = [Host(self.world, f"docker{number}") for number in (1, 2, 3)]
+        self.runtime = Runtime(seed)
+        self.hosts = [Host(self.runtime, f"docker{number}") for number in (1, 2, 3)]
         self.backup: dict[str, KVEntry] = {}
 
     def live(self, actions: int) -> None:
         for _ in range(actions):
-            for _ in range(self.world.random.randrange(4)):
+            for _ in range(self.runtime.random.randrange(4)):
                 self.act()
-            self.world.run(self.check_addresses, self.world.random.randrange(80))
+            self.runtime.run(self.check_addresses, self.runtime.random.randrange(80))
 
     def act(self) -> None:
         """One thing that users or fate do on one host."""
-        world, host = self.world, self.world.random.choice(self.hosts)
-        name = world.random.choice(NAMES)
+        runtime, host = self.runtime, self.runtime.random.choice(self.hosts)
+        name = runtime.random.choice(NAMES)
         network = host.named(name)
-        match world.random.randrange(12):
+        match runtime.random.randrange(12):
             case 0 | 1 | 2:
-                subnet = world.random.choice(["", "", "10.5.0.0/24", "10.5.0.0/16"])
-                world.start(host.create(name, subnet))
+                subnet = runtime.random.choice(["", "", "10.5.0.0/24", "10.5.0.0/16"])
+                runtime.start(host.create(name, subnet))
             case 3 | 4 | 5 | 6 if network:
-                world.start(host.run(network, f"c{world.random.randrange(99)}", world.random.randrange(60)))
+                runtime.start(host.run(network, f"c{runtime.random.randrange(99)}", runtime.random.randrange(60)))
             case 7 | 8 if network:
-                world.start(host.remove(network))
+                runtime.start(host.remove(network))
             case 9:
                 host.kill_helper()
-            case 10 if world.random.random() < 0.3:
+            case 10 if runtime.random.random() < 0.3:
                 host.kill_machine()
             case _:
-                world.start(host.compare())
+                runtime.start(host.compare())
 
     def check_addresses(self) -> None:
         """At any moment: a running container's address is its own, and its network is there."""
         taken: Counter[tuple[int, str]] = Counter()
-        view = self.world.view()
+        view = self.runtime.view()
         for host in self.hosts:
             for network in host.networks:
                 for address in network.endpoints:
                     taken[network.shared.vni, address] += 1
-                    if network.shared.vni not in view.networks and self.world.seen["cannot be shared"]:
+                    if network.shared.vni not in view.networks and self.runtime.seen["cannot be shared"]:
                         continue
                     assert view.networks[network.shared.vni].name == network.shared.name
                     assert view.endpoints[network.shared.vni].by_address[address].host == host.name
         assert not taken or max(taken.values()) == 1
 
     def restore_the_store(self) -> None:
-        self.world.entries = dict(self.backup)
+        self.runtime.entries = dict(self.backup)
         for host in self.hosts:
             host.register()
 
     def forget_a_host(self) -> None:
         """Which comes back. Meanwhile, others remove what nobody seems to use."""
-        host, *others = self.world.random.sample(self.hosts, 3)
-        assert self.world.apply(forget_host(self.world.view(), host.name))
+        host, *others = self.runtime.random.sample(self.hosts, 3)
+        assert self.runtime.apply(forget_host(self.runtime.view(), host.name))
         self.remove_networks(others[0])
         host.kill_helper()
 
     def lose_a_host(self) -> None:
         """For ever, while it makes a network."""
         host = self.hosts.pop()
-        self.world.start(host.create("lost", ""))
-        self.world.run(lambda: None, self.world.random.randrange(30))
+        self.runtime.start(host.create("lost", ""))
+        self.runtime.run(lambda: None, self.runtime.random.randrange(30))
         host.kill_machine()
         host.store.closed = True
-        self.world.run(lambda: None)
-        assert self.world.apply(forget_host(self.world.view(), host.name))
+        self.runtime.run(lambda: None)
+        assert self.runtime.apply(forget_host(self.runtime.view(), host.name))
 
     def reboot_a_host(self) -> None:
         """Its containers, the only ones, end and start again. Meanwhile, another host removes unused networks."""
-        host, other, third = self.world.random.sample(self.hosts, 3)
+        host, other, third = self.runtime.random.sample(self.hosts, 3)
         running = {network.shared.vni: network.running() for network in host.networks}
         for each in (other, third, host):
             self.stop_containers(each)
@@ -95,48 +95,48 @@ class Run:
         host.kill_machine()
         for network in host.networks:
             for name in running[network.shared.vni]:
-                self.world.start(host.start(network, name))
-        self.world.run(lambda: None)
+                self.runtime.start(host.start(network, name))
+        self.runtime.run(lambda: None)
         assert {network.shared.vni: network.running() for network in host.networks} == running
 
     def lose_files(self) -> None:
-        self.world.random.choice(self.hosts).lose_files()
+        self.runtime.random.choice(self.hosts).lose_files()
 
     def remove_networks(self, host: Host) -> None:
         for network in host.networks:
-            self.world.start(host.remove(network))
-        self.world.run(lambda: None)
+            self.runtime.start(host.remove(network))
+        self.runtime.run(lambda: None)
 
     def start_containers(self, name: str) -> None:
         """One on each host in each network."""
         for host in self.hosts:
             for network in host.networks:
-                self.world.start(host.start(network, name))
-        self.world.run(lambda: None)
+                self.runtime.start(host.start(network, name))
+        self.runtime.run(lambda: None)
 
     def stop_containers(self, host: Host) -> None:
         for network in host.networks:
             for name in network.running():
-                self.world.start(host.stop(network, name))
-        self.world.run(lambda: None)
+                self.runtime.start(host.stop(network, name))
+        self.runtime.run(lambda: None)
 
     def settle(self, check: Callable[[], None]) -> None:
         """Nothing fails any more, and every host compares until nothing changes."""
-        self.world.faults = 0.0
-        self.world.run(check)
+        self.runtime.faults = 0.0
+        self.runtime.run(check)
         for host in self.hosts * 2:
             host.keeper.time_passes()
         for _ in range(ROUNDS_MAX):
-            before = self.world.index, [list(host.networks) for host in self.hosts]
+            before = self.runtime.index, [list(host.networks) for host in self.hosts]
             for host in self.hosts:
-                self.world.start(host.compare())
-            self.world.run(check)
-            if before == (self.world.index, [list(host.networks) for host in self.hosts]):
+                self.runtime.start(host.compare())
+            self.runtime.run(check)
+            if before == (self.runtime.index, [list(host.networks) for host in self.hosts]):
                 return
         raise AssertionError(f"no peace after {ROUNDS_MAX} rounds")
 
     def check_harmony(self) -> None:
-        view = self.world.view()
+        view = self.runtime.view()
         stored = {(network.vni, network.name) for network in view.all.networks}
         names = [name for _, name in stored]
         assert "" not in names
@@ -154,7 +154,7 @@ def test_hosts_agree_in_the_end(block: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(block * SEEDS // 5, (block + 1) * SEEDS // 5):
         run = Run(seed)
-        run.world.faults = run.world.random.choice([0.0, 0.02, 0.2])
+        run.runtime.faults = run.runtime.random.choice([0.0, 0.02, 0.2])
         try:
             run.live(ACTIONS)
             run.settle(run.check_addresses)
@@ -162,7 +162,7 @@ def test_hosts_agree_in_the_end(block: int) -> None:
         except BaseException:
             print(f"seed {seed}")
             raise
-        seen += run.world.seen
+        seen += run.runtime.seen
     assert {"stays", "removing", "conflict"} <= set(seen), seen
     assert not {"cannot be shared", "same address"} & set(seen), seen
 
@@ -178,8 +178,8 @@ def test_running_containers_keep_what_they_have(disaster: Callable[[Run], None])
         run = Run(seed)
         try:
             run.live(ACTIONS // 4)
-            run.backup = dict(run.world.entries)
-            run.live(run.world.random.randrange(ACTIONS // 4))
+            run.backup = dict(run.runtime.entries)
+            run.live(run.runtime.random.randrange(ACTIONS // 4))
             run.settle(run.check_addresses)
             run.start_containers("old")
             disaster(run)
@@ -190,33 +190,33 @@ def test_running_containers_keep_what_they_have(disaster: Callable[[Run], None])
                 run.stop_containers(host)
             run.settle(run.check_addresses)
             run.check_harmony()
-            assert not run.world.seen["same address"]
+            assert not run.runtime.seen["same address"]
         except BaseException:
             print(f"seed {seed}")
             raise
 
 
 def test_a_network_that_is_being_made_is_left_alone() -> None:
-    world = World(1)
-    host = Host(world, "docker1")
+    runtime = Runtime(1)
+    host = Host(runtime, "docker1")
 
     async def create() -> None:
         network = await host.keeper.add_network(1)
         await host.keeper.compare()
-        assert network.vni in world.view().networks
+        assert network.vni in runtime.view().networks
         host.kill_helper()  # now nobody makes it any more
         await host.keeper.compare()
-        assert network.vni not in world.view().networks
+        assert network.vni not in runtime.view().networks
 
-    world.start(create())
-    world.run(lambda: None)
-    assert not world.seen["RetryError"]
+    runtime.start(create())
+    runtime.run(lambda: None)
+    assert not runtime.seen["RetryError"]
 
 
 def test_an_address_that_is_asked_for_again_is_new() -> None:
     """A container with an address of its own restarts: it is not connected yet when the time passes."""
-    world = World(1)
-    host = Host(world, "docker1")
+    runtime = Runtime(1)
+    host = Host(runtime, "docker1")
 
     async def restart() -> None:
         await host.create("prod", "")
@@ -227,8 +227,8 @@ def test_an_address_that_is_asked_for_again_is_new() -> None:
         assert await host.keeper.add_endpoint(network.shared.vni, address) == address
         host.keeper.time_passes()
         await host.keeper.compare()
-        assert address in world.view().endpoints[network.shared.vni].by_address
+        assert address in runtime.view().endpoints[network.shared.vni].by_address
 
-    world.start(restart())
-    world.run(lambda: None)
-    assert not world.seen["RetryError"]
+    runtime.start(restart())
+    runtime.run(lambda: None)
+    assert not runtime.seen["RetryError"]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 
 import pytest
-import raft_cluster
+
+from tests.sim import raft_cluster
 
 SEEDS = int(os.environ.get("SEEDS", "50"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
@@ -37,7 +38,7 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
     operations: dict[str, int] = {}
     for seed in range(25):
         cluster = raft_cluster.run_seed(seed)
-        for book, total in ((cluster.judge.faults, faults), (cluster.judge.operations, operations)):
+        for book, total in ((cluster.checker.faults, faults), (cluster.checker.operations, operations)):
             for what, count in book.items():
                 total[what] = total.get(what, 0) + count
     for fault in ("lost message", "late message", "duplicated message", "crash", "pause", "partition", "one-way"):

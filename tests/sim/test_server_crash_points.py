@@ -1,7 +1,7 @@
 """A server dies right before and right after each operation on its disk, with nothing else going wrong.
 
 The process alone, or the machine with what was not synced. It must start again, and the cluster agree on all that was
-acknowledged; the judge of the simulator looks on.
+acknowledged; the checker of the simulator looks on.
 """
 
 from __future__ import annotations
@@ -9,9 +9,10 @@ from __future__ import annotations
 import os
 
 import pytest
-from sim_cluster import Cluster
-from sim_setting import FAULTS, HEARSAY, MEMBERS
-from world import IO, SimFiles, Violation
+
+from tests.sim.runtime import IO, SimFiles, Violation
+from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS
 
 SEED = 10
 SECONDS = 3.5
@@ -33,7 +34,7 @@ def run(at: int, after: bool, power: bool, gossip: str = HEARSAY) -> tuple[Clust
     if at:
         victim.die_at_operation = (at, after)
     seen: list[int] = []
-    cluster.world.push(SECONDS, IO, lambda: seen.append(victim.files.operations))
+    cluster.runtime.push(SECONDS, IO, lambda: seen.append(victim.files.operations))
     try:
         cluster.run()
     except AssertionError as error:

@@ -5,15 +5,15 @@ from __future__ import annotations
 from functools import partial
 
 import pytest
-from sim_agreement import check_agreement
-from sim_cluster import Cluster
-from sim_node import Node
-from sim_setting import FAULTS, MEMBERS
-from sim_surroundings import surroundings
-from world import IO
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID
+from tests.sim.runtime import IO
+from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.convergence import check_agreement
+from tests.sim.servers.fakes import surroundings
+from tests.sim.servers.fault_model import FAULTS, MEMBERS
+from tests.sim.servers.node import Node
 
 SEED = 2
 FIVE_SERVERS_SEED = 0
@@ -39,11 +39,11 @@ class Calm(Cluster):
         return {} if agent is None else {member.name: member.status for member in agent.lan.members()}
 
     def wait(self, seconds: float) -> None:
-        self.world.run(self.world.now + seconds)
+        self.runtime.run(self.runtime.now + seconds)
 
     def begin(self) -> None:
         for each in self.nodes.values():
-            self.world.push(0.0, IO, each.start)
+            self.runtime.push(0.0, IO, each.start)
         self.wait(10.0)
         check_agreement(self)
 
@@ -87,9 +87,9 @@ def test_the_leader_of_two_may_die_as_soon_as_there_is_a_third() -> None:
     assert len(first) == 2
     with surroundings(cluster):
         for each in first:
-            cluster.world.push(0.0, IO, each.start)
+            cluster.runtime.push(0.0, IO, each.start)
         cluster.wait(20.0)
-        cluster.world.push(0.0, IO, third.start)
+        cluster.runtime.push(0.0, IO, third.start)
         while len(cluster.seen_by(first[0].name)) < 3:
             cluster.wait(0.1)
         cluster.wait(1.0)
@@ -125,7 +125,7 @@ def test_who_is_wrongly_told_to_leave_stays() -> None:
     with surroundings(cluster):
         cluster.begin()
         target = follower(cluster)
-        cluster.world.push(0.0, IO, partial(cluster.gossip.drop, cluster.leader(), target, True))  # type: ignore[arg-type]
+        cluster.runtime.push(0.0, IO, partial(cluster.gossip.drop, cluster.leader(), target, True))  # type: ignore[arg-type]
         cluster.wait(20.0)
         check_agreement(cluster)
 

@@ -11,13 +11,14 @@ import random
 from collections import Counter
 
 import pytest
-import seed_of_commit
-import server_cluster
-import sim_cluster
-from server_cluster import run_seed
-from sim_cluster import Cluster
-from sim_setting import FAULTS, HEARSAY
-from world import Violation
+
+from tests.sim import server_cluster
+from tests.sim.runtime import Violation
+from tests.sim.server_cluster import run_seed
+from tests.sim.servers import cluster as sim_cluster
+from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.fault_model import FAULTS, HEARSAY
+from tests.support import seed_of_commit
 
 SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
@@ -66,7 +67,7 @@ def test_the_same_seed_tells_the_same_story() -> None:
 
 def test_without_faults_nothing_is_refused() -> None:
     cluster = run_seed(1, 6.0, frozenset(FAULTS))
-    counts = cluster.judge.counts
+    counts = cluster.checker.counts
     assert counts["writes"] > 5
     assert not [what for what in counts if "refused" in what or "unknown" in what or what.startswith("nemesis")]
 
@@ -81,7 +82,7 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
         "snapshots installed", "writes", "leader reads", "consistent reads", "locks taken", "sessions ended",
     ), 3))  # fmt: skip
     for seed in range(200, 264):
-        missing -= Counter(run_seed(seed).judge.counts)
+        missing -= Counter(run_seed(seed).checker.counts)
         if not missing:
             return
     pytest.fail(f"too rare: {missing}")
@@ -90,7 +91,7 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
 @pytest.mark.slow
 def test_a_failure_names_the_command_that_repeats_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sim_cluster, "check_agreement", lambda cluster: _fail())
-    with pytest.raises(Violation, match=r"replay with: python tests/sim/server_cluster.py 5 "):
+    with pytest.raises(Violation, match=r"replay with: python -m tests.sim.server_cluster 5 "):
         run_seed(5, 3.0, gossip=HEARSAY)
     assert "--without" in server_cluster.shrink(5, 3.0, HEARSAY)
 

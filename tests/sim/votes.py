@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from world import Violation
-
 from pyconsul.raft.messages import AnyMessage, VoteReply, VoteRequest
+from tests.sim.runtime import Violation
 
 
 class Votes:

@@ -6,19 +6,15 @@ or without playwright these tests are skipped and say so.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-from browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
-from seeding import seed_docker, seed_examples
-from site_under_test import WAIT_MS, Site
-
 from pyconsul.testing.processes import Cluster
+from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
+from tests.ui.seeding import seed_docker, seed_examples
+from tests.ui.site_under_test import WAIT_MS, Site
 
 
 @pytest.fixture(scope="module")

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from accessibility import violations
-from browser_settings import DESKTOP, PHONE
-from site_under_test import Site
 
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, request, wait_for
+from tests.ui.accessibility import violations
+from tests.ui.browser_settings import DESKTOP, PHONE
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 SOURCES = ROOT / "ui"
 DIST = ROOT / "pyconsul" / "api" / "ui" / "dist"
 COMPRESSED = {".gz", ".br"}

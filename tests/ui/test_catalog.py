@@ -6,11 +6,11 @@ import json
 from typing import Any
 
 import pytest
-from browser_settings import DESKTOP
-from seeding import call, register_service
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.seeding import call, register_service
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from browser_settings import DESKTOP
-from seeding import DN, put, seed_docker, session
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster, wait_for
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.seeding import DN, put, seed_docker, session
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from accessibility import violations
-from browser_settings import DESKTOP
-from seeding import get, put
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster, wait_for
+from tests.ui.accessibility import violations
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.seeding import get, put
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from accessibility import violations
-from browser_settings import DESKTOP, PHONE
-from seeding import DN, LOCK_FLAGS, call_or_none, get, put, put_many
-from site_under_test import Site
 
 from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.ui.accessibility import violations
+from tests.ui.browser_settings import DESKTOP, PHONE
+from tests.ui.seeding import DN, LOCK_FLAGS, call_or_none, get, put, put_many
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

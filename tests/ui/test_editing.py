@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from seeding import LOCK_FLAGS, call, get, put, session
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.seeding import LOCK_FLAGS, call, get, put, session
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from seeding import call, get, put, put_many, session
-from site_under_test import Site
 
 import pyconsul
 from pyconsul.testing.processes import Cluster
+from tests.ui.seeding import call, get, put, put_many, session
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from accessibility import violations
-from seeding import call, get, put, put_many
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.accessibility import violations
+from tests.ui.seeding import call, get, put, put_many
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

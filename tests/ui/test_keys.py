@@ -9,11 +9,11 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from browser_settings import DESKTOP
-from seeding import DN, EXAMPLES, LOCK_FLAGS, NETWORK, call, get, put, put_many, session
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.seeding import DN, EXAMPLES, LOCK_FLAGS, NETWORK, call, get, put, put_many, session
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

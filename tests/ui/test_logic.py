@@ -8,16 +8,17 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
-from seeding import DOCKER_KEYS, LOCK_FLAGS, NETWORK
+
+from tests.support.paths import ROOT
+from tests.ui.seeding import DOCKER_KEYS, LOCK_FLAGS, NETWORK
 
 pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
 pytestmark = pytest.mark.slow
 
-SOURCES = Path(__file__).parents[2] / "ui"
+SOURCES = ROOT / "ui"
 MODULES = ("paths", "bytes", "json", "diff", "filter", "format", "kv", "docker", "api", "rules")
 
 

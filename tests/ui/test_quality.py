@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from accessibility import OF_COLOURS, RULES, violations
-from browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
-from seeding import ENGINES, NETWORK, put_many
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.accessibility import OF_COLOURS, RULES, violations
+from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
+from tests.ui.seeding import ENGINES, NETWORK, put_many
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

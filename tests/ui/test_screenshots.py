@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from browser_settings import DESKTOP
-from seeding import DN, LOCK_FLAGS, call, put, register_engine, seed_docker, seed_examples
-from site_under_test import Site
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.seeding import DN, LOCK_FLAGS, call, put, register_engine, seed_docker, seed_examples
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from browser_settings import DESKTOP
-from seeding import DN, ENGINES, NETWORK, call, get, put, register_engine
-from site_under_test import Site
 
 from pyconsul.testing.processes import AddressBlock, AgentProcess, Cluster, closing_agents
 from pyconsul.version import VERSION
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.seeding import DN, ENGINES, NETWORK, call, get, put, register_engine
+from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 BEFORE_GIVEN_UP_MS = 10_000

@@ -4,9 +4,9 @@ import configparser
 import re
 from importlib import import_module
 from operator import attrgetter
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 PAGE = (ROOT / "docs" / "design" / "architecture.md").read_text()
 
 

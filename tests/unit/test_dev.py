@@ -11,7 +11,9 @@ from types import ModuleType
 
 import pytest
 
-SOURCE = Path(__file__).parents[2] / "dev.py"
+from tests.support.paths import ROOT
+
+SOURCE = ROOT / "dev.py"
 
 
 @pytest.fixture

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 SECTION = (ROOT / "docs" / "guarantees.md").read_text().partition("## What expires\n")[2].partition("\n## ")[0]
 ROWS = [line.strip("|").split("|") for line in SECTION.splitlines() if line.startswith("|")][2:]
 NAMED = re.compile(r"`([\w/]+\.py)::(\w+)`")

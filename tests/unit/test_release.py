@@ -12,9 +12,11 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 COPIED = (
     "dev.py", ".gitignore", "packaging/release.py", "pyconsul/formats.py", "pyconsul/version.py",
+    "tests/__init__.py", "tests/releases/__init__.py",
     "tests/releases/logs.py", "tests/releases/offers.py", "tests/releases/python_types.py",
 )  # fmt: skip
 CHANGELOG = """\

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 POLICY = runpy.run_path(str(ROOT / ".ci/retry.py"))
 HEAD = """
 import os

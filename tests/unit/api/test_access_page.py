@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 from pyconsul.acl.rules import parse_rules
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.support.paths import ROOT
 
-PAGE = (Path(__file__).parents[3] / "docs" / "reference" / "access-control.md").read_text()
+PAGE = (ROOT / "docs" / "reference" / "access-control.md").read_text()
 SECRET = "11111111-2222-3333-4444-555555555555"
 HOST = "docker/nodes/192.168.10.80:2375"
 

@@ -6,10 +6,10 @@ from base64 import b64encode
 from typing import Any
 
 import pytest
-from test_rights import guarded_site
 
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
+from tests.unit.api.test_permissions import guarded_site
 
 
 def value(text: str, flags: int = 0) -> dict[str, Any]:

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import re
-from pathlib import Path
 
 import pytest
 
 from pyconsul.api.routes import ROUTES
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.support.paths import ROOT
 
 SECRET = "11111111-2222-3333-4444-555555555555"
 """Of the token that the examples are tried with. It may do everything."""
 
-REFERENCE = (Path(__file__).parents[3] / "docs" / "reference" / "http-api.md").read_text()
+REFERENCE = (ROOT / "docs" / "reference" / "http-api.md").read_text()
 BLOCKS = re.findall(r"^```http( not run)?\n(.*?)^```$", REFERENCE, re.M | re.S)
 
 
@@ -67,7 +67,7 @@ async def test_examples_are_true() -> None:
 
 
 def test_titles_that_the_code_cites_are_there() -> None:
-    package = Path(__file__).parents[3] / "pyconsul"
+    package = ROOT / "pyconsul"
     titles = set(re.findall(r"^#+ (.+)$", REFERENCE, re.M))
     cited = {
         title

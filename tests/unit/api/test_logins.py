@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import ssl
-import threading
 import time
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+import jwt
 import msgspec
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import rsa
 
 from pyconsul.server.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import AclSet
@@ -22,32 +19,9 @@ from pyconsul.system.pem import use_pem
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
 from pyconsul_cli.certificates import create_authority, create_certificate
-
-jwt = pytest.importorskip("jwt", reason="install the project again: it needs PyJWT")
+from tests.support.identity_provider import Issuer, Provider
 
 SECRET = "11111111-2222-3333-4444-555555555555"
-
-
-class Issuer:
-    """Signs tokens as a CI server or an identity provider does."""
-
-    def __init__(self) -> None:
-        self._key = rsa.generate_private_key(65537, 2048)
-        public = self._key.public_key()
-        self.public = public.public_bytes(
-            serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
-        ).decode()
-        self.jwk = {**json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(public)), "kid": "1", "use": "sig"}
-        self.certificate = new_root("issuer.consul", new_key("ec", 256), time.time(), 3600).certificate
-
-    def token(self, name: str | None = "1", **claims: Any) -> str:
-        """``name``: of the key."""
-        now = int(time.time())
-        usual = {"iss": "ci", "aud": "consul", "iat": now, "exp": now + 600, "team": "red", "groups": ["dev", "ops"]}
-        signed: str = jwt.encode(
-            {**usual, **claims}, self._key, algorithm="RS256", headers={"kid": name} if name else {}
-        )
-        return signed
 
 
 @pytest.fixture(scope="module")
@@ -205,57 +179,6 @@ async def test_methods_that_cannot_work(issuer: Issuer) -> None:
     ):
         refused = await site.ask("PUT", "/v1/acl/auth-method", {"Name": "n", **method}, 500, token=SECRET)
         assert refused.startswith(f"Invalid Auth Method: {error}")
-
-
-class Provider:
-    """Serves the issuer's keys, OpenID's description of them, and Kubernetes' reviews of tokens."""
-
-    def __init__(self, issuer: Issuer, tls: ssl.SSLContext | None = None) -> None:
-        provider = self
-        self.reviewed: list[Any] = []
-        self.keys = [issuer.jwk]
-        self.annotations: dict[str, str] = {}
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_GET(self) -> None:
-                if self.path.startswith("/moved"):
-                    self.send_response(302)
-                    self.send_header("Location", self.path.partition("?")[2] or "/keys")
-                    self.end_headers()
-                elif self.path == "/page":
-                    self.reply("Please log in")
-                elif "serviceaccounts" in self.path:
-                    self.reply({"metadata": {"annotations": provider.annotations}})
-                else:
-                    keys = {"keys": provider.keys}
-                    self.reply({"jwks_uri": f"{provider.url}/keys"} if "openid" in self.path else keys)
-
-            def do_POST(self) -> None:
-                asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-                provider.reviewed.append((self.path, self.headers["Authorization"]))
-                known = asked["spec"]["token"] == "pod"
-                user = {"username": "system:serviceaccount:shop:web", "uid": "1"}
-                self.reply({"status": {"authenticated": known, "user": user if known else {}}})
-
-            def reply(self, value: object) -> None:
-                body = json.dumps(value).encode()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-            def log_request(self, code: int | str = "-", size: int | str = "-") -> None:
-                """Nobody reads it."""
-
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        if tls is not None:
-            self._server.socket = tls.wrap_socket(self._server.socket, server_side=True)
-        self.url = f"http://127.0.0.1:{self._server.server_port}"
-        threading.Thread(target=self._server.serve_forever, daemon=True).start()
-
-    def close(self) -> None:
-        self._server.shutdown()
-        self._server.server_close()
 
 
 @pytest.fixture(scope="module")

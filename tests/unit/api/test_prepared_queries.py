@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from test_rights import guarded_site
-
 from pyconsul.api.call import Call, Terms
 from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.server.others import FoundElsewhere
 from pyconsul.testing.local_api import LocalApi
+from tests.unit.api.test_permissions import guarded_site
 
 ADMIN = "managing"
 

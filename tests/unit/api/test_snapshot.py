@@ -6,7 +6,6 @@ import gzip
 import io
 import tempfile
 import threading
-from pathlib import Path
 from typing import Any
 
 import msgpack
@@ -18,8 +17,9 @@ from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.system.descriptors import memory_file
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.support.paths import ROOT
 
-ARCHIVES = Path(__file__).parents[1] / "archive" / "data"
+ARCHIVES = ROOT / "tests/unit/state/archive/data"
 
 
 async def saved(api: LocalApi) -> bytes:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from test_rights import guarded_site
-
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
+from tests.unit.api.test_permissions import guarded_site
 
 TOPOLOGY = "/v1/internal/ui/service-topology"
 

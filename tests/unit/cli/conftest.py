@@ -1,26 +1,21 @@
-"""Fixtures for command lines run in this process; lets the tests here import their helper."""
+"""Fixtures for command lines run in this process."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import pty
-import sys
 import tempfile
 import termios
 import threading
 import tty
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
 import pytest
 
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
-
-sys.path.insert(0, str(Path(__file__).parent))
-
-from canned_agent import AtTerminal, CannedAgent, Run
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 
 @pytest.fixture

@@ -8,11 +8,11 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
 
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
+from tests.unit.cli.canned_agent import Run
 
 
 @pytest.fixture

@@ -9,13 +9,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from canned_agent import AtTerminal, CannedAgent, Run
 
 from pyconsul.agent.main import WHERE_DATA_GOES
 from pyconsul.agent.main import run as run_agent
 from pyconsul_cli.hints import LEFT_OUT, NO_SERVER, NO_TOKEN
 from pyconsul_cli.registry import COMMANDS
 from pyconsul_cli.terminal import fit
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 DENIES = {"X-Consul-Default-Acl-Policy": "deny"}
 

@@ -13,7 +13,6 @@ from types import SimpleNamespace
 from typing import ClassVar
 
 import pytest
-from canned_agent import Run
 
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.memory_server import server
@@ -22,8 +21,10 @@ from pyconsul_cli.backups.plan import is_old, name_at, taken_at, too_many, wait_
 from pyconsul_cli.certificates import create_authority, create_certificate
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.progress import Progress
+from tests.support.paths import ROOT
+from tests.unit.cli.canned_agent import Run
 
-ARCHIVES = Path(__file__).parents[1] / "archive" / "data"
+ARCHIVES = ROOT / "tests/unit/state/archive/data"
 DAY = 86_400.0
 
 

@@ -12,11 +12,11 @@ import threading
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
 
 from pyconsul_cli.command import Context, Io
 from pyconsul_cli.commands import cluster
 from pyconsul_cli.main import main
+from tests.unit.cli.canned_agent import Run
 
 STAND_IN = """
 import http.server, json, sys

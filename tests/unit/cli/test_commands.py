@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
-from canned_agent import CannedAgent, Run
 
 from pyconsul_cli.commands import debug
+from tests.unit.cli.canned_agent import CannedAgent, Run
 
 
 def member(name: str, address: str, tags: Mapping[str, str], status: int = 1) -> dict[str, object]:

@@ -6,11 +6,11 @@ import re
 import shlex
 
 import pytest
-from canned_agent import Run
 
 from pyconsul_cli.main import UNKNOWN_COMMAND, split_command
 from pyconsul_cli.registry import COMMANDS, GROUPS, load
 from pyconsul_cli.suggest import suggestion
+from tests.unit.cli.canned_agent import Run
 
 CONSULS_COMMANDS = """
     acl agent catalog config connect debug event exec force-leave info intention join keygen keyring kv leave lock

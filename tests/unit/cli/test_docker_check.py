@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from canned_agent import CannedAgent, Run
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
+from tests.unit.cli.canned_agent import CannedAgent, Run
 
 NETWORKS = "docker/network/v1.0/"
 HALF_REMOVED = {"name": "old", "inDelete": True}

@@ -9,11 +9,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
 
 from pyconsul_cli.commands import docker_network_install
 from pyconsul_cli.docker_network import installation
 from pyconsul_cli.docker_network.installation import changes_to_install
+from tests.unit.cli.canned_agent import Run
 
 UNIT = "etc/systemd/system/pyconsul-docker-network.service"
 DAEMON = "etc/docker/daemon.json"

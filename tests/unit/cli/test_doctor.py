@@ -6,9 +6,9 @@ import datetime
 from typing import Any
 
 import pytest
-from canned_agent import CannedAgent, Run
 
 from pyconsul_cli.checkup import EVERYTHING, Seen, find, secured
+from tests.unit.cli.canned_agent import CannedAgent, Run
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 NEVER = "0001-01-01T00:00:00Z"

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from canned_agent import CannedAgent, Run
 
 from pyconsul.version import BUILD_TAG
 from pyconsul_cli.command import Context
 from pyconsul_cli.migration import hand_over
+from tests.unit.cli.canned_agent import CannedAgent, Run
 
 CONSUL = "1.16.1:98e0a3e5"
 

@@ -6,10 +6,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from canned_agent import AtTerminal, CannedAgent, Run
 
 from pyconsul.state.history_pages import VALUE_MAX
 from pyconsul.testing.local_thread import running_local_server
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 
 @pytest.fixture

@@ -15,8 +15,6 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_thread import running_local_server
 
-LOCAL_PATHS = os.pathsep.join(path for path in sys.path if path)
-
 
 @pytest.fixture(scope="module")
 def address() -> Iterator[str]:
@@ -33,7 +31,7 @@ def start(address: str) -> Iterator[Start]:
     running: list[subprocess.Popen[str]] = []
 
     def launch(*words: str, before: str = "") -> subprocess.Popen[str]:
-        environ = {**os.environ, "PYTHONPATH": LOCAL_PATHS, "CONSUL_HTTP_ADDR": address, "SHELL": "/bin/sh"}
+        environ = {**os.environ, "CONSUL_HTTP_ADDR": address, "SHELL": "/bin/sh"}
         process = subprocess.Popen(
             ["sh", "-c", f'{before} exec "$0" "$@"', sys.executable, "-m", "pyconsul_cli", "lock", *words],
             stdout=subprocess.PIPE,

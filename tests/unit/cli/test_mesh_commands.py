@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
 
 from pyconsul.testing.local_thread import running_local_server
+from tests.unit.cli.canned_agent import Run
 
 DUPLICATE = 'Unexpected response code: 500 (Sources[1] defines "web" more than once)'
 

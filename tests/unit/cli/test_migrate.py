@@ -8,12 +8,10 @@ import io
 import re
 import threading
 from collections.abc import Iterator
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from canned_agent import Run
 from hypothesis import given
 from hypothesis import strategies as some
 
@@ -39,8 +37,8 @@ from pyconsul_cli.migration.compare import (
 from pyconsul_cli.migration.copying import Copying
 from pyconsul_cli.migration.side import Content, Side, mark_value
 from pyconsul_cli.progress import Progress
-
-ROOT = Path(__file__).parents[3]
+from tests.support.paths import ROOT
+from tests.unit.cli.canned_agent import Run
 
 KEYS = some.sampled_from(["a", "a/b", "b", "c/", "ü"])
 VALUES = some.sampled_from([b"", b"1", b"2", b"x" * BATCH_BYTES_MAX, b"y" * (BATCH_BYTES_MAX // 3)])

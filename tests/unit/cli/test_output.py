@@ -7,12 +7,12 @@ import re
 import socket
 
 import pytest
-from canned_agent import CannedAgent
 
 from pyconsul_cli.command import Io
 from pyconsul_cli.commands.kv_transfer import clean_path
 from pyconsul_cli.main import main
 from pyconsul_cli.output import columns, log_line, tabs, to_json
+from tests.unit.cli.canned_agent import CannedAgent
 
 
 def test_columns_are_padded_but_for_the_last() -> None:

@@ -7,11 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
 
 from pyconsul_cli import completion
-
-ROOT = Path(__file__).parents[3]
+from tests.support.paths import ROOT
+from tests.unit.cli.canned_agent import Run
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
@@ -50,11 +49,12 @@ def test_bash_completes_commands_and_flags(tmp_path: Path) -> None:
 
 def test_starting_imports_nothing_heavy() -> None:
     program = (
-        "import sys; sys.path[:0] = sys.argv[1:]; from pyconsul_cli.main import main; "
+        "import sys; from pyconsul_cli.main import main; "
         "main(['members'], environ={'CONSUL_HTTP_ADDR': '127.0.0.1:1'}); print(*sys.modules, sep='\\n')"
     )
+    sources = {"PYTHONPATH": f"{ROOT / 'cli'}:{ROOT}"}
     done = subprocess.run(
-        [sys.executable, "-S", "-c", program, str(ROOT / "cli"), str(ROOT)], capture_output=True, text=True, check=True
+        [sys.executable, "-S", "-c", program], env=sources, capture_output=True, text=True, check=True
     )
     heavy = {"asyncio", "aiohttp", "uvloop", "msgspec", "dataclasses", "typing", "http.client", "ssl", "re", "json"}
     assert heavy & set(done.stdout.split()) == set()

@@ -7,12 +7,12 @@ import ssl
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
 
 from pyconsul.config.build import load
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul_cli.commands.secure import lost_hosts
 from pyconsul_cli.secured import Datacenter, SecuredFolder
+from tests.unit.cli.canned_agent import Run
 
 THREE = ("-host", "docker1=192.0.2.1", "-host", "docker2=192.0.2.2", "-host", "docker3=192.0.2.3")
 PUBLIC = {"ca.pem", "pyconsul.sh", "secured.conf"}

@@ -11,8 +11,9 @@ import pytest
 
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul_cli.main import main
+from tests.support.paths import ROOT
 
-FULL = Path(__file__).parents[1] / "archive" / "data" / "full.snap"
+FULL = ROOT / "tests/unit/state/archive/data" / "full.snap"
 
 SHOWN = """\
  ID           2-30-1795429324374

@@ -10,12 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from canned_agent import CannedAgent, Run
 
 from pyconsul_cli import handlers
 from pyconsul_cli.commands import watch
-
-LOCAL_PATHS = os.pathsep.join(path for path in sys.path if path)
+from tests.unit.cli.canned_agent import CannedAgent, Run
 
 
 @pytest.mark.parametrize(
@@ -51,7 +49,7 @@ def test_a_folder_that_is_missing(run: Run) -> None:
 
 
 def shell(agent: CannedAgent, script: str) -> tuple[int, bytes, bytes]:
-    environ = {**os.environ, **agent.environ, "PYTHONPATH": LOCAL_PATHS}
+    environ = {**os.environ, **agent.environ}
     environ["PYCONSUL"] = f"{sys.executable} -m pyconsul_cli"
     done = subprocess.run(["/bin/sh", "-c", script], env=environ, capture_output=True, timeout=60, check=False)
     return done.returncode, done.stdout, done.stderr
@@ -65,7 +63,7 @@ def test_a_watch_that_is_stopped_stops_its_handler(agent: CannedAgent, tmp_path:
     agent.says("GET /v1/status/leader", "127.0.0.1:8300")
     agent.says("GET /v1/kv/a", [{"Key": "a", "Value": ""}])
     command = [sys.executable, "-m", "pyconsul_cli", "watch", "-type=key", "-key=a", run_handler.format(handler)]
-    environ = {**os.environ, **agent.environ, "PYTHONPATH": LOCAL_PATHS}
+    environ = {**os.environ, **agent.environ}
     with subprocess.Popen(command, env=environ, stdout=subprocess.PIPE) as watching:
         assert watching.stdout is not None
         assert watching.stdout.readline() == b"ready\n"

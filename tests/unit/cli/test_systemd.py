@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from canned_agent import Run
+
+from tests.unit.cli.canned_agent import Run
 
 
 def test_the_unit_starts_this_installation(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,10 +23,9 @@ from pyconsul.errors import ConfigError
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.storage.text_file import TextFile
 from pyconsul_cli.certificates import create_authority
+from tests.support.paths import ROOT
 
-RECORDINGS: list[dict[str, Any]] = json.loads(
-    (Path(__file__).parents[3] / "compat" / "cli" / "cli.json").read_text(encoding="utf-8")
-)
+RECORDINGS: list[dict[str, Any]] = json.loads((ROOT / "compat" / "cli" / "cli.json").read_text(encoding="utf-8"))
 AGENT_ERRORS = [case for case in RECORDINGS if case["group"] == "agent" and case["stderr"].strip()]
 BANNERS = [case for case in RECORDINGS if case["group"] == "agent" and case["stdout"].startswith("==> Starting")]
 VALIDATE = [case for case in RECORDINGS if case["group"] == "validate"]

@@ -6,12 +6,12 @@ import json
 from itertools import chain, combinations, product
 
 import pytest
-from engines import ROOT, Engines, Steps, run
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.docker.look import Look
 from pyconsul.docker.rules import find_damages
+from tests.unit.docker.engines import ROOT, Engines, Steps, run
 
 A, B = "10.0.0.0/24", "10.0.1.0/24"
 

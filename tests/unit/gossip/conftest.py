@@ -1,14 +1,8 @@
 from __future__ import annotations
 
-import pathlib
-import sys
-
 import pytest
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent))
-sys.path.insert(0, str(pathlib.Path(__file__).parents[2] / "check"))
-
-from gossip_bench import Bench
+from tests.unit.gossip.harness import Bench
 
 
 @pytest.fixture

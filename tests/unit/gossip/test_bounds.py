@@ -7,13 +7,13 @@ import tracemalloc
 from collections.abc import Callable
 
 import pytest
-from gossip_bench import Bench, address_of
 
 from pyconsul.errors import DecodeError, OverBudgetError
 from pyconsul.gossip import serf, user_events
 from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.messages import Alive, Dead, IndirectPing, SimpleMessage, User
 from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent, Query, QueryResponse, UserEvent
+from tests.unit.gossip.harness import Bench, address_of
 
 MEGABYTE = 1024 * 1024
 FLOOD = 2500

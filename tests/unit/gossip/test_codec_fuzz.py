@@ -10,7 +10,6 @@ import tracemalloc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from steps import steps_of
 
 from pyconsul.errors import DecodeError
 from pyconsul.gossip import packet as p
@@ -20,6 +19,7 @@ from pyconsul.gossip.lzw import CLEAR, compress, decompress
 from pyconsul.gossip.messages import COMPRESS, Alive, Ping, User
 from pyconsul.gossip.serf_messages import decode_serf, decode_tags, encode_tags
 from pyconsul.gossip.stream_codec import COMPRESSED_MAX, StreamDecoder, StreamError, encode_stream, encode_user_stream
+from tests.support.steps import steps_of
 
 FILE = pathlib.Path(__file__).parents[2] / "data" / "gossip-vectors.json"
 CAPTURED = [bytes.fromhex(vector["hex"]) for vector in json.loads(FILE.read_text()) if len(vector["hex"]) < 3000]

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from gossip_bench import Bench, address_of
-from steps import steps_of
 
 from pyconsul.errors import PeerError
 from pyconsul.gossip import merger, swim
@@ -12,6 +10,8 @@ from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.members import Members
 from pyconsul.gossip.messages import STATE_ALIVE, NodeState, PushPull
 from pyconsul.gossip.serf_messages import SerfState, encode_tags
+from tests.support.steps import steps_of
+from tests.unit.gossip.harness import Bench, address_of
 
 STEPS_AT_ONCE = 70_000
 """Ten milliseconds."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from gossip_bench import Bench, address_of
 
 from pyconsul.gossip.coordinate import Coordinate
 from pyconsul.gossip.messages import (
@@ -17,6 +16,7 @@ from pyconsul.gossip.messages import (
     User,
 )
 from pyconsul.gossip.timings import Timings
+from tests.unit.gossip.harness import Bench, address_of
 
 QUIET = Timings(push_pull_interval=0, gossip_interval=0)
 

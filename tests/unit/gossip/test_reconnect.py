@@ -7,8 +7,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from gossip_bench import Bench, address_of
-from memory_files import MemoryFiles
 
 from pyconsul.gossip.context import Context, Record
 from pyconsul.gossip.known_members import Recorder, Restored, parse_endpoint, replay
@@ -18,6 +16,8 @@ from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
 from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent
 from pyconsul.gossip.timings import LAN
 from pyconsul.system.clock import seeded_random
+from tests.support.memory_files import MemoryFiles
+from tests.unit.gossip.harness import Bench, address_of
 
 ROUNDS = 20
 """So many times somebody is tried, or not, by chance."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from gossip_bench import Bench, address_of
 
 from pyconsul.errors import CallerError, ConfigError, OverBudgetError
 from pyconsul.gossip.context import KeyringChanged, QueryAnswer, QueryDone
@@ -29,6 +28,7 @@ from pyconsul.gossip.serf_messages import (
     decode_serf,
     decode_state,
 )
+from tests.unit.gossip.harness import Bench, address_of
 
 # --- intents ----------------------------------------------------------------------------------------------------------
 

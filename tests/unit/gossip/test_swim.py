@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from gossip_bench import Bench, address_of
 
 from pyconsul.errors import PeerError
 from pyconsul.gossip.member import VERSIONS
@@ -21,6 +20,7 @@ from pyconsul.gossip.messages import (
     Suspect,
 )
 from pyconsul.gossip.swim import push_pull_interval
+from tests.unit.gossip.harness import Bench, address_of
 
 
 def alive(number: int, incarnation: int = 1, meta: bytes = b"\xff\x80", **changes: Any) -> Alive:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from raft_wiring import Bench, entry, log_of, members
 
 from pyconsul.errors import (
     CallerError,
@@ -39,6 +38,7 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
+from tests.unit.raft.harness import Bench, entry, log_of, members
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from raft_wiring import Bench, entry, log_of, members
 
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import TERM_STEP_MAX, Raft, Role
@@ -18,6 +17,7 @@ from pyconsul.raft.messages import (
     VoteRequest,
 )
 from pyconsul.system.clock import seeded_random
+from tests.unit.raft.harness import Bench, entry, log_of, members
 
 
 def test_3_3_a_later_term_makes_any_role_a_follower() -> None:

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 import pytest
-from raft_wiring import Bench, entry, members
 
 from pyconsul.errors import InvariantError, PeerError
 from pyconsul.raft.messages import (
@@ -26,6 +25,7 @@ from pyconsul.raft.messages import (
     VoteRequest,
 )
 from pyconsul.storage.segment import SegmentHeader, encode_batch
+from tests.unit.raft.harness import Bench, entry, members
 
 HEADER = SegmentHeader(1, 1, 1, bytes(16))
 MESSAGES = [

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import get_args
 
-import layouts
-
 from pyconsul.formats import FORMAT
 from pyconsul.raft.messages import AnyMessage, Configuration, Entry, HardState, SnapshotMeta
+from tests.releases import layouts
 
 
 def test_what_servers_send_and_store_for_raft() -> None:

@@ -4,8 +4,6 @@ forgotten nothing, but cannot tell the difference.
 
 from __future__ import annotations
 
-from raft_wiring import Bench, entry, log_of
-
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import (
     NOTHING,
@@ -19,6 +17,7 @@ from pyconsul.raft.messages import (
     VoteRequest,
 )
 from pyconsul.raft.progress import SendState
+from tests.unit.raft.harness import Bench, entry, log_of
 
 # ---- the leader
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from raft_wiring import Bench, log_of, members
-
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState, TimeoutNow
 from pyconsul.raft.on_read import FollowerReads
 from pyconsul.system.clock import seeded_random
+from tests.unit.raft.harness import Bench, log_of, members
 
 
 def test_6_4_a_read_index_is_the_commit_index_confirmed_by_a_later_round() -> None:

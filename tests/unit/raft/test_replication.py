@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from raft_wiring import Bench, entry, log_of, members
 
 from pyconsul.errors import InvariantError, NotLeaderError, OverloadedError, PeerError
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import CONFIG, AppendReply, AppendRequest, Entry, HardState
 from pyconsul.raft.progress import SendState
+from tests.unit.raft.harness import Bench, entry, log_of, members
 
 
 def followed(**settings: Any) -> Bench:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from raft_wiring import Bench, entry, log_of, members
 
 from pyconsul.errors import InvariantError, PeerError
 from pyconsul.raft.core import Role
@@ -19,6 +18,7 @@ from pyconsul.raft.messages import (
     SnapshotReply,
 )
 from pyconsul.raft.progress import SendState
+from tests.unit.raft.harness import Bench, entry, log_of, members
 
 META = SnapshotMeta(9, 3, members("a", "b", "c"), 1)
 

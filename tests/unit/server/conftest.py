@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 
@@ -11,11 +10,7 @@ import pytest
 import uvloop
 
 from pyconsul.config.runtime_config import RaftTiming, default
-
-HERE = Path(__file__).parent
-sys.path[:0] = [str(HERE), str(HERE.parents[1] / "check")]
-
-from small_cluster import Cluster  # noqa: E402
+from tests.unit.server.small_cluster import Cluster
 
 SMALL = default(RaftTiming, snapshot_threshold=200, snapshot_interval_seconds=0.0, trailing_logs=10)
 

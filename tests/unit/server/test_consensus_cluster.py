@@ -10,7 +10,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from small_cluster import HOLD_SECONDS, Cluster, until
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
@@ -33,6 +32,7 @@ from pyconsul.server.replication import raft_loop, snapshot_rule, snapshot_work
 from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import random_uuid
+from tests.unit.server.small_cluster import HOLD_SECONDS, Cluster, until
 
 
 async def value(server: ConsensusServer, key: bytes, mode: ReadMode = ReadMode.DEFAULT) -> bytes | None:

@@ -6,9 +6,7 @@ import logging
 import shutil
 from pathlib import Path
 
-import logs
 import pytest
-from released import RELEASES, Release
 
 from pyconsul.raft.messages import NORMAL, HardState
 from pyconsul.server.replication.entries import apply_entry
@@ -16,6 +14,8 @@ from pyconsul.server.replication.snapshot_work import restore_newest
 from pyconsul.state.fsm.since import PARTS
 from pyconsul.state.store import MARKS, Store
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.releases import logs
+from tests.releases.released import RELEASES, Release
 
 DATA = Path(__file__).parents[2] / "data"
 

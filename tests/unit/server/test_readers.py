@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from small_cluster import Cluster, until
 
 from pyconsul.config.runtime_config import KeyHistory, default
 from pyconsul.errors import NotYetError
@@ -13,6 +12,7 @@ from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import AclSet, ConfigEntrySet, FormatSet, KVOp, KVSet, Register, Txn
+from tests.unit.server.small_cluster import Cluster, until
 
 ENTRY = ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"}))
 WITH_NEW_VERB = Txn([KVOp("get-or-empty", b"none"), KVOp("set", b"by transaction", b"x")])

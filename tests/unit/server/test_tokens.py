@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from steps import steps_of
 
 from pyconsul.acl.resolver import ANONYMOUS_ID, LocalTokenError, UnknownTokenError
 from pyconsul.acl.rules import parse_rules
@@ -17,6 +16,7 @@ from pyconsul.state.store import Store
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
+from tests.support.steps import steps_of
 
 
 class Server:

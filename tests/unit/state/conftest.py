@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -15,8 +13,6 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AnyCommand
 from pyconsul.state.fsm.state_stream import read_snapshot
 from pyconsul.state.store import Store
-
-sys.path.insert(0, str(Path(__file__).parents[2] / "check"))  # for steps.py
 
 
 class Driver:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from steps import steps_of
 
 from pyconsul.errors import ApplyError
 from pyconsul.model.catalog import Check, Node, Service
@@ -13,6 +12,7 @@ from pyconsul.model.txn import CheckOp, NodeOp, ServiceOp
 from pyconsul.state.effects import SessionCreated, SessionEnded, TombstonesLeft
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.locks import SESSION_KEYS_MAX
+from tests.support.steps import steps_of
 
 SID = "a0000000-0000-4000-8000-000000000001"
 

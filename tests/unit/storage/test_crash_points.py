@@ -11,13 +11,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from memory_files import MemoryFiles
 
 from pyconsul.errors import StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, Server, SnapshotMeta
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.recovery import Replay
 from pyconsul.storage.wal import Wal
+from tests.support.memory_files import MemoryFiles
 
 ROOT = Path("/data/raft")
 SEGMENT_BYTES = 900

@@ -8,11 +8,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from memory_files import MemoryFiles
 
 from pyconsul.errors import DiskFullError, InvariantError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.memory_files import MemoryFiles
 
 ROOT = Path("/data/raft")
 META = SnapshotMeta(2, 1, Configuration())

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from memory_files import MemoryFiles
-
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage.inspect import ProblemFound, RecordFound, SegmentFound, SnapshotFound, inspect
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.memory_files import MemoryFiles
 
 ROOT = Path("/data/raft")
 

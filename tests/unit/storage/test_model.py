@@ -8,11 +8,11 @@ from pathlib import Path
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from memory_files import MemoryFiles
 from msgspec import structs
 
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.memory_files import MemoryFiles
 
 ROOT = Path("/data/raft")
 

@@ -10,13 +10,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from steps import Steps
 
 from pyconsul.errors import DiskFullError, LockedError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage import raft_storage
 from pyconsul.storage.files import Files, Guard
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.steps import Steps
 
 HOLDER = """
 import sys

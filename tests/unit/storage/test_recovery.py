@@ -7,7 +7,6 @@ from pathlib import Path
 from zlib import crc32
 
 import pytest
-from memory_files import MemoryFiles
 
 from pyconsul.errors import CorruptionError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
@@ -24,6 +23,7 @@ from pyconsul.storage.segment import (
     encode_batch,
     read_batches,
 )
+from tests.support.memory_files import MemoryFiles
 
 ROOT = Path("/data/raft")
 

@@ -6,7 +6,6 @@ import threading
 from pathlib import Path
 
 import pytest
-from memory_files import MemoryFiles
 
 from pyconsul.errors import CorruptionError, DecodeError, InvariantError, RetryError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, Server, SnapshotMeta
@@ -15,6 +14,7 @@ from pyconsul.storage import snapshot_file
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SYNC_BYTES
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.memory_files import MemoryFiles
 
 ROOT = Path("/data/raft")
 SERVERS = Configuration((Server("a", "127.0.0.1:8300", True), Server("b", "127.0.0.2:8300", False)))

@@ -18,8 +18,8 @@ from pyconsul.testing import TestServer
 from pyconsul.testing.processes import AddressBlock
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"
 GUIDES = sorted((DOCS / "tutorial").glob("*.md"))
 EXAMPLE = re.compile(r"^```(python|console)\n(.*?)^```", re.DOTALL | re.MULTILINE)

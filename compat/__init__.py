@@ -1,0 +1,1 @@
+"""Comparisons with Consul, and tests with its clients. README.md lists them."""

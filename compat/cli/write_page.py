@@ -1,0 +1,102 @@
+"""Writes docs/compatibility-cli.md from what the recordings' tests leave out or except; a test checks it."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from compat.cli import (
+    test_cli_access,
+    test_cli_agent,
+    test_cli_keyring,
+    test_cli_mesh,
+    test_cli_three_servers,
+    test_cli_two_datacenters,
+    test_cli_with_server,
+)
+from compat.cli.recordings import load
+from tests.support.paths import ROOT
+
+PAGE = ROOT / "docs" / "compatibility-cli.md"
+
+HEAD = """# Compatibility of the command line
+
+<!-- Written by compat/cli/write_page.py; do not edit. -->
+
+pyconsul has the commands of Consul. They print the same text as Consul 1.16.1, which is compared with {count}
+recordings of it.
+
+## What is missing
+
+| command | what happens instead |
+| --- | --- |
+| `debug` | captures profiles with `-capture=pprof` only |
+| `connect envoy`, `connect proxy`, `connect expose` | unknown: pyconsul configures no proxies |
+| `services export`, `peering`, `troubleshoot` | are unknown commands |
+| all | `HTTP_PROXY` and `HTTPS_PROXY` have no effect, and redirects to other addresses are reported, not followed |
+
+## Additions
+
+- `-format=json` for every list. On a terminal: colours (unless `NO_COLOR` is set), a remedy with each error, and a
+  question before `kv delete -recurse` deletes everything.
+- Suggestions for mistyped commands; completion for bash, zsh and fish.
+- `cluster up`, `debug wal`, `docker check`, `docker-network`, `doctor`, `migrate`, `secure`, `snapshot drill`,
+  `systemd`.
+- Only their owner can read snapshot files, because they hold the secrets of tokens. Consul lets everybody read them.
+- A slash at the end of an agent's address does no harm.
+- `lock` kills its child process when it is killed itself, or when it could not renew its session within the TTL.
+- `lock` also ends what its child leaves behind, when it is told to stop or has lost the lock.
+- Texts may be in UTF-16, with byte order marks and with the line ends of any system. Mistakes in them are named with
+  their place, and the frequent ones with their remedy.
+- What Consul drops or misreads without a word is read or refused: the second `service` of a JSON file, everything
+  behind a missing comma, durations without a unit (`ConnectTimeout = 15`).
+
+## How it is tested
+
+The tests in `compat/cli/` run the recorded commands. They compare the exit code, the whole stdout and the first line of
+stderr. Parts that vary are masked. Of an agent's log, only messages that scripts wait for are compared.
+
+"""
+
+
+def page() -> str:
+    recordings = load()
+    groups = Counter(recording.group for recording in recordings)
+    lines = [HEAD.format(count=len(recordings)), "## Recordings that are not used\n\n| group | number | reason |\n"]
+    lines.append("| --- | --- | --- |\n")
+    tls = sum(1 for recording in recordings if recording.setup.startswith("server tls1"))
+    why = "the certificates of the recorded agents were not kept; `tests/process/test_https.py` covers HTTPS"
+    lines.append(f"| HTTPS | {tls} | {why} |\n")
+    company = sum(
+        1
+        for recording in recordings
+        if recording.setup.startswith(test_cli_with_server.ONE_SERVER)
+        and recording.group in test_cli_with_server.PLAYED
+        and test_cli_with_server.NOT_ALONE.search(recording.setup)
+    )
+    lines.append(f"| lock and watch, with signals or other clients | {company} | covered by tests/unit/cli |\n")
+    refused = sum(1 for recording in recordings if recording.group == "agent" and recording.stderr.strip())
+    lines.append(f"| agent, refused | {refused} | covered by tests/unit/config/test_config_recordings.py |\n")
+    for why, count in Counter(test_cli_agent.NOT_PLAYED.values()).items():
+        lines.append(f"| agent | {count} | {why} |\n")
+    lines.append("\n## Recordings that differ\n\n| reason | recordings |\n| --- | --- |\n")
+    excepted = {
+        **test_cli_with_server.EXCEPTIONS,
+        **test_cli_access.EXCEPTIONS,
+        **test_cli_agent.EXCEPTIONS,
+        **test_cli_mesh.EXCEPTIONS,
+        **test_cli_keyring.PLAIN_EXCEPTIONS,
+        **test_cli_three_servers.EXCEPTIONS,
+        **test_cli_two_datacenters.EXCEPTIONS,
+    }
+    titles: dict[str, list[str]] = {}
+    for title, why in sorted(excepted.items()):
+        titles.setdefault(why, []).append(f"`{title}`")
+    lines += [f"| {why} | {', '.join(those)} |\n" for why, those in titles.items()]
+    snapshots = groups["snapshot"]
+    lines.append(f"| their files are not recorded; unit tests have the texts | those of `snapshot` ({snapshots}) |\n")
+    lines.append("| pyconsul has other commands | those that show the list of commands |\n")
+    return "".join(lines)
+
+
+if __name__ == "__main__":
+    PAGE.write_text(page(), "utf-8")

@@ -1,0 +1,1 @@
+"""The tests of pyconsul. docs/design/ci.md describes their layout."""

@@ -1,0 +1,314 @@
+"""Docker hosts that share networks: engines, helpers that die, a store that is slow or fails, and what must hold.
+
+Whatever waits here lets others run first, in an order that the seed decides.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from pyconsul.docker.damage import Change
+from pyconsul.errors import PyconsulError, RetryError
+from pyconsul.model.kv import KVEntry
+from pyconsul.system.clock import Random, seeded_random
+from pyconsul_cli.docker_network.overlay.changes import Container
+from pyconsul_cli.docker_network.overlay.changes import subnet6 as choose_subnet6
+from pyconsul_cli.docker_network.overlay.keeper import EngineError, Keeper, LocalNetwork
+from pyconsul_cli.docker_network.overlay.records import Network
+from pyconsul_cli.docker_network.overlay.view import HOSTS, View
+
+T = TypeVar("T")
+POOL = IPv4Network("10.77.0.0/16")
+NAMES = ("prod", "test", "db")
+SAID = ("stays", "removing", "cannot be shared", "same address")
+"""Parts of what administrators are told."""
+
+
+class Turn:
+    """``await Turn()``: others first."""
+
+    def __await__(self) -> Generator[None, None, None]:
+        yield
+
+
+class Runtime:
+    """The store's values and all coroutines. ``faults``: how likely a request to the store fails."""
+
+    def __init__(self, seed: int) -> None:
+        self.random: Random = seeded_random(seed)
+        self.entries: dict[str, KVEntry] = {}
+        self.index = 0
+        self.faults = 0.0
+        self.seen: Counter[str] = Counter()
+        self._running: list[Coroutine[Any, Any, object]] = []
+
+    def start(self, work: Coroutine[Any, Any, object]) -> None:
+        self._running.append(work)
+
+    def run(self, check: Callable[[], None], steps: int | None = None) -> None:
+        """So many steps, or until nobody has anything to do. ``check`` after each step."""
+        while self._running and steps != 0:
+            steps = None if steps is None else steps - 1
+            work = self.random.choice(self._running)
+            try:
+                work.send(None)
+            except StopIteration:
+                self._running.remove(work)
+            except PyconsulError as error:
+                self.seen[type(error).__name__] += 1
+                self._running.remove(work)
+            check()
+
+    def view(self) -> View:
+        return View(list(self.entries.values()))
+
+    def apply(self, transaction: Sequence[Change]) -> bool:
+        for change in transaction:
+            before = self.entries.get(change.key)
+            if (before.modify_index if before else 0) != change.index:
+                return False
+        self.index += 1
+        for change in transaction:
+            self.entries.pop(change.key, None)
+            if change.after is not None:
+                self.entries[change.key] = KVEntry(change.key.encode(), change.after, 0, self.index, self.index)
+        return True
+
+
+class HelperStore:
+    """The store as one helper reaches it. After the helper's end nothing can be done through it."""
+
+    def __init__(self, runtime: Runtime, host: str) -> None:
+        self.runtime = runtime
+        self.host = host
+        self.closed = False
+
+    async def read(self) -> View:
+        await self._travel()
+        view = self.runtime.view()
+        await self._travel()
+        if self.host not in view.hosts:
+            raise RetryError("the host is not registered")
+        return view
+
+    async def commit(self, transaction: Sequence[Change]) -> bool:
+        await self._travel()
+        done = self.runtime.apply(transaction)
+        self.runtime.seen["done" if done else "conflict"] += 1
+        await self._travel()  # may fail although it was done
+        return done
+
+    async def _travel(self) -> None:
+        await Turn()
+        if self.closed or self.runtime.random.random() < self.runtime.faults:
+            raise RetryError("the store does not answer")
+
+
+@dataclass
+class EngineNetwork:
+    shared: Network
+    is_known: bool = True
+    """Whether the helper's file has it."""
+    endpoints: dict[str, Container] = field(default_factory=dict)
+    users: int = 0
+    """Containers that are in it or on the way there: it cannot be removed."""
+    deleting: bool = False
+
+    def running(self) -> list[str]:
+        """Names of the containers."""
+        return sorted({container.id for container in self.endpoints.values()})
+
+
+class Host:
+    """An engine, which calls the helper as Docker does, and the helper."""
+
+    def __init__(self, runtime: Runtime, name: str) -> None:
+        self.runtime = runtime
+        self.name = name
+        self.networks: list[EngineNetwork] = []
+        self.life = 0
+        """Grows whenever the engine dies: what it was doing then does not go on."""
+        self.start_helper()
+
+    def start_helper(self) -> None:
+        self.store = HelperStore(self.runtime, self.name)
+        self.keeper = Keeper(self.name, POOL, self.store, _EngineApi(self, self.store), self.hear)
+        self.register()
+
+    def register(self) -> None:
+        if self.name not in self.runtime.view().hosts:
+            self.runtime.apply([Change(f"{HOSTS}{self.name}", 0, 0, None, b'{"address": ""}')])
+
+    def hear(self, text: str) -> None:
+        self.runtime.seen[next(said for said in SAID if said in text)] += 1
+
+    def kill_helper(self) -> None:
+        self.store.closed = True
+        self.start_helper()
+
+    def kill_machine(self) -> None:
+        self.life += 1
+        self.networks = [EngineNetwork(one.shared, one.is_known) for one in self.networks]
+        self.kill_helper()
+
+    def lose_files(self) -> None:
+        """Those of the helper."""
+        for network in self.networks:
+            network.is_known = False
+        self.kill_helper()
+
+    def named(self, name: str) -> EngineNetwork | None:
+        return next((one for one in self.networks if one.shared.name == name and not one.deleting), None)
+
+    async def _alive(self, step: Awaitable[T]) -> T:
+        """What a call of the helper returns, if this is still the same life of the engine."""
+        life = self.life
+        try:
+            answer = await step
+        finally:
+            if life != self.life:
+                raise EngineError("the engine has died")
+        return answer
+
+    async def create(self, name: str, subnet: str) -> None:
+        """``docker network create``."""
+        if self.named(name):
+            raise EngineError("exists")
+        vni = (await self._alive(self.keeper.add_network(self.runtime.random.getrandbits(24), subnet))).vni
+        subnet6 = self.runtime.random.choice(
+            ["", "fd00:5::/64", choose_subnet6("", self.runtime.random.getrandbits(9))]
+        )
+        try:
+            if subnet6:
+                await self._alive(self.keeper.set_ipv6(vni, subnet6, subnet6.replace("/64", "1")))
+            made = await self._alive(self.keeper.made_network(vni, {"made": self.name}))
+        except PyconsulError:
+            await self._alive(self.keeper.network_given_up(vni))
+            raise
+        self.networks.append(EngineNetwork(replace(made, name=name)))
+        self.notice()
+
+    async def make(self, network: Network) -> None:
+        """The same, by the helper."""
+        if self.named(network.name):
+            raise EngineError("exists")
+        self.networks.append(EngineNetwork(await self._alive(self.keeper.network(network.vni))))
+
+    async def remove(self, network: EngineNetwork) -> None:
+        """``docker network rm``; the engine does not care whether the helper succeeds."""
+        if network.users or network.deleting:
+            raise EngineError("has active endpoints")
+        network.deleting = True
+        for tell in (self.keeper.network_given_up, self.keeper.network_removed)[: 1 + network.is_known]:
+            try:
+                await self._alive(tell(network.shared.vni))
+            except RetryError:
+                self.runtime.seen["removal unheard"] += 1
+        if network in self.networks:
+            self.networks.remove(network)
+        self.notice()
+
+    async def run(self, network: EngineNetwork, name: str, stays: int) -> None:
+        """``docker run --ip`` with the next address, ``restart``, and the container's end after so many turns."""
+        address = await self.start(network, name)
+        for _ in range(2):
+            for _ in range(stays):
+                await self._alive(Turn())
+            await self.stop(network, name)
+            await self.start(network, name, address)
+        await self.stop(network, name)
+
+    async def start(self, network: EngineNetwork, name: str, wanted: str = "") -> str:
+        """Returns its address, which it may have ``wanted``."""
+        network.users += 1
+        try:
+            vni = network.shared.vni
+            addresses = [await self._alive(self.keeper.add_endpoint(vni, wanted))]
+            if network.shared.subnet6:  # if this fails, nobody gives back the first one
+                addresses.append(await self._alive(self.keeper.add_endpoint(vni, is_ipv6=True)))
+            await self._alive(Turn())
+            if not network.is_known:
+                raise EngineError("the helper does not know the network")
+        except BaseException:
+            network.users -= 1
+            self.notice()
+            raise
+        network.endpoints.update(dict.fromkeys(addresses, Container(name, [name])))
+        self.notice()
+        return addresses[0]
+
+    async def stop(self, network: EngineNetwork, name: str) -> None:
+        addresses = [address for address, container in network.endpoints.items() if container.id == name]
+        for address in addresses:
+            del network.endpoints[address]
+        try:
+            await self._alive(Turn())
+            for address in addresses:
+                await self._alive(self.keeper.remove_endpoint(network.shared.vni, address))
+        finally:
+            network.users -= 1
+            self.notice()
+
+    def notice(self) -> None:
+        """An event of the engine, which may be lost."""
+        if self.runtime.random.random() < 0.7:
+            self.runtime.start(self.compare())
+
+    async def compare(self) -> None:
+        if not self.comparing:
+            self.comparing = True
+            try:
+                await self.keeper.compare()
+            finally:
+                self.comparing = False
+
+    comparing = False
+
+
+class _EngineApi:
+    """What a helper can ask of its engine."""
+
+    def __init__(self, host: Host, store: HelperStore) -> None:
+        self.host = host
+        self.store = store
+
+    async def networks(self, view: View) -> list[LocalNetwork]:
+        await self._travel()
+        found = [
+            LocalNetwork(one.shared, dict(one.endpoints))
+            for one in self.host.networks
+            if not one.deleting and self._recognise(one, view)
+        ]
+        await self._travel()
+        return found
+
+    def _recognise(self, network: EngineNetwork, view: View) -> bool:
+        stored = view.named(network.shared.name)
+        network.is_known |= stored is not None and stored.subnet == network.shared.subnet
+        return network.is_known
+
+    async def network(self, vni: int) -> Network | None:
+        await Turn()
+        return next((one.shared for one in self.host.networks if one.shared.vni == vni and one.is_known), None)
+
+    async def make(self, network: Network) -> None:
+        await self._travel()
+        await self.host.make(network)
+
+    async def remove(self, vni: int) -> None:
+        await self._travel()
+        for network in self.host.networks:
+            if network.shared.vni == vni and network.is_known:
+                await self.host.remove(network)
+                return
+
+    async def _travel(self) -> None:
+        await Turn()
+        if self.store.closed:
+            raise EngineError("the helper has died")

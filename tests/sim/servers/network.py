@@ -1,0 +1,100 @@
+"""What lies between the servers: it loses, delays, doubles and cuts off, whatever they send each other."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from pyconsul.errors import RpcError
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import RpcFailure
+from tests.sim.runtime import IO
+
+if TYPE_CHECKING:
+    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.node import Node
+
+Answered = Callable[[RpcFailure | RpcError | None, bytes], None]
+
+
+class Network:
+    """``blocked``: pairs of names (from, to) between which nothing arrives."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.runtime = cluster.runtime
+        self.checker = cluster.checker
+        self.setting = cluster.setting
+        self.blocked: set[tuple[str, str]] = set()
+        self.by_host = {each.host: each for each in cluster.nodes.values()}
+        self.by_address = {each.address: each for each in cluster.nodes.values()}
+
+    def delay(self) -> float:
+        delay = self.runtime.random.uniform(0.0001, self.setting.slow_network)
+        if self.setting.loss and self.runtime.chance(0.01):
+            delay += self.runtime.random.uniform(0, 0.6)
+            self.checker.count("late message")
+        return delay
+
+    def cut(self, sender: Node, target: Node) -> bool:
+        return (sender.name, target.name) in self.blocked
+
+    def copies(self) -> int:
+        """How many times a message comes out of the network's other end: usually once."""
+        setting, runtime = self.setting, self.runtime
+        sent = 2 if setting.duplication and runtime.chance(setting.duplication) else 1
+        if sent == 2:
+            self.checker.count("doubled message")
+        return sent
+
+    def lost(self) -> bool:
+        if self.setting.loss and self.runtime.chance(self.setting.loss):
+            self.checker.count("lost message")
+            return True
+        return False
+
+    def send(self, sender: Node, address: str, payload: bytes) -> None:
+        """A message of Raft."""
+        target = self.by_address.get(address)
+        if target is None or sender.server is None:
+            return
+        for _ in range(self.copies()):
+            if not self.lost():
+                self.runtime.push(self.delay(), IO, partial(self._arrive, sender, target, payload))
+
+    def _arrive(self, sender: Node, target: Node, payload: bytes) -> None:
+        if self.cut(sender, target) or target.process is None or target.on_payloads is None:
+            self.checker.count("message cut off")
+            return
+        process, receive = target.process, target.on_payloads
+        self.runtime.push(0.0, IO, lambda: receive([payload]), process)
+
+    def call(self, caller: Node, address: str, method: Method[Any, Any], argument: Any, done: Answered) -> None:
+        """A request between servers. Its connection may not come about, or be lost at any moment."""
+        runtime = self.runtime
+        target = self.by_address[address]
+        process = caller.process
+        assert process is not None
+
+        def answer(delay: float, failure: RpcFailure | RpcError | None, result: bytes = b"") -> None:
+            runtime.push(delay, IO, lambda: done(failure, result), process)
+
+        def arrive() -> None:
+            if self.cut(caller, target) or not target.running:
+                answer(runtime.random.uniform(0.001, 0.3), RpcError("connection refused", sent=False))
+                return
+            server = target.server
+            assert server is not None
+            handler = server.connections.rpc.handlers[method.name]  # type: ignore[attr-defined]
+            life = target.process
+
+            def reply(failure: RpcFailure | None, result: bytes) -> None:
+                if self.cut(target, caller):
+                    return
+                answer(self.delay(), failure, result)
+
+            runtime.push(0.0, IO, lambda: handler(argument, reply), life)
+            # The connection breaks when the other side dies or is cut off for long.
+            answer(runtime.random.uniform(1.0, 3.0), RpcError("connection lost", sent=True))
+
+        runtime.push(self.delay(), IO, arrive)

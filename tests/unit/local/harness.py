@@ -1,0 +1,94 @@
+"""Local services over a store in memory, and short ways to make their definitions."""
+
+from __future__ import annotations
+
+import logging
+
+from pyconsul.errors import NoLeaderError
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.files import LocalFiles
+from pyconsul.local.services import LocalServices
+from pyconsul.local.state import LocalState
+from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, SERF_CHECK_ID, Check, Node, Service
+from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import Command, Register
+from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock, SystemClock, seeded_random
+
+NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", {}, {})
+
+
+class Replicated:
+    """A store that takes commands at once, or has no leader."""
+
+    def __init__(self) -> None:
+        self.machine = StateMachine(Store())
+        self.leader = True
+        self.written: list[Command[bool]] = []
+        check = Check("here", SERF_CHECK_ID, "", PASSING)
+        self.apply(Register(NODE, Service("here", CONSUL_SERVICE, CONSUL_SERVICE), [check]))
+        self.written.clear()
+
+    @property
+    def store(self) -> Store:
+        return self.machine.store
+
+    def apply(self, command: Command[bool]) -> None:
+        self.written.append(command)
+        result = self.machine.apply(self.machine.applied_index + 1, command)
+        if isinstance(result, Exception):
+            raise result
+
+    async def read(self, mode: ReadMode) -> ReadMeta:
+        if not self.leader:
+            raise NoLeaderError
+        return ReadMeta(True, 0, False)
+
+    async def write(self, command: Command[bool]) -> bool:
+        if not self.leader:
+            raise NoLeaderError
+        self.apply(command)
+        return True
+
+    def services(self) -> dict[str, Service]:
+        return {each.id: each for each in self.store.catalog.services_of_node("here") if each.id != CONSUL_SERVICE}
+
+    def statuses(self) -> dict[str, str]:
+        checks = self.store.catalog.checks_of_node("here")
+        return {each.check_id: each.status for each in checks if each.check_id != SERF_CHECK_ID}
+
+
+def service(id_: str = "web", name: str = "web", port: int = 80, tags: list[str] | None = None) -> Service:
+    return Service("here", id_, name, tags or [], port=port, meta={})
+
+
+def ttl(check_id: str = "c", seconds: float = 10.0, service_id: str = "web", **more: object) -> CheckDefinition:
+    return CheckDefinition(check_id=check_id, name=check_id, ttl_ns=int(seconds * 1e9), service_id=service_id, **more)  # type: ignore[arg-type]
+
+
+def state() -> LocalState:
+    return LocalState("here", seeded_random(1))
+
+
+class WallClock:
+    """The hands are moved by the test; what is monotonic goes on."""
+
+    def __init__(self) -> None:
+        self.now = 1_000_000.0
+        self.passed = 0.0
+
+    def monotonic(self) -> float:
+        return SystemClock().monotonic() + self.passed
+
+    def wall(self) -> float:
+        return self.now
+
+
+def local(
+    replicated: Replicated, files: LocalFiles | None = None, clock: Clock | None = None, scripts: bool = False
+) -> LocalServices:
+    return LocalServices(
+        state(), lambda: replicated, lambda: NODE, clock or SystemClock(), seeded_random(1),
+        logging.getLogger("agent"), files, scripts,
+    )  # fmt: skip

@@ -1,0 +1,191 @@
+"""Services and checks of an agent reach the catalog."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from pyconsul.errors import ApplyError, CallerError
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.differences import done, given_secret, mark_differences, next_command
+from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
+from pyconsul.state.fsm.commands import Command, Deregister, Register
+from pyconsul.testing.local_backend import LocalBackend
+from tests.unit.local.harness import NODE, Replicated, local, service, state, ttl
+
+
+def alias(check_id: str, of: str, **more: str) -> CheckDefinition:
+    return CheckDefinition(check_id=check_id, name=check_id, alias_service=of, **more)
+
+
+async def test_what_is_registered_is_in_the_catalog_when_the_call_returns() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [ttl()])
+    assert replicated.services()["web"].port == 80 and replicated.statuses() == {"c": CRITICAL}
+    await here.update_ttl("c", PASSING, "")
+    assert replicated.statuses() == {"c": PASSING}
+    await here.set_maintenance("web", True, "")
+    assert replicated.statuses()["_service_maintenance:web"] == CRITICAL
+    await here.deregister_service("web")
+    assert replicated.services() == {} and replicated.statuses() == {}
+
+
+async def test_names_that_dns_cannot_say_are_warned_of(caplog: pytest.LogCaptureFixture) -> None:
+    with caplog.at_level("DEBUG"):
+        for name, tags in (("web", ["v1"]), ("web_1", ["v 1"]), ("w" * 64, [])):
+            await LocalBackend().local.register_service(Service("local", name, name, tags), [])
+    found = [(each.levelname, each.message) for each in caplog.records if "discoverable via DNS" in each.message]
+    assert [level for level, _ in found] == ["WARNING", "DEBUG", "WARNING"]
+    assert found[0][1].startswith('Service name "web_1" will not be discoverable via DNS due to invalid characters')
+
+
+async def test_an_alias_is_in_the_catalog_with_the_change_that_it_follows() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [ttl()])
+    await here.register_check(alias("a", "web"))
+    assert replicated.statuses() == {"c": CRITICAL, "a": CRITICAL}
+    await here.update_ttl("c", PASSING, "")
+    assert replicated.statuses() == {"c": PASSING, "a": PASSING}
+
+
+async def test_an_alias_of_another_node_asks_the_catalog() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    other = Node("", "there", "10.0.0.2", "dc1")
+    checks = [Check("there", "disk", "disk", WARNING, output="full"), Check("there", "r", "r", service_id="r1")]
+    replicated.apply(Register(other, Service("there", "r1", "db"), checks))
+    here.state.add_check(alias("n", "", alias_node="there"), 0.0)
+    here.state.add_check(alias("s", "r1", alias_node="there"), 0.0)
+    here.state.add_check(alias("x", "none", alias_node="there"), 0.0)
+    told = {each: await here.run_alias(here.state.checks[each].definition, 60.0) for each in "nsx"}
+    assert told == {
+        "n": (WARNING, 'Aliased check "disk" failing: full'),
+        "s": (CRITICAL, 'Aliased check "r" failing: '),
+        "x": (CRITICAL, "Service none could not be found on node there"),
+    }
+    gone = (CRITICAL, "Node gone could not be found")
+    assert await here.run_alias(alias("n", "", alias_node="gone"), 60.0) == gone
+    replicated.leader = False
+    status, output = await here.run_alias(alias("n", "", alias_node="there"), 60.0)
+    assert status == CRITICAL and output.startswith("Failure checking aliased node or service: ")
+
+
+async def test_the_same_again_writes_nothing() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [ttl()])
+    replicated.written.clear()
+    await here.register_service(service(), [ttl()])
+    assert await here.sync.compare()
+    assert replicated.written == []
+
+
+async def test_without_a_leader_a_change_is_made_up_for() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    replicated.leader = False
+    await here.register_service(service(), [ttl()])
+    assert replicated.services() == {} and not await here.sync.compare()
+    replicated.leader = True
+    assert await here.sync.write_changes()
+    assert set(replicated.services()) == {"web"}
+
+
+async def test_what_its_token_may_not_do_keeps_nothing_else_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    secrets = {"web": "reads", "db": "writes"}
+    checks = [ttl("of-web"), msgspec.structs.replace(ttl("own"), secret="writes"), ttl("of-node", service_id="")]
+    asked: dict[str, str] = {}
+
+    async def write(command: Command[bool]) -> bool:
+        assert isinstance(command, Register)
+        secret = given_secret(here.state, command)
+        asked[command.service.id if command.service is not None else command.checks[0].check_id] = secret
+        if secret == "reads":
+            raise CallerError("Permission denied", 403)
+        replicated.apply(command)
+        return True
+
+    replicated.apply(Register(NODE, service("web"), [], True))
+    monkeypatch.setattr(replicated, "write", write)
+    await here.configure([(service("web", port=81), []), (service("db"), [])], checks, secrets)
+    assert await here.sync.write_changes()
+    assert asked == {"web": "reads", "db": "writes", "own": "writes", "of-node": ""}
+    assert replicated.services()["web"].port == 80 and set(replicated.statuses()) == {"own", "of-node"}
+    asked.clear()
+    assert await here.sync.compare()
+    assert asked == {"web": "reads"}, "it is tried again"
+
+
+async def test_what_the_catalog_refuses_keeps_nothing_else_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [ttl()])
+    assert await here.sync.write_changes()
+
+    async def write(command: Command[bool]) -> bool:
+        """As for a token without ``node:write``, which may deregister only checks whose service is there."""
+        if isinstance(command, Deregister) and command.check_id and command.check_id not in replicated.statuses():
+            raise CallerError(f"Unknown check ID '{command.check_id}'", 500)
+        if isinstance(command, Register) and command.service is not None and command.service.id == "bad":
+            raise ApplyError("refused")
+        replicated.apply(command)
+        return True
+
+    monkeypatch.setattr(replicated, "write", write)
+    await here.deregister_service("web")
+    await here.register_service(service("bad"), [])
+    await here.register_service(service("db"), [ttl("d", service_id="db")])
+    assert await here.sync.write_changes()
+    assert set(replicated.services()) == {"db"} and set(replicated.statuses()) == {"d"}
+
+
+async def test_a_full_comparison_mends_what_others_did() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [ttl()])
+    replicated.apply(Register(NODE, service(port=81), skip_node_update=True))
+    replicated.apply(Register(NODE, service("foreign", "foreign"), [Check("here", "f", "f")], skip_node_update=True))
+    replicated.apply(Deregister("here", check_id="c"))
+    assert await here.sync.compare()
+    assert replicated.services()["web"].port == 80 and set(replicated.services()) == {"web"}
+    assert set(replicated.statuses()) == {"c"}
+    assert replicated.store.catalog.check("here", SERF_CHECK_ID) is not None
+    assert replicated.store.catalog.service("here", CONSUL_SERVICE) is not None
+
+
+async def test_tags_may_be_overridden_in_the_catalog() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    mine = msgspec.structs.replace(service(tags=["old"]), enable_tag_override=True)
+    await here.register_service(mine, [])
+    replicated.apply(Register(NODE, msgspec.structs.replace(mine, tags=["new"]), skip_node_update=True))
+    assert await here.sync.compare()
+    assert here.state.services["web"].tags == replicated.services()["web"].tags == ["new"]
+
+
+async def test_every_step_brings_the_end_nearer() -> None:
+    replicated, here = Replicated(), state()
+    here.add_service(service(), [ttl("a"), ttl("b")], 0.0)
+    here.add_check(ttl("n", service_id=""), 0.0)
+    steps = 0
+    while (command := next_command(here, NODE)) is not None:
+        replicated.apply(command)
+        done(here, command, NODE)
+        steps += 1
+    assert steps == 2 and set(replicated.statuses()) == {"a", "b", "n"}
+    await mark_differences(here, NODE, replicated.store.catalog)
+    assert not here.has_changes
+
+
+async def test_a_change_during_the_write_is_written_afterwards() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [])
+    command = Register(NODE, service(port=1), skip_node_update=True)
+    here.state.add_service(service(port=2), [], 0.0)
+    done(here.state, command, NODE)
+    assert here.state.dirty_services == {"web"}

@@ -1,0 +1,313 @@
+"""The connection: what is on the wire, byte for byte, over real sockets."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+import pytest
+
+from pyconsul.state.fsm.commands import KVSet
+from pyconsul.testing.config import agent_config
+from tests.unit.net.http.wire import site
+
+HOST = b"Host: x\r\n"
+EXPECTATION = b"417 Expectation Failed"
+TOO_LARGE = b"431 Request Header Fields Too Large"
+
+
+async def test_pipelined_requests_are_answered_in_order_and_see_each_other() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        peer.writer.write(
+            b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"
+            b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"
+            b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n2"
+            b"GET /v1/nothing HTTP/1.1\r\nHost: x\r\n\r\n"
+            b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"
+        )
+        answers = [await peer.answer() for _ in range(5)]
+        assert [(status, body) for status, _, body in answers] == [
+            (200, b"true"),
+            (200, b"1"),
+            (200, b"true"),
+            (404, b"Invalid URL path: not a recognized HTTP API endpoint\n"),
+            (200, b"2"),
+        ]
+
+
+async def test_many_pipelined_requests_stop_the_reading_and_all_are_answered() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        count = 3000  # more than is read ahead
+        peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" * count)
+        for _ in range(count):
+            assert (await peer.answer())[2] == b"true"
+
+
+@pytest.mark.parametrize(
+    "request_bytes",
+    [
+        b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n",
+        b"PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nhello",
+        b"PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
+        b"BREW /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n",
+        b"GET /v1/kv/\xc3\xbc HTTP/1.1\r\nHost: x\r\n\r\n",
+        b"\r\nGET http://x/v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n",
+    ],
+)
+async def test_byte_by_byte_is_the_same_as_whole(request_bytes: bytes) -> None:
+    async with site() as here:
+        here.backend.consensus.apply(KVSet(b"a", b"1"))
+        whole, slow = await here.connect(), await here.connect()
+        expected = await whole.ask(request_bytes)
+        for at in range(len(request_bytes)):
+            slow.writer.write(request_bytes[at : at + 1])
+            await slow.writer.drain()
+            await asyncio.sleep(0)
+        status, headers, body = await slow.answer()
+        assert (status, body) == (expected[0], expected[2])
+        assert headers.keys() == expected[1].keys()
+        assert (await slow.ask(b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"))[2] == b"1"
+
+
+async def test_raw_bytes_in_a_path_are_the_key() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        await peer.ask(b"PUT /v1/kv/\xff\xc3\xbc HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
+        entry = here.backend.consensus.store.kv.get(b"\xff\xc3\xbc")
+        assert entry is not None and entry.value == b"1"
+
+
+async def test_100_continue_is_sent_when_the_body_is_wanted() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
+        assert (await peer.answer())[0] == 100
+        assert (await peer.ask(b"ok"))[2] == b"true"
+
+
+async def test_100_continue_is_not_sent_for_a_body_that_is_refused() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        peer.writer.write(
+            b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 9000000\r\nExpect: 100-continue\r\n\r\n"
+        )
+        status, headers, _ = await peer.answer()
+        assert (status, headers["Connection"]) == (413, "close")
+        assert await peer.rest() == b""
+
+
+async def test_100_continue_waits_for_the_request_in_front() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        peer.writer.write(
+            b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"
+            b"PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n"
+        )
+        assert (await peer.answer())[2] == b"true"
+        assert (await peer.answer())[0] == 100
+        assert (await peer.ask(b"2"))[2] == b"true"
+
+
+async def test_http_1_0_gets_its_own_answer_and_the_end() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        peer.writer.write(b"GET /v1/status/leader HTTP/1.0\r\n\r\n")
+        text = await peer.rest()
+        assert text.startswith(b"HTTP/1.0 200 OK\r\n")
+        assert b"Connection: close\r\n" in text and text.endswith(b'"127.0.0.1:8300"')
+
+
+async def test_http_1_0_may_ask_to_keep_the_connection() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        for _ in range(2):
+            status, headers, _ = await peer.ask(b"GET /v1/kv/a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+            assert (status, headers["Connection"]) == (404, "keep-alive")
+
+
+@pytest.mark.parametrize(
+    ("request_bytes", "status", "text"),
+    [
+        (b"GET /v1/kv/%zz HTTP/1.1\r\nHost: x\r\n\r\n", 400, b"400 Bad Request"),
+        (b"GET /v1/kv/a HTTP/1.1\r\n\r\n", 400, b"400 Bad Request: missing required Host header"),
+        (b"GET /v1/kv/a HTTP/1.1\r\nHost x\r\n\r\n", 400, b"400 Bad Request"),
+        (b"GET\r\n\r\n", 400, b"400 Bad Request"),
+        (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\n", 400, b"400 Bad Request"),
+        (b"GET /v1/kv/a HTTP/2.0\r\nHost: x\r\n\r\n", 505, b"505 HTTP Version Not Supported"),
+        (b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n", 400, b"400 Bad Request"),
+        (b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nExpect: tea\r\n\r\n", 417, EXPECTATION),
+        (b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nA: " + b"x" * 9000 + b"\r\n\r\n", 431, TOO_LARGE),
+        (b"GET /v1/kv/" + b"x" * 9000 + b" HTTP/1.1\r\nHost: x\r\n\r\n", 431, TOO_LARGE),
+    ],
+)  # fmt: skip
+async def test_what_is_no_request_is_refused_and_the_connection_closed(
+    request_bytes: bytes, status: int, text: bytes
+) -> None:
+    async with site(agent_config(http_config={"max_header_bytes": 4000})) as here:
+        peer = await here.connect()
+        got, headers, body = await peer.ask(request_bytes)
+        assert (got, body) == (status, text)
+        assert headers["Connection"] == "close"
+        assert headers["Content-Type"] == "text/plain; charset=utf-8"
+        assert await peer.rest() == b""
+
+
+async def test_garbage_behind_a_request_does_not_take_its_answer() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1garbage\r\n\r\n")
+        assert (await peer.answer())[2] == b"true"
+        assert (await peer.answer())[0] == 400
+        assert await peer.rest() == b""
+
+
+async def test_too_many_header_lines_are_refused() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        lines = b"".join(b"h%d: 1\r\n" % n for n in range(3000))
+        assert (await peer.ask(b"GET /v1/kv/a HTTP/1.1\r\n" + lines + HOST + b"\r\n"))[0] == 431
+
+
+async def test_headers_without_end_do_not_grow_in_memory() -> None:
+    async with site(agent_config(http_config={"max_header_bytes": 10_000})) as here:
+        peer = await here.connect()
+        peer.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nEndless: ")
+        with contextlib.suppress(ConnectionError):
+            for _ in range(100):
+                peer.writer.write(b"x" * 1000)
+                await peer.writer.drain()
+                await asyncio.sleep(0)
+        assert (await peer.answer())[0] == 431
+
+
+async def test_an_offer_to_upgrade_is_not_taken() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        ask = b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n\r\n"
+        assert (await peer.ask(ask + b"GET /v1/nothing HTTP/1.1\r\nHost: x\r\n\r\n"))[0] == 404
+        assert (await peer.answer())[0] == 404
+        assert (await peer.ask(ask))[0] == 404
+
+
+PUT_HIDDEN = b"PUT /v1/kv/hidden HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"
+UPGRADE = b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n"
+
+
+@pytest.mark.parametrize("head", [b"", b"Expect: 100-continue\r\n", b"X: 1\r\nTransfer-Encoding: chunked\r\n"])
+@pytest.mark.parametrize("pieces", [1, 2, 10_000])
+async def test_the_body_behind_an_offer_to_upgrade_is_the_requests(head: bytes, pieces: int) -> None:
+    """Whoever does not take the offer must answer as if it was not there: curl --http2, Java's HttpClient."""
+    body = PUT_HIDDEN
+    if b"chunked" in head:
+        sent = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+    else:
+        head, sent = head + b"Content-Length: %d\r\n" % len(body), body
+    data = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\n" + UPGRADE + head + b"\r\n" + sent
+    async with site() as here:
+        here.backend.consensus.apply(KVSet(b"a", b"old"))
+        peer = await here.connect()
+        size = max(1, len(data) // pieces)
+        for begin in range(0, len(data), size):
+            peer.writer.write(data[begin : begin + size])
+            await peer.writer.drain()
+            await asyncio.sleep(0)
+        status, _, answer = await peer.answer()
+        if status == 100:  # only when it was not there yet
+            _, _, answer = await peer.answer()
+        assert answer == b"true"
+        assert (await peer.ask(b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"))[2] == body
+        assert (await peer.ask(b"GET /v1/kv/hidden HTTP/1.1\r\nHost: x\r\n\r\n"))[0] == 404
+
+
+@pytest.mark.parametrize("before", [b"", b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n"])
+@pytest.mark.parametrize("target", [b"/v1/kv/a", b"x:80"])
+async def test_nothing_in_the_body_of_a_connect_is_a_request(before: bytes, target: bytes) -> None:
+    async with site() as here:
+        peer = await here.connect()
+        head = b"CONNECT %b HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (target, len(PUT_HIDDEN))
+        peer.writer.write(before + head + PUT_HIDDEN)
+        peer.writer.write_eof()
+        assert (await peer.rest()).count(b"HTTP/1.1 ") == (2 if before else 1)
+        assert here.backend.consensus.store.kv.get(b"hidden") is None
+
+
+async def test_transfer_codings_in_two_lines_behind_an_offer_to_upgrade_count_together() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        codings = b"Transfer-Encoding: chunked\r\nTransfer-Encoding: gzip\r\n"
+        peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\n" + UPGRADE + codings + b"\r\n0\r\n\r\n" + PUT_HIDDEN)
+        assert (await peer.answer())[0] == 501
+        assert await peer.rest() == b""
+        assert here.backend.consensus.store.kv.get(b"hidden") is None
+
+
+async def test_a_large_refused_body_ends_the_connection_and_the_client_reads_why() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        size = 3_000_000
+        peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size)
+        peer.writer.write(b"x" * size)
+        status, headers, body = await peer.answer()
+        assert (status, headers["Connection"]) == (413, "close")
+        assert body.startswith(b"Request body(3000000 bytes) too large, max size: 524288 bytes.")
+        assert await peer.rest() == b""
+
+
+async def test_a_check_reports_with_much_output_which_is_cut() -> None:
+    async with site() as here:
+        peer = await here.connect()
+        put = b"PUT %b HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%b"
+        check = b'{"Name":"backup","TTL":"1m"}'
+        assert (await peer.ask(put % (b"/v1/agent/check/register", len(check), check)))[0] == 200
+        report = b'{"Output":"%b","Status":"passing"}' % (b"x" * 1_500_000)
+        assert (await peer.ask(put % (b"/v1/agent/check/update/backup", len(report), report)))[0] == 200
+        kept = here.backend.local.state.checks["backup"].record
+        assert kept.status == "passing"
+        assert kept.output == "x" * 4096 + " ... (captured 4096 of 1500000 bytes)"
+
+
+async def test_a_small_refused_body_keeps_the_connection() -> None:
+    async with site(agent_config(limits={"kv_max_value_size": 10})) as here:
+        peer = await here.connect()
+        put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 11\r\n\r\n" + b"x" * 11
+        assert (await peer.ask(put))[0] == 413
+        assert (await peer.ask(put))[0] == 413
+
+
+async def test_a_chunked_body_has_a_bound() -> None:
+    async with site(agent_config(limits={"kv_max_value_size": 10, "txn_max_req_len": 10})) as here:
+        peer = await here.connect()
+        peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
+        with contextlib.suppress(ConnectionError):
+            for _ in range(40):
+                peer.writer.write(b"10000\r\n" + b"x" * 65_536 + b"\r\n")
+                await peer.writer.drain()
+        status, headers, _ = await peer.answer()
+        assert (status, headers["Connection"]) == (413, "close")
+        assert here.backend.consensus.store.kv.get(b"a") is None
+
+
+async def test_the_limit_of_values_holds_for_chunked_bodies() -> None:
+    async with site(agent_config(limits={"kv_max_value_size": 10})) as here:
+        peer = await here.connect()
+        put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n"
+        assert (await peer.ask(put % (10, b"x" * 10)))[2] == b"true"
+        status, _, body = await peer.ask(put % (11, b"y" * 11))
+        assert (status, body[:45]) == (413, b"Request body too large, max size: 10 bytes. S")
+        assert (await peer.ask(b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"))[2] == b"x" * 10
+
+
+async def test_requests_are_logged_without_tokens(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("DEBUG", logger="agent.http")
+    async with site() as here:
+        peer = await here.connect()
+        await peer.ask(b"GET /v1/kv/a?token=secret&raw HTTP/1.1\r\nHost: x\r\n\r\n")
+        await peer.ask(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
+        await peer.ask(b"GET /v1/kv/a?raw&t%6fKEN=secret&%74oken=secret HTTP/1.1\r\nHost: x\r\n\r\n")
+    texts = [record.getMessage() for record in caplog.records if record.name == "agent.http"]
+    assert len(texts) == 3
+    assert "secret" not in "".join(texts)
+    assert texts[0].startswith("Request finished: method=GET url=/v1/kv/a?token=<hidden>&raw from=127.0.0.1:")
+    assert " latency=" in texts[1]

@@ -1,0 +1,169 @@
+"""What agents of Consul learn of tokens, and who gets certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import AsyncIterator
+from typing import Any
+
+import msgpack
+import pytest
+
+from pyconsul.rpc.consul.answers import Answering, Answers
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, CertificateAnswers
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
+from pyconsul.rpc.wire.calls import Call
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from tests.support.consul_client import request_for
+
+MANAGEMENT = "11111111-2222-3333-4444-555555555555"
+
+
+@pytest.fixture
+async def endpoints() -> AsyncIterator[Endpoints]:
+    backend, clock = LocalBackend(), SystemClock()
+    resolver = await tokens_of(backend, MANAGEMENT)
+    http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
+    yield Endpoints(http, backend.datacenter)
+    backend.consensus.close()
+
+
+async def ask(answers: Answering, method: str, secret: str = MANAGEMENT, **argument: Any) -> Any:
+    """The result, or the error as a text."""
+    came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+    answers.begin(Call(method, 1, {"Token": secret, **argument}), Turns(SystemClock()), came.set_result)
+    unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
+    unpacker.feed(await came)
+    head, result = unpacker
+    return head["Error"] or result
+
+
+async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "a" { policy = "read" }'})
+    token = await ask(answers, "ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
+    secret = token["SecretID"]
+    found = await ask(answers, "ACL.TokenRead", secret, TokenID=secret, TokenIDType="secret")
+    assert [link["ID"] for link in found["Token"]["Policies"]] == [policy["ID"]]
+    resolved = await ask(answers, "ACL.PolicyResolve", secret, PolicyIDs=[policy["ID"]])
+    assert [each["Rules"] for each in resolved["Policies"]] == [policy["Rules"]]
+    unknown = await ask(answers, "ACL.TokenRead", "x", TokenID="x", TokenIDType="secret")
+    assert unknown == "token does not exist: ACL not found"
+
+
+@pytest.mark.parametrize(("kind", "field"), [("Policy", "Policies"), ("Role", "Roles")])
+async def test_only_what_is_deleted_is_left_out(endpoints: Endpoints, kind: str, field: str) -> None:
+    """Agents cache what is left out as deleted, for all tokens."""
+    answers = Answers(endpoints)
+    kept, deleted, taken = [(await ask(answers, f"ACL.{kind}Set", **{kind: {"Name": name}}))["ID"] for name in "abc"]
+    token = await ask(answers, "ACL.TokenSet", ACLToken={field: [{"ID": kept}, {"ID": deleted}]}, Create=True)
+    await ask(answers, f"ACL.{kind}Delete", **{f"{kind}ID": deleted})
+
+    async def resolved(*ids: str) -> Any:
+        return await ask(answers, f"ACL.{kind}Resolve", token["SecretID"], **{f"{kind}IDs": list(ids)})
+
+    assert [each["ID"] for each in (await resolved(kept, deleted))[field]] == [kept]
+    assert await resolved(kept, taken) == "Permission denied"
+
+
+async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p"})
+    await ask(answers, "ACL.RoleSet", Role={"Name": "r", "Policies": [{"Name": "p"}]})
+    token = await ask(answers, "ACL.TokenSet", ACLToken={"Roles": [{"Name": "r"}]}, Create=True)
+    assert len((await ask(answers, "ACL.PolicyResolve", token["SecretID"], PolicyIDs=[policy["ID"]]))["Policies"]) == 1
+    assert await ask(answers, "ACL.PolicyResolve", "", PolicyIDs=[policy["ID"]]) == "Permission denied"
+
+
+async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one"}, Create=True)
+    own = {"TokenID": token["SecretID"], "TokenIDType": "secret"}
+    first = await ask(answers, "ACL.TokenRead", "", **own)
+    assert (first["Index"], first["SourceDatacenter"]) == (token["ModifyIndex"], "dc1")
+    waiting = asyncio.create_task(ask(answers, "ACL.TokenRead", "", **own, MinQueryIndex=first["Index"]))
+    await asyncio.sleep(0)
+    await ask(answers, "ACL.TokenSet", ACLToken={"AccessorID": token["AccessorID"], "Description": "two"})
+    assert (await waiting)["Token"]["Description"] == "two"
+
+
+async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
+    endpoints: Endpoints, recwarn: pytest.WarningsRecorder
+) -> None:
+    waiting = Answers(endpoints).begin(Call("Status.Ping", 1, {}), Turns(SystemClock()), pytest.fail)
+    assert waiting is not None
+    waiting.cancel()
+    await asyncio.sleep(0)
+    del waiting
+    gc.collect()
+    assert not recwarn.list, "of coroutines that were never awaited"
+
+
+async def test_tokens_are_cloned_and_asked_about(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one", "NodeIdentities": []}, Create=True)
+    of_one = {"AccessorID": token["AccessorID"]}
+    clone = await ask(answers, "ACL.TokenClone", ACLToken=of_one)
+    assert clone["Description"] == "one" and clone["SecretID"] != token["SecretID"]
+    assert (await ask(answers, "ACL.TokenClone", ACLToken={**of_one, "Description": "two"}))["Description"] == "two"
+    question = {"Resource": "key", "Segment": "a", "Access": "write"}
+    assert await ask(answers, "ACL.Authorize", Requests=[question]) == [{**question, "Allow": True}]
+    assert await ask(answers, "ACL.Authorize", clone["SecretID"], Requests=[question]) == [{**question, "Allow": False}]
+
+
+async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: Endpoints) -> None:
+    """A new secondary datacenter of Consul uses no intentions as long as its primary has such."""
+    answers = Answers(endpoints)
+    await ask(
+        answers, "Intention.Apply", Op="upsert", Intention={"SourceName": "a", "DestinationName": "b", "Action": "deny"}
+    )
+    now, former = await ask(answers, "Intention.List"), await ask(answers, "Intention.List", Legacy=True)
+    assert len(now["Intentions"]) == 1
+    assert (former["Intentions"], former["DataOrigin"]) == ([], "legacy")
+    assert former["Index"] == now["Index"], "it waits until it has the config entries up to there"
+
+
+async def test_rights_are_those_of_the_endpoints(endpoints: Endpoints) -> None:
+    answers = Answers(endpoints)
+    assert "lacks permission 'key:write'" in await ask(answers, "KVS.Apply", "", Op="set", DirEnt={"Key": "a"})
+    assert "lacks permission 'event:write'" in await ask(answers, "Internal.EventFire", "", Name="deploy")
+    request = request_for("spiffe://x.consul/ns/default/dc/dc1/svc/web")
+    assert "lacks permission 'service:write' on \"web\"" in await ask(answers, "ConnectCA.Sign", "", CSR=request)
+    assert (await ask(answers, "ConnectCA.Sign", CSR=request))["Service"] == "web"
+
+
+async def test_keys_are_shown_by_a_datacenter_that_has_to_ask_what_a_token_may_do() -> None:
+    async def told(secret: str) -> TokenRules:
+        return TokenRules("known", None if secret == MANAGEMENT else [])
+
+    backend, clock = LocalBackend(), SystemClock()
+    resolver = RemoteTokens(told, clock, 30.0, "extend-cache", default=False, metrics=Metrics())
+    http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
+    answers, wanted = Answers(Endpoints(http, "dc1")), {"Operation": "list", "Forwarded": True}
+    assert "keyring:read" in await ask(answers, "Internal.KeyringOperation", "other", **wanted)
+    found = await ask(answers, "Internal.KeyringOperation", **wanted)
+    assert [each["Datacenter"] for each in found["Responses"]] == ["dc1"]
+    await resolver.stop()
+    backend.consensus.close()
+
+
+async def test_an_agent_without_a_certificate_may_only_ask_for_one(endpoints: Endpoints) -> None:
+    settings = AutoEncrypt(allowed=False, roots=["a root"])
+    answers = CertificateAnswers(endpoints, settings)
+    request = request_for("spiffe://dummy.trustdomain/agent/client/dc/dc1/id/host1")
+    assert "AllowTLS must be enabled" in await ask(answers, "AutoEncrypt.Sign", CSR=request)
+    settings.allowed = True
+    assert "lacks permission 'node:write' on \"host1\"" in await ask(answers, "AutoEncrypt.Sign", "", CSR=request)
+    assert "mismatched datacenter" in await ask(answers, "AutoEncrypt.Sign", CSR=request, Datacenter="dc2")
+    found = await ask(answers, "AutoEncrypt.Sign", CSR=request)
+    assert found["IssuedCert"]["Agent"] == "host1"
+    assert found["ManualCARoots"] == ["a root"]
+    assert len(found["ConnectCARoots"]["Roots"]) == 1
+    assert "can't find method" in await ask(answers, "KVS.Get", Key="a")

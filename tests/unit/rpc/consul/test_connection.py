@@ -1,0 +1,196 @@
+"""Calls over a real connection: in turns, waiting, cancelled, and bounded."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import msgpack
+import pytest
+
+from pyconsul.net.held_bytes import HeldBytes
+from pyconsul.rpc.wire.calls import pack
+from pyconsul.rpc.wire.yamux import DATA, RST, SYN, WINDOW, header
+from tests.support.consul_client import CallError, ConsulClient
+
+
+def entry(key: str, value: bytes = b"", **more: Any) -> dict[str, Any]:
+    return {"Op": "set", "DirEnt": {"Key": key, "Value": value.decode("utf-8", "surrogateescape"), **more}}
+
+
+async def test_a_key_is_written_and_read_with_all_its_bytes(client: ConsulClient) -> None:
+    assert await client.call("KVS.Apply", entry("a//b", b"\x00\xff", Flags=7)) is True
+    found = await client.call("KVS.Get", {"Key": "a//b"})
+    assert found["Index"] == found["Entries"][0]["ModifyIndex"]
+    assert found["Entries"][0]["Value"].encode("utf-8", "surrogateescape") == b"\x00\xff"
+    assert found["Entries"][0]["Flags"] == 7
+    assert (await client.call("KVS.Get", {"Key": "nothing"}))["Entries"] is None
+
+
+async def test_a_waiting_read_returns_with_the_change(client: ConsulClient) -> None:
+    index = (await client.call("KVS.Get", {"Key": "a"}))["Index"]
+    waiting = asyncio.create_task(client.call("KVS.Get", {"Key": "a", "MinQueryIndex": index}))
+    await client.call("KVS.Apply", entry("a", b"1"))
+    assert (await waiting)["Entries"][0]["Value"] == "1"
+
+
+async def test_a_stream_is_used_for_one_call_after_the_other(client: ConsulClient) -> None:
+    stream = client.begin()
+    for number in range(3):
+        client.send(stream, "KVS.Apply", entry("a", b"%d" % number), number)
+    assert [await client.answer(stream) for _ in range(3)] == [True] * 3
+    assert (await client.call("KVS.Get", {"Key": "a"}))["Entries"][0]["Value"] == "2"
+
+
+async def test_who_ends_a_stream_no_longer_waits(client: ConsulClient, port: Any) -> None:
+    watches = port.backend.consensus.store.watches
+    index = (await client.call("KVS.Get", {"Key": "a"}))["Index"]
+    before = len(watches)
+    stream = client.begin()
+    client.send(stream, "KVS.Get", {"Key": "a", "MinQueryIndex": index})
+    while len(watches) == before:
+        await asyncio.sleep(0)
+    client.end(stream)
+    while stream not in client.ended:
+        await asyncio.sleep(0)
+    assert len(watches) == before
+
+
+async def test_what_cannot_be_done_is_told(client: ConsulClient) -> None:
+    with pytest.raises(CallError, match="can't find method"):
+        await client.call("No.Such", {})
+    with pytest.raises(CallError, match="field Key: int instead of str"):
+        await client.call("KVS.Get", {"Key": 5})
+    with pytest.raises(CallError, match="No path to datacenter"):
+        await client.call("KVS.Get", {"Key": "a", "Datacenter": "elsewhere"})
+
+
+async def test_without_multiplexing(port: Any) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    writer.write(b"\x00" + pack({"ServiceMethod": "Status.Leader", "Seq": 3}) + pack({}))
+    unpacker = msgpack.Unpacker()
+    found: list[Any] = []
+    while len(found) < 2:
+        unpacker.feed(await reader.read(1000))
+        found.extend(unpacker)
+    assert found[0]["Seq"] == 3
+    assert found[1].endswith(":8300")
+    writer.close()
+
+
+async def test_a_large_list_is_made_in_steps_and_sent_as_the_window_allows(client: ConsulClient) -> None:
+    for number in range(40):
+        await client.call("KVS.Apply", entry(f"large/{number:02}", bytes(100_000)))
+    found = await client.call("KVS.List", {"Key": "large/"})
+    assert [len(each["Value"]) for each in found["Entries"]] == [100_000] * 40
+
+
+async def test_what_follows_a_refused_call_is_not_carried_out(client: ConsulClient, port: Any) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    unreadable = b"\xdd\xff\xff\xff\xff"
+    behind = pack({"ServiceMethod": "KVS.Apply", "Seq": 1}) + pack(entry("behind", b"1"))
+    frames = [header(WINDOW, SYN, 1, 0), *(header(DATA, 0, 1, len(each)) + each for each in (unreadable, behind))]
+    writer.write(b"\x04" + b"".join(frames))
+    async with asyncio.timeout(30):
+        while (await reader.readexactly(12))[2:4] != RST.to_bytes(2, "big"):
+            pass
+    await client.call("KVS.Apply", entry("other", b"1"))
+    assert (await client.call("KVS.Get", {"Key": "behind"}))["Entries"] is None
+    writer.close()
+
+
+async def test_half_calls_are_bounded(port: Any) -> None:
+    port.listener.half_frames = HeldBytes("half frames", port.listener.half_frames.drop, 1_000_000)
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    writer.write(b"\x04")
+    part = b"\xdb\x00\xf0\x00\x00" + bytes(200_000)  # a text of 15 MB, of which only this comes
+    for stream in range(1, 13, 2):
+        writer.write(header(WINDOW, SYN, stream, 0) + header(DATA, 0, stream, len(part)) + part)
+    with pytest.raises((asyncio.IncompleteReadError, ConnectionResetError)):
+        await asyncio.wait_for(reader.readexactly(1_000_000), 30)
+    assert port.listener.half_frames.bytes <= 1_000_000
+
+
+async def test_windows_that_never_open_are_bounded(port: Any, client: ConsulClient) -> None:
+    """Who takes nothing of its answers gets no more of them, and is closed in the end."""
+    port.listener.unread = HeldBytes("answers", port.listener.unread.drop, 3_000_000)
+    for number in range(10):
+        await client.call("KVS.Apply", entry(f"large/{number}", bytes(100_000)))
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    question = pack({"ServiceMethod": "KVS.List", "Seq": 1}) + pack({"Key": "large/"})
+    writer.write(b"\x04")
+    for stream in range(1, 201, 2):
+        writer.write(header(WINDOW, SYN, stream, 0) + header(DATA, 0, stream, len(question)) + question)
+    while not port.listener.unread.bytes:
+        await asyncio.sleep(0.001)
+    for _ in range(100):
+        await asyncio.sleep(0.001)
+        assert port.listener.unread.bytes <= 3_000_000
+    assert (await client.call("Status.Ping", {})) == {}
+    del reader
+    writer.close()
+
+
+async def snapshot(port: Any, operation: int, archive: bytes = b"") -> tuple[dict[str, Any], bytes]:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    writer.write(b"\x05" + pack({"Datacenter": "dc1", "Token": "", "AllowStale": False, "Op": operation}) + archive)
+    writer.write_eof()
+    answer = await asyncio.wait_for(reader.read(), 30)
+    writer.close()
+    unpacker = msgpack.Unpacker()
+    unpacker.feed(answer)
+    return unpacker.unpack(), answer[unpacker.tell() :]
+
+
+async def test_a_snapshot_is_taken_and_restored(port: Any, client: ConsulClient) -> None:
+    await client.call("KVS.Apply", entry("a", b"1"))
+    told, archive = await snapshot(port, 0)
+    assert (told["Error"], archive[:2]) == ("", b"\x1f\x8b")
+    await client.call("KVS.Apply", entry("a", b"2"))
+    told, rest = await snapshot(port, 1, archive)
+    assert (told["Error"], rest) == ("", b"")
+    assert (await client.call("KVS.Get", {"Key": "a"}))["Entries"][0]["Value"] == "1"
+
+
+async def test_the_nodes_of_a_snapshot_are_restored_by_a_few_writes(port: Any, client: ConsulClient) -> None:
+    """An archive has each node with its services and checks. While a cluster moves, nobody can write meanwhile."""
+    for number in range(30):
+        node = {"Node": f"n{number}", "Address": "10.0.0.1"}
+        await client.call("Catalog.Register", {**node, "Service": {"Service": "web"}, "Check": {"Name": "up"}})
+    found = (await client.call("Health.ServiceNodes", {"ServiceName": "web"}))["Nodes"]
+    _, archive = await snapshot(port, 0)
+    before = port.backend.consensus.store.applied_index
+    await snapshot(port, 1, archive)
+    assert port.backend.consensus.store.applied_index - before < 20
+    assert (await client.call("Health.ServiceNodes", {"ServiceName": "web"}))["Nodes"] == found
+
+
+async def test_what_is_no_snapshot_is_refused(port: Any) -> None:
+    told, _ = await snapshot(port, 1, b"no archive")
+    assert told["Error"]
+    told, _ = await snapshot(port, 7)
+    assert told["Error"] == "unrecognized snapshot op 7"
+
+
+async def test_a_refused_archive_can_be_sent_to_its_end(port: Any) -> None:
+    """Agents read the answer after that, and would miss it if the connection ended before."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    writer.write(b"\x05" + pack({"Datacenter": "elsewhere", "Op": 1}))
+    told = await asyncio.wait_for(reader.read(1), 30)
+    for _ in range(100):
+        writer.write(bytes(100_000))
+        await asyncio.wait_for(writer.drain(), 30)
+    writer.write_eof()
+    told += await asyncio.wait_for(reader.read(), 30)
+    writer.close()
+    assert msgpack.unpackb(told)["Error"]
+
+
+async def test_large_answers_that_are_no_lists(client: ConsulClient) -> None:
+    services = [{"Service": f"web-{number}", "ID": f"{number}", "Meta": {"a": "x" * 200}} for number in range(300)]
+    for service in services:
+        await client.call("Catalog.Register", {"Node": "n", "Address": "10.0.0.1", "Service": service})
+    found = await client.call("Catalog.NodeServices", {"Node": "n"})
+    assert len(found["NodeServices"]["Services"]) == 300
+    found = await client.call("Internal.ServiceDump", {})
+    assert len(found["Nodes"]) >= 300

@@ -1,0 +1,72 @@
+"""Large replies take bounded memory, and cost no agent that reads its connection."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+
+import pytest
+
+from pyconsul.rpc.consul import large_replies
+from pyconsul.rpc.wire.calls import pack
+from pyconsul.rpc.wire.yamux import DATA, SYN, WINDOW, header
+from pyconsul.state.fsm.commands import KVSet
+from tests.support.consul_client import CallError, ConsulClient
+from tests.support.consul_port import Port, served_port
+
+LIMIT, VALUE, KEYS = 6 * 1024 * 1024, 100_000, 20
+LIST = {"Key": "large/0/"}
+
+
+@pytest.fixture
+async def port(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Port]:
+    """With folders of 2 MB: the limit holds two of them, or three."""
+    monkeypatch.setattr(large_replies, "RESERVE_BYTES", LIMIT // 16)
+    async with served_port(unread_bytes_max=LIMIT) as port:
+        for number in range(4 * KEYS):
+            port.backend.consensus.apply(KVSet(b"large/%d/%d" % divmod(number, KEYS), bytes(VALUE)))
+        yield port
+
+
+async def test_one_that_is_too_large_fails_alone(client: ConsulClient) -> None:
+    waiting = asyncio.create_task(client.call("KVS.Get", {"Key": "a", "MinQueryIndex": 2**32}))
+    with pytest.raises(CallError, match="more than 6 MiB: ask for less at a time"):
+        await client.call("KVS.List", {"Key": "large/"})
+    assert len((await client.call("KVS.List", LIST))["Entries"]) == KEYS
+    assert not waiting.done()
+    waiting.cancel()
+
+
+@pytest.mark.parametrize(("agents", "calls"), [(1, 12), (12, 1)])
+async def test_many_at_once_all_come(port: Port, agents: int, calls: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(large_replies, "WAIT_SECONDS", 60.0)
+    async with AsyncExitStack() as stack:
+        clients = [await ConsulClient.connect("127.0.0.1", port.number) for _ in range(agents)]
+        for client in clients:
+            stack.push_async_callback(client.close)
+        found = await asyncio.gather(*(client.call("KVS.List", LIST) for client in clients * calls))
+    assert [[len(entry["Value"]) for entry in each["Entries"]] for each in found] == [[VALUE] * KEYS] * 12
+
+
+async def test_who_does_not_read_gives_way(port: Port, client: ConsulClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(large_replies, "WAIT_SECONDS", 0.1)
+    call = pack({"ServiceMethod": "KVS.List", "Seq": 1}) + pack(LIST)
+    async with AsyncExitStack() as stack, asyncio.timeout(60):
+        for count in range(1, 4):
+            _, writer = await asyncio.open_connection("127.0.0.1", port.number)
+            stack.callback(writer.close)
+            writer.write(b"\x04" + header(WINDOW, SYN, 1, 0) + header(DATA, 0, 1, len(call)) + call)
+            while len(port.listener.unread) < count:
+                await asyncio.sleep(0)
+        assert len((await client.call("KVS.List", LIST))["Entries"]) == KEYS
+        assert len(port.listener.accepted) == 3, "one of the three is closed"
+
+
+async def test_one_that_is_given_up_holds_up_no_other(client: ConsulClient) -> None:
+    for _ in range(5):
+        stream = client.begin()
+        client.send(stream, "KVS.List", LIST)
+        await client.call("Status.Ping", {})
+        client.end(stream)
+    assert len((await client.call("KVS.List", LIST))["Entries"]) == KEYS

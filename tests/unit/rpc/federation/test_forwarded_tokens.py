@@ -1,0 +1,248 @@
+"""What a server of dc1 forwards to dc2: calls and subscriptions, without local tokens, judged where the data is."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, closing, suppress
+from functools import partial
+from typing import Any
+
+import pytest
+
+from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
+from pyconsul.acl.rules import parse_rules
+from pyconsul.api.own_requests import response_of
+from pyconsul.codec.protobuf import text
+from pyconsul.errors import CallerError
+from pyconsul.gossip.member import ALIVE
+from pyconsul.model.acl import Policy, Token
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery
+from pyconsul.net.admission import Refusals
+from pyconsul.net.dial import Dialler
+from pyconsul.net.http.request import Request
+from pyconsul.rpc.consul import subscription
+from pyconsul.rpc.consul.config_entries import packed_argument
+from pyconsul.rpc.consul.grpc import GrpcConnection
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.federation.search import FarSearch
+from pyconsul.rpc.wire import grpc_client
+from pyconsul.rpc.wire.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.tags import ServerInfo
+from pyconsul.server.tokens import forwarded_secret
+from pyconsul.state.acl import TOKENS
+from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
+from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
+from tests.support.consul_client import CallError, ConsulClient
+from tests.support.consul_port import Port, served_port
+from tests.unit.rpc.consul.test_subscription import MANAGEMENT, PATH, Follower, asked, changes
+
+LOCAL, GLOBAL = "local-secret", "global-secret"
+READS = 'node_prefix "" { policy = "read" } service "%s" { policy = "read" }'
+
+
+def server_at(port: int, name: str = "s") -> ServerInfo:
+    return ServerInfo(f"{name}.dc2", "", "dc2", "127.0.0.1", port, 0, False, False, "3", "1.16.1", ALIVE)
+
+
+class Federation:
+    """In dc2, the anonymous token may read the service ``public``, and GLOBAL ``web``. LOCAL is a token of dc1."""
+
+    near: Port
+    far: Port
+
+    def __init__(self, stack: AsyncExitStack) -> None:
+        self.neighbours = Neighbours("dc1", str, Dialler(), seeded_random(1))
+        self.came = bytearray()
+        """All that dc2 was sent."""
+        self._stack = stack
+
+    async def start(self) -> None:
+        here, there = LocalBackend(), LocalBackend(datacenter="dc2")
+        resolver = await tokens_of(here, MANAGEMENT)
+        self.neighbours.forwarded_secret = partial(forwarded_secret, resolver)
+        here.consensus.apply(AclSet(Token("l", LOCAL, local=True)))
+        self.far = await self._stack.enter_async_context(served_port(there, await tokens_of(there, MANAGEMENT)))
+        self.near = await self._stack.enter_async_context(served_port(here, resolver, self.neighbours))
+        for accessor, secret, service in ((ANONYMOUS_ID, ANONYMOUS_SECRET, "public"), ("g", GLOBAL, "web")):
+            self.allow(service, READS % service)
+            there.consensus.apply(AclSet(Token(accessor, secret, policies=[service])))
+            self.register("n1", service)
+        tap = await asyncio.start_server(self._tap, "127.0.0.1", 0)
+        self._stack.callback(tap.close)
+        self._stack.push_async_callback(self.neighbours.stop)
+        self.server = server_at(tap.sockets[0].getsockname()[1])
+        self.neighbours.update([self.server])
+
+    async def _tap(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, seen: bytearray) -> None:
+            with suppress(ConnectionError):
+                while data := await source.read(65_536):
+                    seen += data
+                    sink.write(data)
+            if not sink.is_closing():
+                sink.write_eof()
+
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.far.number)
+        with closing(writer), closing(far_writer):
+            await asyncio.gather(copy(reader, far_writer, self.came), copy(far_reader, writer, bytearray()))
+
+    def allow(self, policy: str, rules: str) -> None:
+        self.far.backend.consensus.apply(AclSet(Policy(policy, policy, "", rules, parse_rules(rules), [])))
+
+    def register(self, node: str, service: str, output: str = "") -> None:
+        checks = [Check(node, "c", "c", output=output)] if output else []
+        self.far.backend.consensus.apply(
+            Register(Node("", node, "10.0.0.1", "dc2"), Service(node, service, service), checks, False)
+        )
+
+    async def follow(self, service: str, secret: str, datacenter: str = "dc2") -> Follower:
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.near.number)
+        self._stack.callback(writer.close)
+        return Follower(reader, writer, asked(service) + text(3, secret) + text(5, datacenter), PATH)
+
+    async def following(self, service: str, secret: str) -> Follower:
+        """After the snapshot."""
+        events = await self.follow(service, secret)
+        assert changes(await events.event()) == [(0, "n1", service)]
+        assert (await events.event())[2] == 1
+        return events
+
+
+@pytest.fixture
+async def federation(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Federation]:
+    monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
+    async with AsyncExitStack() as stack:
+        made = Federation(stack)
+        await made.start()
+        yield made
+
+
+async def status_of(events: Follower) -> int:
+    assert await events.event() is None
+    return int(events.trailers["grpc-status"])
+
+
+async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: Federation) -> None:
+    """The anonymous token of the other one counts."""
+    server = await local_server(backend=LocalBackend())
+    server.app.api.elsewhere = Elsewhere(federation.neighbours)
+
+    async def over_http(method: bytes, target: bytes) -> int:
+        request = Request(method, target + b"?dc=dc2", {b"x-consul-token": LOCAL.encode()})
+        return (await response_of(server.app.handle(request))).status
+
+    assert await over_http(b"GET", b"/v1/health/service/public") == 200
+    assert await over_http(b"GET", b"/v1/snapshot") == 403
+    assert await over_http(b"DELETE", b"/v1/config/service-defaults/web") == 403
+    server.app.api.consensus.close()
+
+    client = await ConsulClient.connect("127.0.0.1", federation.near.number)
+    for place in ({"Token": LOCAL}, {"WriteRequest": {"Token": LOCAL}}):
+        found = await client.call("Health.ServiceNodes", {"Datacenter": "dc2", "ServiceName": "public", **place})
+        assert len(found["Nodes"]) == 1
+    entry = {"Datacenter": "dc2", "Kind": "service-defaults", "Op": "upsert", "Entry": {"Name": "web"}, "Token": LOCAL}
+    with pytest.raises(CallError, match="anonymous token lacks permission"):
+        await client.call("ConfigEntry.Apply", packed_argument(entry))
+    await client.close()
+
+    search = FarSearch(federation.neighbours, lambda: ["dc1", "dc2"], bool, logging.getLogger("test"))
+    assert len((await search.service("dc2", "public", "", False, LOCAL)).instances) == 1
+    query = PreparedQuery(service=ServiceQuery("public", failover=Failover(nearest_n=1)))
+    assert len((await search.fail_over(query, LOCAL)).instances) == 1
+    with pytest.raises(CallerError, match="anonymous token lacks permission"):
+        await search.usage(LOCAL)
+
+    await federation.following("public", LOCAL)
+    assert LOCAL.encode() not in federation.came
+    await federation.following("web", GLOBAL)
+    assert GLOBAL.encode() in federation.came, "this datacenter does not know it"
+
+
+@pytest.mark.parametrize("change", ["policy", "token", "restore"])
+async def test_a_subscription_ends_with_what_it_was_told_by(federation: Federation, change: str) -> None:
+    consensus = federation.far.backend.consensus
+    older = list(consensus.machine.snapshot())
+    events = await federation.following("web", GLOBAL)
+    federation.register("n2", "web")
+    assert changes(await events.event()) == [(0, "n2", "web")]
+    if change == "policy":
+        federation.allow("web", "")
+    elif change == "token":
+        consensus.apply(AclDelete(TOKENS, [GLOBAL]))
+    else:
+        consensus.machine.restore(older)
+    federation.register("n3", "web")
+    assert await status_of(events) == ABORTED
+
+
+async def test_a_refusal_is_passed_on_in_its_words(federation: Federation) -> None:
+    for datacenter, words in (("dc2", "ACL not found"), ("dc3", "No path to datacenter")):
+        events = await federation.follow("web", "unknown", datacenter)
+        assert await status_of(events) == UNKNOWN
+        assert words in events.trailers["grpc-message"]
+
+
+async def test_a_subscription_goes_to_the_next_server_and_ends_with_it(federation: Federation) -> None:
+    refusing = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
+    broken = server_at(refusing.sockets[0].getsockname()[1], "broken")
+    federation.neighbours.update([broken])
+    federation.neighbours.update([broken, federation.server])
+    events = await federation.following("web", GLOBAL)
+    assert federation.came[0] == GRPC
+    federation.neighbours.update([broken])
+    assert await status_of(events) == UNAVAILABLE
+    refusing.close()
+
+
+@pytest.mark.parametrize("lacks", ["the protocol", "the method"])
+async def test_servers_that_do_not_stream_are_polled(federation: Federation, lacks: str) -> None:
+    class WithoutStreaming(GrpcConnection):
+        def _answer(self, stream: Any) -> Any:
+            raise EndedError(UNIMPLEMENTED, "unknown service")
+
+    protocols = federation.far.listener.protocols
+    del protocols[GRPC]
+    if lacks == "the method":
+        refusals = Refusals(logging.getLogger("test"), "")
+        protocols[GRPC] = lambda: WithoutStreaming(None, Turns(SystemClock()), refusals)
+    events = await federation.following("web", GLOBAL)
+    federation.allow("web", "")
+    assert changes(await events.event()) == [(1, "n1", "web")]
+
+
+async def test_a_slow_reader_holds_up_no_other_and_takes_no_memory(federation: Federation) -> None:
+    for number in range(2, 200):
+        federation.register(f"n{number}", "web", "x" * 4096)
+    request = asked("web") + text(3, GLOBAL)
+    slow, quick = (federation.neighbours.stream("dc2", subscription.SUBSCRIBE, request) for _ in range(2))
+    await anext(slow)
+    size = 0
+    while size < 198 * 4096:
+        size += len(await anext(quick))
+    assert len(await anext(slow)) < 2**16
+    await slow.aclose()
+    await quick.aclose()
+
+
+async def test_streams_share_connections_which_close_after_the_last(
+    federation: Federation, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(grpc_client, "STREAMS_MAX", 4)
+    watches = federation.far.backend.consensus.store.watches
+    before = len(watches)
+    streams = [federation.neighbours.stream("dc2", subscription.SUBSCRIBE, asked("public")) for _ in range(10)]
+    await asyncio.gather(*map(anext, streams))
+    assert federation.came.count(b"PRI * HTTP/2.0") == 3
+    async with asyncio.timeout(30):
+        while len(watches) < before + 10:
+            await asyncio.sleep(0)
+        for stream in streams:
+            await stream.aclose()
+        while len(watches) > before + 1:  # the resolver's
+            await asyncio.sleep(0)

@@ -1,0 +1,160 @@
+"""Which datacenter carries out a change of access control, config entries and intentions: the primary, but for local
+tokens."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from typing import Any, NamedTuple
+
+import msgpack
+import pytest
+
+from pyconsul.api.app import App
+from pyconsul.api.own_requests import response_of
+from pyconsul.gossip.member import ALIVE
+from pyconsul.model.acl import Token
+from pyconsul.net.dial import Dialler
+from pyconsul.net.http.request import Request
+from pyconsul.rpc.consul.answers import Answers
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.wire.calls import Call
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import Turns
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
+from tests.support.consul_port import served_port
+
+SECRET = "11111111-2222-3333-4444-555555555555"
+
+
+class Datacenters(NamedTuple):
+    """``here``: the secondary one, whose API is asked."""
+
+    app: Any
+    here: Store
+    there: Store
+    neighbours: Neighbours
+
+    async def ask(self, method: str, target: str, data: Any = None) -> tuple[int, Any]:
+        body = b"" if data is None else json.dumps(data).encode()
+        request = Request(method.encode(), target.encode(), {b"x-consul-token": SECRET.encode()}, body, len(body))
+        response = await response_of(self.app.handle(request))
+        text = response.body.decode()
+        return response.status, json.loads(text) if response.is_json else text
+
+
+@pytest.fixture(params=[True])
+async def datacenters(request: pytest.FixtureRequest) -> AsyncIterator[Datacenters]:
+    """``param``: whether tokens are replicated."""
+    config = agent_config(
+        datacenter="dc2",
+        primary_datacenter="dc1",
+        primary_datacenter_confirmed=True,
+        acl={"enabled": True, "enable_token_replication": request.param},
+    )
+    there = LocalBackend(management_secret=SECRET)
+    here = LocalBackend(datacenter="dc2", management_secret=SECRET)
+    async with served_port(there, await tokens_of(there, SECRET)) as port:
+        neighbours = Neighbours("dc2", "server.{}.consul".format, Dialler(), seeded_random(1))
+        server = ServerInfo("s.dc1", "", "dc1", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)
+        neighbours.update([server])
+        app = (await local_server(config, backend=here)).app
+        assert isinstance(app, App)
+        app.api.elsewhere = Elsewhere(neighbours)
+        yield Datacenters(app, here.consensus.store, there.consensus.store, neighbours)
+        await neighbours.stop()
+        here.consensus.close()
+
+
+async def test_the_primary_carries_out_what_belongs_to_it(datacenters: Datacenters) -> None:
+    ask, here, there = datacenters.ask, datacenters.here, datacenters.there
+    _, policy = await ask("PUT", "/v1/acl/policy", {"Name": "p"})
+    _, role = await ask("PUT", "/v1/acl/role", {"Name": "r"})
+    _, token = await ask("PUT", "/v1/acl/token", {"Description": "t"})
+    assert (await ask("PUT", "/v1/config?dc=dc2", {"Kind": "service-defaults", "Name": "web"}))[1] is True
+    assert (await ask("PUT", "/v1/connect/intentions/exact?source=a&destination=b", {"Action": "allow"}))[1] is True
+    assert policy["ID"] in there.acl.policies and policy["ID"] not in here.acl.policies
+    assert role["ID"] in there.acl.roles and role["ID"] not in here.acl.roles
+    assert token["SecretID"] in there.acl.tokens and token["SecretID"] not in here.acl.tokens
+    assert len(there.config_entries.table) == 2 and len(here.config_entries.table) == 0
+    for path in (
+        f"acl/policy/{policy['ID']}", f"acl/role/{role['ID']}", f"acl/token/{token['AccessorID']}",
+        "config/service-defaults/web", "connect/intentions/exact?source=a&destination=b",
+    ):  # fmt: skip
+        assert (await ask("DELETE", f"/v1/{path}"))[0] == 200
+    assert policy["ID"] not in there.acl.policies and role["ID"] not in there.acl.roles
+    assert token["SecretID"] not in there.acl.tokens and len(there.config_entries.table) == 0
+
+
+async def test_local_tokens_stay_where_they_are_made(datacenters: Datacenters) -> None:
+    _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Local": True})
+    place = f"/v1/acl/token/{token['AccessorID']}"
+    _, copy = await datacenters.ask("PUT", f"{place}/clone", {})
+    assert (await datacenters.ask("PUT", place, {"Local": True, "Description": "new"}))[1]["Description"] == "new"
+    assert {token["SecretID"], copy["SecretID"]} <= {each.secret for each in datacenters.here.acl.tokens.values()}
+    assert copy["Local"] and len(datacenters.there.acl.tokens) == 2
+    assert (await datacenters.ask("DELETE", place))[1] is True
+    assert token["SecretID"] not in datacenters.here.acl.tokens
+    assert (await datacenters.ask("DELETE", place))[0] == 404
+
+
+@pytest.mark.parametrize("datacenters", [False], indirect=True)
+async def test_without_their_replication_all_tokens_are_the_primarys(datacenters: Datacenters) -> None:
+    ask = datacenters.ask
+    assert await ask("PUT", "/v1/acl/token", {"Local": True}) == (500, "Local tokens are disabled")
+    _, token = await ask("PUT", "/v1/acl/token", {"Description": "t"})
+    assert (await ask("GET", f"/v1/acl/token/{token['AccessorID']}"))[1]["Description"] == "t"
+    assert token["SecretID"] in datacenters.there.acl.tokens
+    assert [each["Description"] for each in (await ask("GET", "/v1/acl/tokens"))[1]].count("t") == 1
+    datacenters.there.acl.tokens.put(Token("of the primary", "secret", local=True))
+    for query, is_listed in (("", False), ("?dc=dc2", False), ("?dc=dc1", True)):
+        assert any(each["Local"] for each in (await ask("GET", f"/v1/acl/tokens{query}"))[1]) is is_listed
+    assert "Token replication is required" in (await ask("GET", "/v1/acl/auth-methods"))[1]
+
+
+@pytest.mark.parametrize("datacenters", [False], indirect=True)
+async def test_agents_of_consul_learn_there_what_a_token_may_do(
+    datacenters: Datacenters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api, neighbours = datacenters.app.api, datacenters.neighbours
+    http = ForwardedHttp(api.backend, api.config, api.clock, api.random, Metrics(), resolver=api.resolver)
+    answers = Answers(Endpoints(http, "dc2", neighbours))
+    _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Description": "t"})
+    argument = {"TokenID": token["SecretID"], "TokenIDType": "secret", "Datacenter": "dc2", "Token": token["SecretID"]}
+    came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+    begin, named = neighbours.begin, list[str]()
+
+    def noted(datacenter: str, method: str, argument: Any, *more: Any) -> Any:
+        named.extend((datacenter, argument["Datacenter"]))
+        return begin(datacenter, method, argument, *more)
+
+    monkeypatch.setattr(neighbours, "begin", noted)
+    answers.begin(Call("ACL.TokenRead", 1, argument), Turns(SystemClock()), came.set_result)
+    unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
+    unpacker.feed(await came)
+    _, result = unpacker
+    assert (result["Token"]["Description"], result["SourceDatacenter"]) == ("t", "dc1")
+    assert named == ["dc1", "dc1"], "else it would come back"
+
+
+async def test_only_the_primary_is_bootstrapped(datacenters: Datacenters) -> None:
+    status, text = await datacenters.ask("PUT", "/v1/acl/bootstrap")
+    assert status == 401 and "bootstrap the primary datacenter, dc1" in text
+    method = {"Name": "m", "Type": "jwt", "TokenLocality": "global"}
+    assert "can only be used in the primary" in (await datacenters.ask("PUT", "/v1/acl/auth-method", method))[1]
+
+
+async def test_datacenters_that_take_each_other_for_the_primary_are_told(datacenters: Datacenters) -> None:
+    for before in ("", "?hops=2"):
+        status, answer = await datacenters.ask("PUT", f"/v1/acl/policy{before}", {"Name": f"p{len(before)}"})
+        assert status == 200, answer
+    status, answer = await datacenters.ask("PUT", "/v1/acl/policy?hops=3", {"Name": "p"})
+    assert status == 500 and "set the same primary_datacenter" in answer

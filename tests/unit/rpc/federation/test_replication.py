@@ -1,0 +1,426 @@
+"""What a secondary datacenter has after each change in the primary."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import AsyncIterator
+from contextlib import nullcontext
+from functools import partial
+from typing import Any
+
+import pytest
+from cryptography import x509
+
+from pyconsul.acl.authorizer import MANAGE_ALL
+from pyconsul.acl.resolver import ANONYMOUS_ID, UnknownTokenError
+from pyconsul.api.acl.as_json import show_policy, show_role, show_token
+from pyconsul.errors import CallerError
+from pyconsul.model.acl import AclRecord, Policy, Role, Token
+from pyconsul.model.authority import Authority
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, ask_primary
+from pyconsul.rpc.forwarding.tokens import RemoteTokens
+from pyconsul.rpc.wire.calls import as_sent, pack
+from pyconsul.server import certificates
+from pyconsul.server.secondary.access import POLICY, ROLE, TOKEN, AccessRound, Kind
+from pyconsul.server.secondary.authority import SecondaryAuthority
+from pyconsul.server.secondary.entries import EntriesRound
+from pyconsul.server.secondary.primary import Primary, as_fields
+from pyconsul.server.secondary.work import SecondaryWork
+from pyconsul.server.tokens import judged
+from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.archive.authority_records import authority_from, authority_to
+from pyconsul.state.fsm.commands import AclDelete, AclSet, ConfigEntrySet
+from pyconsul.system.clock import SystemClock, random_uuid, seeded_random
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.testing.local_backend import LocalConsensus
+from pyconsul.testing.memory_server import MovableClock
+from tests.support.paths import ROOT
+from tests.unit.rpc.federation.two_datacenters import MANAGEMENT, PrimaryInMemory
+
+LOGGER = logging.getLogger("test")
+
+
+@pytest.fixture
+async def there() -> AsyncIterator[PrimaryInMemory]:
+    there = await PrimaryInMemory.made()
+    yield there
+    there.backend.consensus.close()
+
+
+class Secondary:
+    def __init__(self, there: PrimaryInMemory, secret: str = MANAGEMENT) -> None:
+        self.consensus = LocalConsensus(SystemClock(), "n", "", "")
+        self.primary = Primary("dc1", there, lambda: secret)
+        self.acl = self.consensus.store.acl
+        self.reached = {kind.noun: 0 for kind in (POLICY, ROLE, TOKEN)}
+
+    async def follow(self, *kinds: Kind) -> None:
+        for kind in kinds or (POLICY, ROLE, TOKEN):
+            one_round = AccessRound(kind, self.primary, self.consensus, LOGGER)
+            self.reached[kind.noun] = await one_round(self.reached[kind.noun])
+
+
+def said(records: list[Any]) -> list[Any]:
+    """Without what differs from datacenter to datacenter."""
+    return [type(record)(*(getattr(record, name) for name in record.__struct_fields__[:-2])) for record in records]
+
+
+async def test_policies_roles_and_global_tokens_are_the_same(there: PrimaryInMemory) -> None:
+    here, acl = Secondary(there), there.backend.consensus.store.acl
+    policy = await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "ä" { policy = "read" }'})
+    links = [{"ID": policy["ID"]}]
+    await there.do(
+        "ACL.RoleSet", Role={"Name": "r", "Policies": links, "NodeIdentities": [{"NodeName": "n", "Datacenter": "dc2"}]}
+    )
+    for local in (True, False):
+        await there.do(
+            "ACL.TokenSet", ACLToken={"Policies": links, "Local": local, "ExpirationTTL": 3600 * 10**9}, Create=True
+        )
+    here.consensus.apply(AclSet(Token("own", "own", local=True)))
+    here.consensus.apply(AclSet(Token("stale", "stale")))
+    await here.follow()
+    assert said(here.acl.policies.values()) == said(acl.policies.values())
+    assert said(here.acl.roles.values()) == said(acl.roles.values())
+    tokens = [token for token in acl.tokens.values() if not token.local]
+    assert said([token for token in here.acl.tokens.values() if token.secret != "own"]) == said(tokens)
+    assert len(tokens) == 3 and "own" in here.acl.tokens
+
+
+async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
+    here = Secondary(there)
+    made = [await there.do("ACL.PolicySet", Policy={"Name": name}) for name in "ab"]
+    await here.follow(POLICY)
+    before = here.consensus.machine.applied_index
+    waiting = asyncio.create_task(here.follow(POLICY))
+    await there.do("ACL.PolicySet", Policy={**made[0], "Hash": "", "Description": "changed"})
+    await waiting
+    assert here.consensus.machine.applied_index == before + 1
+    await there.do("ACL.PolicyDelete", PolicyID=made[1]["ID"])
+    await here.follow(POLICY)
+    assert [(each.name, each.description) for each in here.acl.policies.values() if each.name in "ab"] == [
+        ("a", "changed")
+    ]
+
+
+async def test_what_a_restore_takes_back_is_taken_back(there: PrimaryInMemory) -> None:
+    here, store = Secondary(there), there.backend.consensus.store
+    entries = EntriesRound(here.primary, here.consensus, LOGGER)
+
+    def write(name: str, secret: str) -> None:
+        for command in (
+            AclSet(Policy("p", "p", name)),
+            AclSet(Role("r", "r", name)),
+            AclSet(Token("t", "secret-t", name)),
+            AclDelete(TOKENS, ["before"]),
+            AclSet(Token("other-secret", secret)),
+            AclSet(Token("other-end", "secret-e", expires_ns=len(name) * 10**18)),
+            ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": name})),
+        ):
+            there.backend.consensus.apply(command)
+
+    write("tcp", "before")
+    saved = {part: part.freeze() for part in (*store.acl.tables.values(), store.config_entries.table)}
+    write("http", "after")
+    await here.follow()
+    reached = await entries(0)
+    for part, rows in saved.items():
+        part.load(rows)
+    for record in (Policy("q", "q"), Role("s", "s"), Token("u", "secret-u")):
+        there.backend.consensus.apply(AclSet(record))
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "db", {"Protocol": "tcp"})))
+    await here.follow()
+    await entries(reached)
+    assert shown(here.acl) == shown(store.acl)
+    assert said(here.consensus.store.config_entries.table.values()) == said(store.config_entries.table.values())
+
+
+async def test_links_to_what_is_deleted_cause_no_writes(there: PrimaryInMemory) -> None:
+    here = Secondary(there)
+    for record in (Role("r", "r", policies=["gone"]), Token("t", "secret", policies=["gone"], expires_ns=4 * 10**18)):
+        there.backend.consensus.apply(AclSet(record))
+    await here.follow()
+    before = here.consensus.machine.applied_index
+    here.reached = dict.fromkeys(here.reached, 0)
+    await here.follow()
+    assert here.consensus.machine.applied_index == before
+
+
+@pytest.mark.parametrize(
+    ("own", "is_copy"),
+    [
+        (None, True),
+        (ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "grpc"})), False),
+        (ConfigEntrySet(ConfigEntry("service-defaults", "own", {"Protocol": "http"})), False),
+        (AclSet(Policy("own", "own")), False),
+        (AclSet(Token("own", "secret")), False),
+    ],
+)
+async def test_a_copy_has_nothing_of_its_own(there: PrimaryInMemory, own: Any, is_copy: bool) -> None:
+    here = Secondary(there)
+    work = SecondaryWork(here.primary, here.consensus, SystemClock(), LOGGER, access=True, tokens=True)
+    assert not await work.is_copy(), "nothing was copied"
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
+    await here.follow()
+    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "later", {"Protocol": "http"})))
+    if own is not None:
+        here.consensus.apply(own)
+    assert await work.is_copy() == is_copy
+
+
+async def test_names_may_go_round(there: PrimaryInMemory) -> None:
+    here = Secondary(there)
+    ids = {name: (await there.do("ACL.RoleSet", Role={"Name": name, "Description": "x"}))["ID"] for name in "abc"}
+    await here.follow(ROLE)
+    for name, id_ in (("d", ids["a"]), ("a", ids["b"]), ("b", ids["c"]), ("c", ids["a"])):
+        await there.do("ACL.RoleSet", Role={"Name": name, "ID": id_, "Description": "x"})
+    await here.follow(ROLE)
+    assert {role.name: role.id for role in here.acl.roles.values()} == {"c": ids["a"], "a": ids["b"], "b": ids["c"]}
+
+
+async def test_a_token_that_may_not_see_secrets_replicates_none(there: PrimaryInMemory) -> None:
+    await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'acl = "read"'})
+    reader = await there.do("ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
+    here = Secondary(there, reader["SecretID"])
+    await here.follow(POLICY, ROLE)
+    assert here.acl.policies.find("name", "p")
+    with pytest.raises(CallerError, match="needs acl:write"):
+        await here.follow(TOKEN)
+    assert not here.acl.tokens.values()
+    with pytest.raises(CallerError, match="lacks permission 'acl:read'"):
+        await Secondary(there, "").follow(POLICY)
+
+
+async def test_config_entries_are_the_same(there: PrimaryInMemory) -> None:
+    here, reached = Secondary(there), 0
+    entries = here.consensus.store.config_entries
+    follow = EntriesRound(here.primary, here.consensus, LOGGER)
+    here.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "stale", {"Protocol": "http"})))
+    source = {"Name": "api", "Action": "allow", "Precedence": 9, "Type": "consul"}
+    for entry in (
+        ConfigEntry("proxy-defaults", "global", {"Config": {"protocol": "http", "ä": [1, 2.5]}}),
+        ConfigEntry("service-resolver", "web", {"ConnectTimeout": "5s"}),
+        ConfigEntry("service-intentions", "web", {"Sources": [source]}),
+    ):
+        there.backend.consensus.apply(ConfigEntrySet(entry))
+    reached = await follow(reached)
+    assert said(entries.table.values()) == said(there.backend.consensus.store.config_entries.table.values())
+    before = here.consensus.machine.applied_index
+    await follow(0)
+    assert here.consensus.machine.applied_index == before
+    waiting = asyncio.create_task(follow(reached))
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-resolver", "web", {"ConnectTimeout": "9s"})))
+    await waiting
+    assert [each.fields for each in entries.of_kind("service-resolver")] == [{"ConnectTimeout": "9s"}]
+    assert here.consensus.machine.applied_index == before + 1
+
+
+async def test_a_server_of_the_primary_that_is_behind_deletes_nothing(
+    there: PrimaryInMemory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here, ask = Secondary(there), there.ask
+    follow = EntriesRound(here.primary, here.consensus, LOGGER)
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
+    await there.do("ACL.RoleSet", Role={"Name": "r"})
+
+    async def just_started(datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0) -> Any:
+        if not argument.get("AllowStale"):
+            return await ask(datacenter, method, argument, seconds_max)
+        if method == "ConfigEntry.ListAll":
+            return as_sent(pack(0) + pack({"Index": 1}))
+        return {"Index": 1, "Policies": None, "Roles": None, "Tokens": None}
+
+    monkeypatch.setattr(there, "ask", just_started)
+    await here.follow()
+    reached = await follow(0)
+    assert shown(here.acl) == shown(there.backend.consensus.store.acl)
+    await here.follow()
+    assert (set(here.reached.values()), await follow(reached)) == ({0}, 0), "the leader is asked next"
+    assert shown(here.acl) == shown(there.backend.consensus.store.acl)
+    assert len(here.consensus.store.config_entries.table) == 1
+
+
+async def test_entries_that_the_token_may_not_see_are_not_taken_for_deleted(there: PrimaryInMemory) -> None:
+    there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
+    here = Secondary(there)
+    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'service "other" { policy = "read" }'})
+    limited = (await there.do("ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True))["SecretID"]
+    for secret in ("", limited):
+        with pytest.raises(CallerError, match="may not see all config entries"):
+            await EntriesRound(Primary("dc1", there, lambda: secret), here.consensus, LOGGER)(0)  # noqa: B023
+    assert len(here.consensus.store.config_entries.table) == 1
+
+
+async def test_the_root_is_the_primarys_and_signs_through_a_certificate_of_its_own(there: PrimaryInMemory) -> None:
+    consensus = LocalConsensus(SystemClock(), "n", "", "")
+    here = SecondaryAuthority(consensus, SystemClock(), LOGGER, "dc2", {}, Primary("dc1", there, lambda: MANAGEMENT))
+    duty = asyncio.create_task(here.lead())
+    _, request = certificates.new_request()
+    leaf = await here.certify("web", request)
+    theirs = current(there.backend.consensus)
+    assert leaf.uri == f"spiffe://{theirs.trust_domain}/ns/default/dc/dc2/svc/web"
+    own, signer = x509.load_pem_x509_certificates(leaf.chain.encode())
+    own.verify_directly_issued_by(signer)
+    assert key_id(own, x509.AuthorityKeyIdentifier).key_identifier == key_id(signer, x509.SubjectKeyIdentifier).digest
+    signer.verify_directly_issued_by(x509.load_pem_x509_certificate(theirs.roots[0].certificate.encode()))
+    first, written = current(consensus), consensus.machine.applied_index
+    assert (first.roots[0].id, first.roots[0].signer != "") == (theirs.roots[0].id, True)
+    assert rows_to_and_back(first) == first
+    await there.do("ConnectCA.ConfigurationSet", Config={"Provider": "consul", "Config": {"PrivateKeyBits": 384}})
+    await here.another_root(first.roots[0].id)
+    second = current(consensus)
+    assert [bool(root.retired) for root in second.roots] == [False, True]
+    assert consensus.machine.applied_index == written + 1
+    assert len(x509.load_pem_x509_certificates((await here.certify("web", request)).chain.encode())) == 3
+    duty.cancel()
+
+
+def current(consensus: LocalConsensus) -> Authority:
+    found = consensus.store.authority.current
+    assert found is not None
+    return found
+
+
+def key_id(certificate: x509.Certificate, kind: Any) -> Any:
+    return certificate.extensions.get_extension_for_class(kind).value
+
+
+def rows_to_and_back(authority: Authority) -> Authority | None:
+    """Through an archive."""
+    records = [(kind, as_fields(record)) for kind, record in authority_to(authority)]
+    return authority_from(records)
+
+
+async def test_a_datacenter_signs_only_for_its_own_trust_domain_and_with_the_right_to(there: PrimaryInMemory) -> None:
+    await there.do("ConnectCA.Roots")
+    key = certificates.new_key("ec", 256)
+    stranger = certificates.signer_request("11111111-0000-0000-0000-000000000000.consul", "dc2", key)
+    with pytest.raises(CallerError, match="is not valid for our domain"):
+        await there.do("ConnectCA.SignIntermediate", CSR=stranger)
+    with pytest.raises(CallerError, match="lacks permission 'operator:write'"):
+        await there.do("ConnectCA.SignIntermediate", CSR=stranger, Token="")
+
+
+async def test_tokens_that_are_not_here_are_judged_as_the_primary_says(there: PrimaryInMemory) -> None:
+    rules = 'key "a" { policy = "read" }'
+    await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": rules})
+    await there.do("ACL.PolicySet", Policy={"Name": "q", "Rules": 'operator = "read"', "Datacenters": ["dc1"]})
+    token = {"Policies": [{"Name": "p"}, {"Name": "q"}], "NodeIdentities": [{"NodeName": "n", "Datacenter": "dc2"}]}
+    secret = (await there.do("ACL.TokenSet", ACLToken=token, Create=True))["SecretID"]
+    primary, clock = Primary("dc1", there, str), MovableClock()
+    asked = RemoteTokens(
+        partial(ask_primary, primary, "dc2"), clock, 30.0, "extend-cache", default=False, metrics=Metrics()
+    )
+    resolver = SecondaryResolver(asked, asked, lambda: False)
+    found = await judged(resolver, secret)
+    wanted = ("key:read", "a"), ("node:write", "n"), ("operator:read", ""), ("key:read", "b")
+    assert [found.allows(right, name) for right, name in wanted] == [True, True, False, False]
+    assert (await judged(resolver, MANAGEMENT)).authorizer is MANAGE_ALL
+    assert (await judged(resolver, "")).accessor_id == ANONYMOUS_ID
+    with pytest.raises(UnknownTokenError):
+        await judged(resolver, "nobody's")
+    there.away, clock.offset_s = True, 60.0
+    assert (await judged(resolver, secret)).allows("key:read", "a"), "what is known holds while the primary is away"
+    assert not (await judged(resolver, "new")).allows("key:read", "a")
+    await asked.stop()
+
+
+@pytest.mark.parametrize("answer", [{"Token": None}, {"Token": 5}, {}, [], {"Token": {}, "ExpandedPolicies": [7]}])
+async def test_nobody_waits_for_ever_when_the_primary_says_nothing_of_a_token(answer: Any) -> None:
+    class Odd:
+        async def ask(self, *arguments: Any, seconds_max: float) -> Any:
+            assert seconds_max < 5, "a request waits for it"
+            return answer
+
+    asked = RemoteTokens(
+        partial(ask_primary, Primary("dc1", Odd(), str), "dc2"), SystemClock(), 30.0, "extend-cache", default=False,
+        metrics=Metrics(),
+    )  # fmt: skip
+    async with asyncio.timeout(5):
+        try:
+            assert not (await judged(asked, "secret")).allows("key:read", "a")
+        except UnknownTokenError:
+            assert answer == {"Token": None}
+
+
+async def test_the_rights_of_the_reference_page_are_enough(there: PrimaryInMemory) -> None:
+    page = (ROOT / "docs/reference/access-control.md").read_text(encoding="utf-8")
+    (rules,) = re.findall(r"\$ cat replication.hcl\n(.*?)\$ pyconsul", page, re.DOTALL)
+    await there.do("ACL.PolicySet", Policy={"Name": "replication", "Rules": rules})
+    secret = (await there.do("ACL.TokenSet", ACLToken={"Policies": [{"Name": "replication"}]}, Create=True))["SecretID"]
+    for kind in ("service-intentions", "service-defaults", "ingress-gateway", "inline-certificate", "mesh"):
+        there.backend.consensus.apply(ConfigEntrySet(ConfigEntry(kind, "web", {})))
+    here = Secondary(there, secret)
+    await here.follow()
+    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    assert len(here.acl.tokens) == 3 and len(here.consensus.store.config_entries.table) == 5
+    authority = SecondaryAuthority(here.consensus, SystemClock(), LOGGER, "dc2", {}, here.primary)
+    await authority.begin()
+    assert current(here.consensus).roots[0].signer
+
+
+@pytest.mark.parametrize("seed", range(8))
+async def test_after_any_changes_and_interruptions_both_have_the_same(there: PrimaryInMemory, seed: int) -> None:
+    random, here = seeded_random(seed), Secondary(there)
+    ids = [random_uuid() for _ in range(6)]
+    tables = there.backend.consensus.store.acl
+
+    def change() -> None:
+        """Names, accessors and secrets move from one record to another."""
+        id_, name = random.choice(ids), random.choice("abcdef")
+        link, table = [random.choice(ids)], random.choice([POLICIES, ROLES, TOKENS])
+        records: dict[str, AclRecord] = {
+            POLICIES: Policy(id_, name, name),
+            ROLES: Role(id_, name, policies=link),
+            TOKENS: Token(id_, f"secret-{name}", policies=link, local=random.random() < 0.2),
+        }
+        record = records[table]
+        if random.random() < 0.3:
+            there.backend.consensus.apply(AclDelete(table, [tables.tables[table].key_of(record)]))
+        else:
+            there.backend.consensus.apply(AclSet(record))  # some are refused: a name in use
+
+    for _ in range(12):
+        for _ in range(random.randint(1, 8)):
+            change()
+        here.reached = {noun: index if random.random() < 0.5 else 0 for noun, index in here.reached.items()}
+        interrupted = asyncio.create_task(here.follow())
+        for _ in range(random.randint(0, 12)):
+            await asyncio.sleep(0)
+        interrupted.cancel()
+        await asyncio.gather(interrupted, return_exceptions=True)
+    here.reached = dict.fromkeys(here.reached, 0)  # as the next leader begins
+    await here.follow()
+    assert shown(here.acl) == shown(tables)
+
+
+def shown(acl: AclTables) -> list[Any]:
+    """What has been given rights by something that is gone is shown, and copied, without it."""
+    rows = [show_policy(policy) for policy in acl.policies.values()]
+    rows += [show_role(acl, role) for role in acl.roles.values()]
+    rows += [show_token(acl, token) for token in acl.tokens.values() if not token.local]
+    volatile = ("Hash", "CreateIndex", "ModifyIndex")
+    return [{name: value for name, value in row.items() if name not in volatile} for row in rows]
+
+
+async def test_it_goes_on_as_soon_as_the_primary_is_back(
+    there: PrimaryInMemory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul.server.secondary.primary.asyncio.timeout", lambda seconds: nullcontext())
+    here, there.away = Secondary(there), True
+    work = SecondaryWork(here.primary, here.consensus, SystemClock(), LOGGER, access=True, tokens=True)
+    duties = [asyncio.create_task(duty) for duty in work.duties()]
+    while not all(progress.error for progress in work.progress().values()):
+        await asyncio.sleep(0)
+    assert work.status().error == "no server of dc1 answers"
+    there.away = False
+    here.primary.server_came()
+    while not all(progress.healthy for progress in work.progress().values()):
+        await asyncio.sleep(0)
+    assert work.status().tokens == there.backend.consensus.store.acl.index(TOKENS)
+    for duty in duties:
+        duty.cancel()

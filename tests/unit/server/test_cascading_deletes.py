@@ -1,0 +1,93 @@
+"""What ends with a node is ended before it if it is much; the result is the same."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyconsul.model.acl import AuthMethod, Token
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
+from pyconsul.model.session import Session
+from pyconsul.server.replication.parts_first import KEYS_AT_ONCE, ROWS_AT_ONCE, TOKENS_AT_ONCE, parts_first
+from pyconsul.state.acl import AUTH_METHODS
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy
+from pyconsul.state.store import Store
+from tests.support.steps import Steps
+
+NODE = Node("", "big", "10.0.0.1", "dc1")
+FAILS = Register(NODE, None, [Check("big", "alive", "alive", CRITICAL)])
+STEPS_MAX = 600_000
+"""Lines of Python that take less than 50 ms."""
+
+
+def filled(services: int, sessions: int, keys: int) -> StateMachine:
+    machine = StateMachine(Store())
+    store = machine.store
+    store.registration.put_node(1, NODE)
+    store.registration.put_check(1, Check("big", "alive", "alive", PASSING))
+    for number in range(services):
+        store.registration.put_service(1, Service("big", f"s{number}", "web"))
+        store.registration.put_check(1, Check("big", f"c{number}", "c", PASSING, service_id=f"s{number}"))
+    for number in range(sessions):
+        id_ = f"{number:08x}-0000-0000-0000-000000000000"
+        store.sessions.create(1, Session(id_, "", "big", 0, "release", "", None, None, ["alive"]))
+        for key in range(keys):
+            store.kv.acquire(1, b"%d/%d" % (number, key), b"", 0, id_)
+    return machine
+
+
+def applied(machine: StateMachine, command: Command[Any]) -> tuple[int, int]:
+    """How many entries it takes, and the most steps of one."""
+    entries = [*parts_first(command, machine.store), command]
+    with Steps() as steps:
+        for entry in entries:
+            assert not isinstance(machine.apply(machine.applied_index + 1, entry), Exception)
+            steps.turn()
+    return len(entries), steps.longest
+
+
+@pytest.mark.parametrize("command", [Deregister("big"), Deregister("big", check_id="alive"), FAILS])
+def test_much_ends_in_steps(command: Command[Any]) -> None:
+    machine = filled(3 * ROWS_AT_ONCE, 3, KEYS_AT_ONCE // 2)
+    entries, longest = applied(machine, command)
+    assert entries >= 4 and longest < STEPS_MAX
+    assert machine.store.sessions.list() == [] and machine.store.kv.get(b"0/0").session == ""  # type: ignore[union-attr]
+    if command == Deregister("big"):
+        catalog = machine.store.catalog
+        assert not (catalog.nodes() or catalog.services() or catalog.checks())
+
+
+def test_little_ends_at_once() -> None:
+    store = filled(ROWS_AT_ONCE, 3, 10).store
+    for command in (Deregister("big"), Deregister("big", "s1"), Deregister("none"), FAILS, Register(NODE)):
+        assert list(parts_first(command, store)) == []
+
+
+def test_sessions_of_a_service_end_in_steps() -> None:
+    machine = filled(1, 0, 0)
+    machine.store.registration.put_check(1, Check("big", "more", "more", PASSING, service_id="s0"))
+    for number in range(KEYS_AT_ONCE + 1):
+        id_ = f"{number:08x}-0000-0000-0000-000000000000"
+        checks = [["c0", "more"], ["c0"], ["more"]][number % 3]
+        machine.store.sessions.create(1, Session(id_, "", "big", 0, "release", "", None, None, checks))
+    entries, _ = applied(machine, Deregister("big", "S0"))
+    assert entries == KEYS_AT_ONCE + 2 and machine.store.sessions.list() == []
+
+
+def test_logins_of_an_auth_method_end_in_steps() -> None:
+    machine = StateMachine(Store())
+    machine.store.acl.set(1, AuthMethod("ci", "jwt"))
+    for number in range(2 * TOKENS_AT_ONCE + 1):
+        machine.store.acl.set(1, Token(f"a{number}", f"s{number}", auth_method="ci"))
+    entries, longest = applied(machine, AclDelete(AUTH_METHODS, ["ci"]))
+    assert entries == 3 and longest < STEPS_MAX
+    assert not machine.store.acl.tokens.values() and not machine.store.acl.auth_methods.values()
+
+
+def test_sessions_of_other_checks_stay() -> None:
+    store = filled(1, 3, KEYS_AT_ONCE // 2).store
+    assert list(parts_first(Deregister("big", check_id="c0"), store)) == []
+    first = list(parts_first(Deregister("big", check_id="alive"), store))
+    assert first == [SessionDestroy(session.id) for session in store.sessions.list()]

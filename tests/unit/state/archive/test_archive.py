@@ -1,0 +1,223 @@
+"""Archives made by Consul are read, and what is written can be read by Consul's rules."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgpack
+import pytest
+
+from pyconsul.codec.times import unpack_time
+from pyconsul.errors import DecodeError
+from pyconsul.model.catalog import Node, Service
+from pyconsul.model.record_fields import PROXY
+from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta
+from pyconsul.state.archive.state_reader import StateReader
+from pyconsul.state.archive.state_writer import write_state
+from pyconsul.state.store import MARKS, NODES, SERVICES, Contents, Store
+from pyconsul.testing.local_api import LocalApi
+from tests.unit.state.archive import consul_format
+
+DATA = Path(__file__).parent / "data"
+NAMES = ("kv", "locks", "full", "consul116", "entries116")
+"""The last two are from Consul 1.16.1, the others are from 1.10.7. ``entries116`` has config entries of all kinds."""
+TIME_BYTES = 15
+
+
+def pieces(data: bytes, size: int) -> Iterator[bytes]:
+    for at in range(0, len(data), size):
+        yield data[at : at + size]
+
+
+def contents_of(archive: bytes, size: int = 1 << 20) -> Contents:
+    outer, inner = ArchiveReader(), StateReader()
+    rows: dict[int, list[Any]] = {kind: [] for kind in Store().parts}
+    for piece in pieces(archive, size):
+        for part in outer.feed(piece):
+            for kind, row in inner.feed(part):
+                rows[kind].append(row)
+    outer.end()
+    for kind, row in inner.end():
+        rows[kind].append(row)
+    rows[MARKS].sort()
+    rows[3].reverse()
+    return Contents(inner.index, inner.key_index, rows)
+
+
+def archive_of(contents: Contents) -> bytes:
+    state = b"".join(write_state(contents, contents.index))
+    writer = ArchiveWriter(0)
+    return writer.begin(Meta(index=contents.index, size=len(state))) + writer.write(state) + writer.end()
+
+
+async def told(contents: Contents, expected: dict[str, Any]) -> dict[str, Any]:
+    """What the HTTP API says of the same things as in ``expected``."""
+    api = LocalApi()
+    api.backend.consensus.machine.store.replace(contents)
+    ask = api.ask
+    nodes = [node["Node"] for node in expected["nodes"]]
+    found = {
+        "kv": await ask("GET", "/v1/kv/?recurse"),
+        "sessions": await ask("GET", "/v1/session/list"),
+        "nodes": await ask("GET", "/v1/catalog/nodes"),
+        "services": await ask("GET", "/v1/catalog/services"),
+        "queries": await ask("GET", "/v1/query"),
+        "coordinates": await ask("GET", "/v1/coordinate/nodes"),
+        "node_services": {name: (await ask("GET", f"/v1/catalog/node/{name}"))["Services"] for name in nodes},
+        "node_checks": {name: await ask("GET", f"/v1/health/node/{name}") for name in nodes},
+        "config_entries": {kind: await ask("GET", f"/v1/config/{kind}") for kind in expected["config_entries"]},
+        "roots": await ask("GET", "/v1/connect/ca/roots"),
+        "intentions": await ask("GET", "/v1/connect/intentions"),
+    }
+    return {name: value for name, value in found.items() if name in expected}
+
+
+def without_newer(found: dict[str, Any]) -> dict[str, Any]:
+    """What Consul 1.10 did not say yet is empty in the archives."""
+    for services in found.get("node_services", {}).values():
+        for service in services.values():
+            assert not service.pop("PeerName", "")
+    for query in found.get("queries", ()):
+        assert not (query["Service"].pop("SamenessGroup", "") or query["Service"].pop("Peer", ""))
+        assert not query["Service"]["Failover"].pop("Targets", None)
+    for entry in found["config_entries"].get("mesh", ()):
+        entry["Name"] = "mesh"  # which Consul does not say
+    return {**found, "config_entries": without_empty(found["config_entries"])}
+
+
+def without_empty(value: Any) -> Any:
+    """Without fields that Consul shows although they are empty."""
+    if isinstance(value, list):
+        return [without_empty(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    return {name: kept for name, item in value.items() if (kept := without_empty(item)) not in (None, "", False, {})}
+
+
+@pytest.mark.parametrize("name", NAMES)
+async def test_archives_of_consul_hold_what_it_said(name: str) -> None:
+    expected = json.loads((DATA / f"{name}.json").read_text())
+    found = await told(contents_of((DATA / f"{name}.snap").read_bytes()), expected)
+    assert without_newer(found) == without_newer({part: expected[part] for part in found})
+
+
+@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("size", [1, 7, 1000])
+def test_pieces_of_any_size_are_read(name: str, size: int) -> None:
+    archive = (DATA / f"{name}.snap").read_bytes()
+    assert contents_of(archive, size) == contents_of(archive)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_what_is_written_is_read_again(name: str) -> None:
+    contents = contents_of((DATA / f"{name}.snap").read_bytes())
+    assert contents_of(archive_of(contents)) == contents
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_what_is_written_has_the_records_of_consul(name: str) -> None:
+    """Each record that Consul wrote is there again, and has the same values in all fields that we write."""
+    original = (DATA / f"{name}.snap").read_bytes()
+    _, header, ours = consul_format.read(archive_of(contents_of(original)))
+    _, _, theirs = consul_format.read(original)
+    assert header["LastIndex"] == json.loads((DATA / f"{name}.json").read_text())["index"]
+    assert [kind for kind, _ in theirs if kind != 29].sort() == [kind for kind, _ in ours].sort()
+    for kind, record in theirs:
+        if kind == 16 and record["Key"] in (b"kvs", b"tombstones"):  # which are one here
+            (ours_is,) = [each["Value"] for number, each in ours if number == 16 and each["Key"] == record["Key"]]
+            assert ours_is >= record["Value"]
+        elif kind == 22:
+            entry = consul_format.config_entry(record)
+            assert any(covers(entry, consul_format.config_entry(value)) for other, value in ours if other == 22), entry
+        elif kind != 29 and not (kind == 16 and record["Key"].startswith(b"peer.")):
+            assert any(kind == other and covers(record, value) for other, value in ours), (kind, record)
+
+
+def covers(theirs: Any, ours: Any) -> bool:
+    """Missing and empty values are the same to Consul; names of linked policies are looked up by it."""
+    if isinstance(theirs, dict) and isinstance(ours, dict):
+        names = {*theirs, *ours} - {"Syntax", "LocallyRegisteredAsSidecar"}
+        if "Syntax" in theirs or "Type" in theirs:  # Consul 1.10 computed hashes in another way
+            names.discard("Hash")
+        if "PrivateKey" in theirs:  # the authority has one index here
+            names -= {"CreateIndex", "ModifyIndex"}
+        if set(theirs) == {"ID", "Name"}:
+            names = {"ID"}
+        return all(covers(theirs.get(name), ours.get(name)) for name in names)
+    if isinstance(theirs, list) and isinstance(ours, list) and theirs:
+        return len(theirs) == len(ours) and all(map(covers, theirs, ours))
+    if isinstance(theirs, bytes) and len(theirs) == TIME_BYTES and theirs[0] == 1:
+        return unpack_time(theirs) == unpack_time(ours)  # in any time zone
+    if isinstance(theirs, float) and ours:
+        return theirs == pytest.approx(ours)  # Consul writes short ones
+    return theirs == ours or not (theirs or ours) or (isinstance(theirs, dict) and not ours and covers(theirs, {}))
+
+
+def with_more(value: Any) -> Any:
+    """With one more field in each object."""
+    if isinstance(value, list):
+        return [with_more(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    more = {name: with_more(item) for name, item in value.items()}
+    if value and all(isinstance(item, dict) for item in value.values()):
+        return more  # it has names of others: addresses by their kind
+    return {**more, "Later": ""}
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_fields_of_later_versions_are_passed_over(name: str) -> None:
+    _, header, records = consul_format.read((DATA / f"{name}.snap").read_bytes())
+    pack = msgpack.Packer(use_bin_type=False).pack
+    reader = StateReader()
+    for kind, record in records:
+        list(reader.feed((b"" if reader.index else pack(header)) + bytes((kind,)) + pack(with_more(record))))
+    list(reader.end())
+
+
+def test_reads_of_a_restored_service_have_the_index_of_the_state() -> None:
+    proxy = {"Kind": "connect-proxy", "ID": "p", "Service": "p", "Proxy": {"DestinationServiceName": "Web"}}
+    reader = StateReader()
+    list(reader.feed(msgpack.packb({"LastIndex": 9}) + b"\0" + msgpack.packb({"Node": "n", "Service": proxy})))
+    marks = [row for part, row in reader.end() if part == MARKS]
+    assert ("service/p", 9) in marks and ("connect/web", 9) in marks
+    rows: dict[int, list[Any]] = {kind: [] for kind in Store().parts}
+    written = archive_of(Contents(9, 0, {**rows, MARKS: marks}))
+    assert not [record for _, record in consul_format.read(written)[2] if b"connect" in record.get("Key", b"")]
+
+
+def test_a_restored_proxy_looks_as_before() -> None:
+    """Also its empty fields, which Consul shows."""
+    given = {"DestinationServiceName": "web", "Config": {"a": ""}, "Upstreams": [{"DestinationName": "db"}]}
+    proxy = PROXY.read(given)
+    assert proxy["Mode"] == proxy["Upstreams"][0]["DestinationType"] == ""
+    service = Service("n", "p", "p", kind="connect-proxy", proxy=proxy)
+    rows: dict[int, list[Any]] = {kind: [] for kind in Store().parts}
+    rows |= {NODES: [Node("", "n", "10.0.0.1", "dc1")], SERVICES: [service]}
+    [restored] = contents_of(archive_of(Contents(9, 0, rows))).rows[SERVICES]
+    assert json.dumps(restored.proxy) == json.dumps(proxy)
+
+
+def test_damage_is_named() -> None:
+    good = (DATA / "locks.snap").read_bytes()
+    for cut in range(0, len(good), 37):
+        with pytest.raises(DecodeError, match="EOF"):
+            contents_of(good[:cut])
+    with pytest.raises(DecodeError, match="unexpected EOF"):
+        contents_of(good + b"more")
+    for at in range(12, len(good), 41):
+        with pytest.raises(DecodeError):
+            contents_of(good[:at] + bytes((good[at] ^ 0x10,)) + good[at + 1 :])
+
+
+def test_an_unreadable_record_is_named() -> None:
+    reader = StateReader()
+    with pytest.raises(DecodeError, match="unreadable KVS record"):
+        list(reader.feed(b"\x81\xa9LastIndex\x05\x02\x81\xa3Key\x05"))
+    reader = StateReader()
+    list(reader.feed(b"\x81\xa9LastIndex\x05\x02\x81\xa3Ke"))
+    with pytest.raises(DecodeError, match="in the middle of a record"):
+        list(reader.end())
