@@ -14,6 +14,8 @@ python3 dev.py bundle   dist/pyconsul: everything as one executable file, for
 python3 dev.py deb      the same as a package for Debian and Ubuntu, with its
                         systemd unit
 python3 dev.py rpm      the same for Red Hat, SUSE and their relatives
+python3 dev.py reference
+                        rewrites the generated parts of docs/reference
 python3 dev.py site     dist/site: the documentation, to open there or to copy
                         to a web server
 python3 dev.py release  all of it with checks, tests, checksums and a tag:
@@ -38,7 +40,7 @@ TOOLS = "[test,ui-test,site]"
 OTHER_TOOLS = {"serve": "", "wheel": "", "bundle": "[bundle]", "deb": "[bundle]", "rpm": "[bundle]"}
 """What these need instead."""
 
-COMMANDS = ("serve", "test", "check", "ready", "wheel", "bundle", "deb", "rpm", "site", "release")
+COMMANDS = ("serve", "test", "check", "ready", "wheel", "bundle", "deb", "rpm", "reference", "site", "release")
 
 CHECKS = (
     ["ruff", "check", "."],
@@ -130,7 +132,7 @@ def main(argv: list[str]) -> int:
         return check()
     if argv[0] == "wheel":
         return wheel()
-    if argv[0] in {"bundle", "deb", "rpm", "site"}:
+    if argv[0] in {"bundle", "deb", "rpm", "reference", "site"}:
         return run(str(BIN / "python"), str(ROOT / "packaging" / f"{argv[0]}.py"), *argv[1:])
     return 0
 

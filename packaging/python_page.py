@@ -1,4 +1,4 @@
-"""Prints what the package offers to Python programs in Markdown, as the site has it (packaging/site.py)."""
+"""The public Python API in Markdown, for docs/reference/python.md (packaging/reference.py)."""
 
 from __future__ import annotations
 
@@ -106,7 +106,3 @@ def page() -> str:
     rows = [f"| `{kind.__name__}` | {' '.join(text(kind).split())} |" for kind in ERRORS]
     parts[-1] += "\n" + "\n".join(rows)
     return "\n\n".join(part.strip() for part in parts if part.strip()) + "\n"
-
-
-if __name__ == "__main__":
-    print(page(), end="")

@@ -1,7 +1,6 @@
 """Makes ``dist/site``: the documentation as a site, to open there or to copy to any web server.
 
-Every page in docs/ gets a place. The pages are plain Markdown, which can be read without the site. Lists that are made
-of the code stand in the site only.
+Every page in docs/ gets a place. The pages are plain Markdown, which can be read without the site.
 """
 
 from __future__ import annotations
@@ -50,21 +49,19 @@ SECTIONS = {
         "performance.md",
         "SECURITY.md",
     ),
-    "Reference": ("reference/cli.md", "reference/configuration.md", "reference/*", "compatibility*", "CHANGELOG.md"),
+    "Reference": (
+        "reference/cli.md",
+        "reference/configuration.md",
+        "reference/*",
+        "glossary.md",
+        "compatibility*",
+        "CHANGELOG.md",
+    ),
     "Design": ("design/architecture.md", "CONTRIBUTING.md", "design/*"),
     "Decisions": ("decisions/*",),
     "More": ("*",),
 }
 """A page stands at the first pattern that it matches."""
-
-LIST = re.compile(r"^`python3 dev\.py site` adds [^`]* `\.venv/bin/python ([^`]+)` .*$", re.MULTILINE)
-"""What stands in a page where the site has a list that is made of the code, by this command."""
-
-
-def made_by(command: str) -> str:
-    return subprocess.run(
-        [sys.executable, *command.split()], cwd=ROOT, capture_output=True, text=True, check=True
-    ).stdout
 
 
 def copy_pages(folder: Path) -> None:
@@ -73,7 +70,6 @@ def copy_pages(folder: Path) -> None:
         (folder / there).write_text((ROOT / name).read_text().replace("](docs/", "]("))
     for page in folder.rglob("*.md"):
         text = re.sub(r"^(```\w+) .*$", r"\1", page.read_text(), flags=re.MULTILINE)  # marks for the tests
-        text = LIST.sub(lambda found: made_by(found[1]), text)
         up = "../" * (len(page.relative_to(folder).parts) - 1)
         for name, there in FROM_ROOT.items():
             text = text.replace(f"]({up}../{name}", f"]({up}{there}")

@@ -1,6 +1,6 @@
 # Settings of the documentation's site, which packaging/site.py builds. The list of pages is in that file.
 site_name: pyconsul
-site_description: A small coordination server that speaks Consul's protocols
+site_description: Service discovery, health checks, DNS and a consistent KV store, compatible with Consul
 docs_dir: pages
 site_dir: site
 

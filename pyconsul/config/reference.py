@@ -1,8 +1,7 @@
-"""Prints all configuration keys and agent flags in Markdown, as the site has them (packaging/site.py)."""
+"""All configuration keys and agent flags in Markdown, for docs/reference/configuration.md (packaging/reference.py)."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -134,7 +133,3 @@ def _lists(paths: Iterable[str]) -> Iterator[str]:
     for path in paths:
         sections.setdefault(path.partition(".")[0] if "." in path else "", []).append(f"`{path}`")
     yield from (f"- {', '.join(names)}" for names in sections.values())
-
-
-if __name__ == "__main__":
-    sys.stdout.write(reference())

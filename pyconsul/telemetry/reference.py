@@ -1,8 +1,6 @@
-"""Prints all metrics in Markdown, as the site has them (packaging/site.py)."""
+"""All metrics in Markdown, for docs/reference/metrics.md (packaging/reference.py)."""
 
 from __future__ import annotations
-
-import sys
 
 from pyconsul.telemetry.formats import PROMETHEUS_KINDS
 from pyconsul.telemetry.names import ALL, Metric
@@ -20,7 +18,3 @@ def _row(metric: Metric) -> str:
     text = metric.help.replace(", in milliseconds", "")
     kind = PROMETHEUS_KINDS[metric.kind] + ("" if text == metric.help else ", ms")
     return f"| `{metric.name}` | {kind} | {labels} | {text} |"
-
-
-if __name__ == "__main__":
-    sys.stdout.write(reference())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import re
-import runpy
 import shlex
 import subprocess
 import sys
@@ -112,16 +111,26 @@ def test_links_lead_to_pages_and_headings() -> None:
     assert dead == []
 
 
-def test_lists_that_are_made_of_the_code() -> None:
-    """Those that the site has. Each page names the command that prints its own."""
-    site = runpy.run_path(str(ROOT / "packaging" / "site.py"))
-    made = {page.name: site["LIST"].findall(page.read_text()) for page in (DOCS / "reference").glob("*.md")}
-    lists = {page: site["made_by"](commands[0]) for page, commands in made.items() if commands}
-    assert lists.keys() == {"cli.md", "configuration.md", "metrics.md", "python.md"}
-    assert "## kv get\n" in lists["cli.md"] and "-separator" in lists["cli.md"]
-    assert "| `ports.http` | int | `8500` |" in lists["configuration.md"]
-    assert "| `raft.apply` | counter |" in lists["metrics.md"]
-    assert "client.kv.get(" in lists["python.md"]
+def test_the_generated_references_are_current(tmp_path: Path) -> None:
+    """The generator gets each page with only the part that is written by hand, and must restore the rest."""
+    pages = [DOCS / "reference" / f"{name}.md" for name in ("cli", "configuration", "metrics", "python")]
+    for page in pages:
+        head, end_of_marker, _ = page.read_bytes().partition(b"do not edit. -->\n")
+        (tmp_path / page.name).write_bytes(head + end_of_marker)
+    subprocess.run([sys.executable, str(ROOT / "packaging" / "reference.py"), str(tmp_path)], check=True)
+    outdated = [page.name for page in pages if page.read_bytes() != (tmp_path / page.name).read_bytes()]
+    assert not outdated, "run `python3 dev.py reference`, and commit docs/reference"
+
+
+def test_the_generated_references_have_their_entries() -> None:
+    for name, entry in (
+        ("cli", "## kv get\n"),
+        ("cli", "-separator"),
+        ("configuration", "| `ports.http` | int | `8500` |"),
+        ("metrics", "| `raft.apply` | counter |"),
+        ("python", "client.kv.get("),
+    ):
+        assert entry in (DOCS / "reference" / f"{name}.md").read_text(encoding="utf-8"), name
 
 
 @pytest.mark.slow
