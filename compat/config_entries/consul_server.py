@@ -59,13 +59,19 @@ class Server:
             left = stay
 
 
+class OtherReasonError(AssertionError):
+    """Both refuse an entry, for different reasons."""
+
+
 async def site_with(writes: Writes) -> LocalApi:
-    """Ours, with the same entries, which it takes and refuses as Consul does. Of several chains that a change breaks,
-    Consul names any."""
+    """Ours, with the same entries, which it accepts and refuses as Consul does."""
     site = LocalApi()
     for entry, refusal in writes:
-        answer = await site.respond("PUT", "/v1/config", json.dumps(entry).encode())
-        assert NAMES.sub("", answer.body.decode()) == NAMES.sub("", refusal or "true"), (entry, refusal)
+        response = await site.respond("PUT", "/v1/config", json.dumps(entry).encode())
+        ours = response.body.decode()
+        assert (ours == "true") == (not refusal), (entry, refusal, ours)
+        if refusal and NAMES.sub("", ours) != NAMES.sub("", refusal):
+            raise OtherReasonError(entry, refusal, ours)
     return site
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
 
 from compat.config_entries import chains, proxies
-from compat.config_entries.consul_server import Server
+from compat.config_entries.consul_server import OtherReasonError, Server
 from pyconsul.testing.processes import AgentProcess
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
@@ -17,6 +18,15 @@ NUMBERS = [
     pytest.param(range(1000, 1060), marks=pytest.mark.slow, id="some"),
     pytest.param(range(1060, 1300), marks=pytest.mark.soak, id="more"),
 ]
+ATTEMPTS = 200
+
+
+async def mismatches(module: Any, server: Server, number: int) -> list[str]:
+    """If an entry breaks several chains, Consul reports a random one. Ours has to be among those that it reports."""
+    for _ in range(ATTEMPTS - 1):
+        with suppress(OtherReasonError):
+            return await module.mismatches(module.told(server, number))
+    return await module.mismatches(module.told(server, number))
 
 
 @pytest.mark.parametrize("numbers", NUMBERS)
@@ -24,5 +34,5 @@ NUMBERS = [
 async def test_answers_are_those_of_consul(start: Callable[..., AgentProcess], module: Any, numbers: range) -> None:
     agent = start(real=True)
     server = Server(agent.http_url, agent.token)
-    found = {number: await module.mismatches(module.told(server, number)) for number in numbers}
+    found = {number: await mismatches(module, server, number) for number in numbers}
     assert {number: differing for number, differing in found.items() if differing} == {}
