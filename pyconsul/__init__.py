@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 
 from pyconsul.released_modules import ReleasedModules
+from pyconsul.system.lazy_exports import lazy_exports
 from pyconsul.version import VERSION as __version__
 
 sys.meta_path.append(ReleasedModules())
@@ -40,29 +41,25 @@ __all__ = [
     "__version__",
 ]
 
-_MODULES = {
-    "pyconsul.agent.embedded": ("Server",),
-    "pyconsul.client.blocking": ("Client",),
-    "pyconsul.client.client": ("AsyncClient",),
-    "pyconsul.client.locks": ("ConflictError", "InUseError", "NotAcquired"),
-    "pyconsul.client.requests": ("PermissionDenied",),
-    "pyconsul.client.txn": ("TransactionError",),
-    "pyconsul.client.http.errors": ("AnswerError", "ClientError", "RequestError", "SettingsError", "StatusError"),
-}
+__getattr__ = lazy_exports(
+    __name__,
+    "pyconsul.agent.embedded.Server",
+    "pyconsul.client.blocking.Client",
+    "pyconsul.client.client.AsyncClient",
+    "pyconsul.client.locks.ConflictError",
+    "pyconsul.client.locks.InUseError",
+    "pyconsul.client.locks.NotAcquired",
+    "pyconsul.client.requests.PermissionDenied",
+    "pyconsul.client.txn.TransactionError",
+    "pyconsul.client.http.errors.AnswerError",
+    "pyconsul.client.http.errors.ClientError",
+    "pyconsul.client.http.errors.RequestError",
+    "pyconsul.client.http.errors.SettingsError",
+    "pyconsul.client.http.errors.StatusError",
+    "pyconsul.testing",
+)
 
 
 def __dir__() -> list[str]:
-    """What is offered, also if it is not imported yet; nothing else."""
+    """The public names, also those that are not imported yet."""
     return sorted({*__all__, "testing", *(name for name in globals() if name.startswith("__"))})
-
-
-def __getattr__(name: str) -> object:
-    """Imports what is asked for when it is used: the command line starts without it."""
-    from importlib import import_module
-
-    if name == "testing":
-        return import_module("pyconsul.testing")
-    for module, names in _MODULES.items():
-        if name in names:
-            return getattr(import_module(module), name)
-    raise AttributeError(f"module 'pyconsul' has no attribute '{name}'")

@@ -1,1 +1,47 @@
-"""The Raft consensus algorithm as a state machine, without IO, clock or randomness of its own."""
+"""Raft consensus as a state machine without IO. ``server/replication/`` drives it with a disk and a network.
+
+The interface is what this package exports, and it may still change. Feed a ``Raft`` by ``tick``, ``step`` and
+``propose``, and do what its ``Ready`` says. docs/examples/replicated_counter.py shows how.
+"""
+
+from __future__ import annotations
+
+from pyconsul.system.lazy_exports import lazy_exports
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from pyconsul.raft.config import Change, RaftConfig
+    from pyconsul.raft.core import Raft
+    from pyconsul.raft.messages import NORMAL, AnyMessage, Configuration, Entry, HardState, Ready, Server, SnapshotMeta
+    from pyconsul.raft.role import Role
+
+__all__ = [
+    "NORMAL",
+    "AnyMessage",
+    "Change",
+    "Configuration",
+    "Entry",
+    "HardState",
+    "Raft",
+    "RaftConfig",
+    "Ready",
+    "Role",
+    "Server",
+    "SnapshotMeta",
+]
+
+__getattr__ = lazy_exports(
+    __name__,
+    "pyconsul.raft.config.Change",
+    "pyconsul.raft.config.RaftConfig",
+    "pyconsul.raft.core.Raft",
+    "pyconsul.raft.messages.NORMAL",
+    "pyconsul.raft.messages.AnyMessage",
+    "pyconsul.raft.messages.Configuration",
+    "pyconsul.raft.messages.Entry",
+    "pyconsul.raft.messages.HardState",
+    "pyconsul.raft.messages.Ready",
+    "pyconsul.raft.messages.Server",
+    "pyconsul.raft.messages.SnapshotMeta",
+    "pyconsul.raft.role.Role",
+)

@@ -1,8 +1,11 @@
-"""Runs pyconsul in tests: ours and those of other projects."""
+"""Runs pyconsul in tests, ours and those of other projects: ``server`` in memory, ``cluster`` as processes.
+
+``plugin.py`` is the pytest plugin. pytest loads this package in every run, so it imports nothing until it is used.
+"""
 
 from __future__ import annotations
 
-from importlib import import_module
+from pyconsul.system.lazy_exports import lazy_exports
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -11,16 +14,10 @@ if TYPE_CHECKING:
 
 __all__ = ["TestCluster", "TestServer", "cluster", "server"]
 
-_MODULES = {
-    "TestCluster": "pyconsul.testing.killable_cluster",
-    "TestServer": "pyconsul.testing.memory_server",
-    "cluster": "pyconsul.testing.killable_cluster",
-    "server": "pyconsul.testing.memory_server",
-}
-
-
-def __getattr__(name: str) -> object:
-    """Imports them when they are used: pytest loads this package in projects that do not need it in every run."""
-    if name in _MODULES:
-        return getattr(import_module(_MODULES[name]), name)
-    raise AttributeError(f"module 'pyconsul.testing' has no attribute '{name}'")
+__getattr__ = lazy_exports(
+    __name__,
+    "pyconsul.testing.killable_cluster.TestCluster",
+    "pyconsul.testing.killable_cluster.cluster",
+    "pyconsul.testing.memory_server.TestServer",
+    "pyconsul.testing.memory_server.server",
+)

@@ -1,0 +1,23 @@
+"""Lets a package export names without importing their modules, which would cost every program start-up time."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+def lazy_exports(package: str, *dotted_names: str) -> Callable[[str], object]:
+    """The ``__getattr__`` of ``package``. It exports each of ``dotted_names`` under its last part."""
+    modules = {name: module for module, _, name in (each.rpartition(".") for each in dotted_names)}
+
+    def exported(name: str) -> object:
+        if name not in modules:
+            raise AttributeError(f"module '{package}' has no attribute '{name}'")
+        from importlib import import_module
+
+        if modules[name] == package:
+            return import_module(f"{package}.{name}")
+        return getattr(import_module(modules[name]), name)
+
+    return exported
