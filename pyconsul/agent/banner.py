@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from pyconsul.config.runtime_config import Ports, RuntimeConfig, TlsPart, keys_of
+from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import SERVED
+from pyconsul.config.sections import Ports, TlsPart
+from pyconsul.config.setting import keys_of
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 _COLON_COLUMN = 22

@@ -23,7 +23,8 @@ from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets
 from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.authority import normal_names
 from pyconsul.config.introductions import method_config
-from pyconsul.config.runtime_config import Introductions, RuntimeConfig, TlsPart
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import Introductions, TlsPart
 from pyconsul.gossip.timings import Timings
 from pyconsul.server.config import ELECTION_TICKS, TICK_SECONDS
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.config.runtime_config import RuntimeConfig, passed_on
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.setting import passed_on
 from pyconsul.config.sources import error_list
 from pyconsul.dns.directory import Directory
 from pyconsul.dns.responder import QuestionTimes

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any
 
-from pyconsul.config.runtime_config import JoinConfig
+from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.pool import GossipPool

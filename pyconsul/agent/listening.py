@@ -11,7 +11,8 @@ from pathlib import Path
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.addresses import ListenAddress, is_any
-from pyconsul.config.runtime_config import RuntimeConfig, UnixSockets
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import UnixSockets
 from pyconsul.config.tls_context import accepting
 from pyconsul.errors import ConfigError
 from pyconsul.net.admission import ClientLimit, Refusals

@@ -11,7 +11,8 @@ import msgspec
 from pyconsul.acl.agent_tokens import AgentTokens
 from pyconsul.api.mesh.config_kinds import UNREADABLE, entry_of
 from pyconsul.codec.duration import format_seconds
-from pyconsul.config.runtime_config import RuntimeConfig, passed_on
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.setting import passed_on
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.pool.config import (

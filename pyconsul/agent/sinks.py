@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
-from pyconsul.config.runtime_config import TelemetryConfig
+from pyconsul.config.sections import TelemetryConfig
 from pyconsul.errors import PeerError
 from pyconsul.gossip.pool.resolve import split_host_port
 from pyconsul.system.log import pairs

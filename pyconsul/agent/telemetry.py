@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from pyconsul.agent.gauges import ProcessGauges
 from pyconsul.agent.sinks import sinks_of
-from pyconsul.config.runtime_config import TelemetryConfig
+from pyconsul.config.sections import TelemetryConfig
 from pyconsul.logs.loop_watch import BlockCount
 from pyconsul.system.clock import Clock
 from pyconsul.system.tasks import errors_logged

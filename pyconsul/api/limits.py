@@ -10,7 +10,7 @@ from typing import Union
 import msgspec
 
 from pyconsul.codec.duration import HOUR, SECOND
-from pyconsul.config.runtime_config import Limits
+from pyconsul.config.sections import Limits
 
 OTHER_BODY_MAX = 2_097_152
 """JSON bodies of endpoints that have no limit of their own."""

@@ -20,7 +20,9 @@ from pyconsul.config.addresses import ListenAddress, Network, is_any
 from pyconsul.config.authority import check_config
 from pyconsul.config.interfaces import private_ipv4, public_ipv6
 from pyconsul.config.keys import CONFIG, REQUEST_LIMITS_MODES
-from pyconsul.config.runtime_config import (
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
+from pyconsul.config.sections import (
     AclConfig,
     AclTokens,
     Addresses,
@@ -35,12 +37,10 @@ from pyconsul.config.runtime_config import (
     LogConfig,
     Ports,
     RaftTiming,
-    RuntimeConfig,
     TelemetryConfig,
     UiConfig,
     UnixSockets,
 )
-from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sources import DEV, Sources, error_list, from_command_line, from_files
 from pyconsul.config.tls import build_tls, open_keys
 from pyconsul.config.values import UNIX_PREFIX, Values

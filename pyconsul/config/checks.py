@@ -15,7 +15,8 @@ from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import redacted_errors
 from pyconsul.config.addresses import ListenAddress, is_any
-from pyconsul.config.runtime_config import Limits, Ports, RuntimeConfig
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import Limits, Ports
 from pyconsul.config.sources import is_there
 from pyconsul.config.tls import check_tls
 from pyconsul.errors import ConfigError, DecodeError

@@ -8,7 +8,8 @@ from typing import Any
 from pyconsul.acl.binding import Facts, selector
 from pyconsul.acl.jwt_config import read_jwt_config
 from pyconsul.codec.duration import SECOND
-from pyconsul.config.runtime_config import Introductions, RuntimeConfig
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import Introductions
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.model.acl import AuthMethod
 

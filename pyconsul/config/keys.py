@@ -1,6 +1,6 @@
 """All configuration keys.
 
-Keys with an effect of their own are the fields of ``runtime_config``. This module adds the others: definitions of
+Keys with an effect of their own are the fields of ``RuntimeConfig``. This module adds the others: definitions of
 services and checks, keys that only contribute to a field (addresses, deprecated names), and Consul's keys that are not
 supported.
 """
@@ -13,7 +13,7 @@ import msgspec
 
 from pyconsul.codec.fields import Field
 from pyconsul.config.deprecated import MOVED
-from pyconsul.config.runtime_config import SECTIONS, keys_of
+from pyconsul.config.runtime_config import SECTIONS
 from pyconsul.config.schema import (
     ANY,
     BOOL,
@@ -35,6 +35,7 @@ from pyconsul.config.schema import (
     Schema,
     nested,
 )
+from pyconsul.config.setting import keys_of
 from pyconsul.model.record_fields import AGENT_CHECK, AGENT_SERVICE, NAMESPACE
 
 TLS_PARTS = ("defaults", "internal_rpc", "https", "grpc")

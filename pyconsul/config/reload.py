@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.config.checks import LOG_LEVELS
-from pyconsul.config.runtime_config import SECTIONS, RuntimeConfig, live_fields
+from pyconsul.config.runtime_config import SECTIONS, RuntimeConfig
+from pyconsul.config.setting import live_fields
 
 
 class Reload(msgspec.Struct, frozen=True):

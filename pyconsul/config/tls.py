@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.config.keys import TLS_PARTS
-from pyconsul.config.runtime_config import TlsConfig, TlsPart
+from pyconsul.config.sections import TlsConfig, TlsPart
 from pyconsul.config.sources import is_there
 from pyconsul.config.tls_context import VERSIONS, check_files
 from pyconsul.config.values import Values

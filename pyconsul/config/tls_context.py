@@ -7,7 +7,7 @@ import stat
 import warnings
 from pathlib import Path
 
-from pyconsul.config.runtime_config import TlsPart
+from pyconsul.config.sections import TlsPart
 from pyconsul.errors import ConfigError
 from pyconsul.system import pem
 from pyconsul.system.oserrors import go_error

@@ -12,8 +12,8 @@ from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.quote import quote
 from pyconsul.config.addresses import ListenAddress, Network, expand_template, parse_ip
 from pyconsul.config.keys import CONFIG
-from pyconsul.config.runtime_config import keys_of
 from pyconsul.config.schema import ANY, BOOL, DURATION, DURATIONS, FLOAT, INT, MAP, STRING, Tree, leaves, look_up
+from pyconsul.config.setting import keys_of
 from pyconsul.config.sources import error_list
 from pyconsul.errors import ConfigError, DecodeError
 

@@ -6,7 +6,8 @@ from typing import Annotated
 
 import msgspec
 
-from pyconsul.config.runtime_config import DnsConfig, default
+from pyconsul.config.sections import DnsConfig
+from pyconsul.config.setting import default
 
 USUAL = default(DnsConfig)
 

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import BinaryIO
 
-from pyconsul.config.runtime_config import LogConfig
+from pyconsul.config.sections import LogConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs.journal import is_journal, priority, with_priority
 from pyconsul.logs.log_file import LogFile

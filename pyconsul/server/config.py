@@ -7,7 +7,8 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.config.runtime_config import KeyHistory, Limits, Ports, RaftTiming, default
+from pyconsul.config.sections import KeyHistory, Limits, Ports, RaftTiming
+from pyconsul.config.setting import default
 from pyconsul.model.config_entry import ConfigEntry
 
 TICK_SECONDS = 0.05

@@ -10,7 +10,9 @@ from pyconsul.api.app import App
 from pyconsul.api.limits import HttpSettings
 from pyconsul.codec.duration import SECOND
 from pyconsul.config.build import read
-from pyconsul.config.runtime_config import HttpConfig, Limits, RuntimeConfig, passed_on
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import HttpConfig, Limits
+from pyconsul.config.setting import passed_on
 from pyconsul.net.http.settings import ServerSettings
 
 Settings = RuntimeConfig | HttpSettings

@@ -17,7 +17,8 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.config.runtime_config import KeyHistory, default
+from pyconsul.config.sections import KeyHistory
+from pyconsul.config.setting import default
 from pyconsul.model.catalog import Node
 from pyconsul.model.history import Author
 from pyconsul.model.session import Session

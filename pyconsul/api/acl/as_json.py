@@ -8,7 +8,7 @@ from typing import Any
 from pyconsul.acl.hashes import policy_hash, role_hash, token_hash
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.times import format_time
-from pyconsul.config.runtime_config import AclConfig
+from pyconsul.config.sections import AclConfig
 from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
 from pyconsul.state.acl import AclTables
 from pyconsul.state.table import Table

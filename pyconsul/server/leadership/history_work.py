@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable
 
-from pyconsul.config.runtime_config import KeyHistory
+from pyconsul.config.sections import KeyHistory
 from pyconsul.formats import THIRD
 from pyconsul.model.catalog import CONSUL_SERVICE
 from pyconsul.server.backend import ConsensusApi

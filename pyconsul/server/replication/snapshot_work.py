@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from pyconsul.config.runtime_config import RaftTiming
+from pyconsul.config.sections import RaftTiming
 from pyconsul.errors import DecodeError, DiskFullError, PyconsulError, StorageError
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
 from pyconsul.server.replication.snapshot_rule import is_due_by_bytes, is_due_by_entries

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyconsul.config.runtime_config import RaftTiming, default
+from pyconsul.config.sections import RaftTiming
+from pyconsul.config.setting import default
 from pyconsul.errors import CorruptionError, PyconsulError, StorageError
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import AnyMessage

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from pyconsul.agent.listening import PLAIN_ANSWER, HttpAddresses
 from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.build import load
-from pyconsul.config.runtime_config import TlsPart
+from pyconsul.config.sections import TlsPart
 from pyconsul.config.tls_context import accepting, dialling
 from pyconsul.errors import ConfigError
 from pyconsul.net.admission import ClientLimit, Refusals

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.agent.telemetry import Telemetry, naming_of
-from pyconsul.config.runtime_config import TelemetryConfig
+from pyconsul.config.sections import TelemetryConfig
 from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry.names import RAFT_APPLY, RAFT_PEERS
 

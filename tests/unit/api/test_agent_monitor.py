@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.api.app import App
-from pyconsul.config.runtime_config import LogConfig
+from pyconsul.config.sections import LogConfig
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.net.http.server import HttpServer
 from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC, RAFT_PEERS

@@ -23,8 +23,9 @@ from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
 from pyconsul.config.interfaces import InterfaceAddress
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.reload import changes
-from pyconsul.config.runtime_config import ALL_LOGS, RuntimeConfig
+from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
+from pyconsul.config.sections import ALL_LOGS
 from pyconsul.config.sources import FILE_BYTES_MAX
 from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES

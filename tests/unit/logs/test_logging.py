@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.config.runtime_config import LogConfig
+from pyconsul.config.sections import LogConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs import agent_log as agent_logging
 from pyconsul.logs.agent_log import LINES_WATCHED_MAX, AgentLog

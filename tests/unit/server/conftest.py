@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from pyconsul.config.runtime_config import RaftTiming, default
+from pyconsul.config.sections import RaftTiming
+from pyconsul.config.setting import default
 from tests.unit.server.small_cluster import Cluster
 
 SMALL = default(RaftTiming, snapshot_threshold=200, snapshot_interval_seconds=0.0, trailing_logs=10)

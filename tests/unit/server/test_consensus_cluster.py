@@ -13,7 +13,8 @@ import pytest
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
-from pyconsul.config.runtime_config import RaftTiming, default
+from pyconsul.config.sections import RaftTiming
+from pyconsul.config.setting import default
 from pyconsul.errors import (
     ApplyError,
     CallerError,

@@ -10,7 +10,8 @@ from typing import Any, cast
 
 import pytest
 
-from pyconsul.config.runtime_config import KeyHistory, default
+from pyconsul.config.sections import KeyHistory
+from pyconsul.config.setting import default
 from pyconsul.errors import DiskFullError
 from pyconsul.formats import SECOND, THIRD
 from pyconsul.model.catalog import Node, Service

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.config.runtime_config import KeyHistory, default
+from pyconsul.config.sections import KeyHistory
+from pyconsul.config.setting import default
 from pyconsul.errors import NotYetError
 from pyconsul.formats import FIRST, SECOND, THIRD
 from pyconsul.model.acl import FOLLOWS, Policy, Rule
