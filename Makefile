@@ -1,8 +1,11 @@
 # The same commands that CI runs; each works from a fresh checkout.
-.PHONY: test check slow sim soak bench clean
+.PHONY: test coverage check slow sim soak bench clean
 
 test:
 	python3 dev.py test
+
+coverage:
+	python3 dev.py coverage
 
 check:
 	python3 dev.py check
@@ -30,4 +33,4 @@ bench:
 	.venv/bin/python -m compat.bench.bench --rounds $(ROUNDS)
 
 clean:
-	rm -rf .venv build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv build dist htmlcov .coverage* *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

@@ -6,6 +6,8 @@ It needs Python 3.11 or later, git and access to a package index.
 python3 dev.py serve    a server on this machine, data in ./pyconsul-data;
                         Ctrl-C and SIGTERM end it
 python3 dev.py test     all tests of the default run; arguments go to pytest
+python3 dev.py coverage the same, and which lines and branches ran, also in the
+                        agents that tests start
 python3 dev.py check    linters, types, import directions
 python3 dev.py ready    only make .venv with pyconsul and its tools in it
 python3 dev.py wheel    dist/pyconsul_server-….whl: for pip
@@ -40,7 +42,9 @@ TOOLS = "[test,ui-test,site]"
 OTHER_TOOLS = {"serve": "", "wheel": "", "bundle": "[bundle]", "deb": "[bundle]", "rpm": "[bundle]"}
 """What these need instead."""
 
-COMMANDS = ("serve", "test", "check", "ready", "wheel", "bundle", "deb", "rpm", "reference", "site", "release")
+COMMANDS = (
+    "serve", "test", "coverage", "check", "ready", "wheel", "bundle", "deb", "rpm", "reference", "site", "release",
+)  # fmt: skip
 
 CHECKS = (
     ["ruff", "check", "."],
@@ -88,18 +92,30 @@ def serve(arguments: list[str]) -> NoReturn:
     os.execv(program, [program, "agent", *flags, *arguments])
 
 
-def test(arguments: list[str]) -> NoReturn:
-    """Becomes pytest, which ends in order after Ctrl-C.
+def prepare_pytest(arguments: list[str]) -> list[str]:
+    """Sets the environment, and returns the arguments that make Python run the tests.
 
     Most tests start agents and wait for them: there is room for more than one on each core. Tests of one class or
     module, which may share a cluster, stay together, in the order of tests/conftest.py.
     """
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # hundreds of agents would compile their sources each time
     together = [] if any(word.startswith("-n") for word in arguments) else ["-n", str(2 * (os.cpu_count() or 1))]
-    command = [str(BIN / "python"), "-m", "pytest", *together, "--dist=loadscope", "--no-loadscope-reorder", *arguments]
+    return ["-m", "pytest", *together, "--dist=loadscope", "--no-loadscope-reorder", *arguments]
+
+
+def test(arguments: list[str]) -> NoReturn:
+    """Becomes pytest, which ends in order after Ctrl-C."""
+    command = [str(BIN / "python"), *prepare_pytest(arguments)]
     print("+", *command, flush=True)
     os.chdir(ROOT)
     os.execv(command[0], command)
+
+
+def coverage(arguments: list[str]) -> int:
+    """Reports also when tests have failed, and then fails too."""
+    tests = prepare_pytest(["-p", "tests.support.agent_coverage", *arguments])
+    steps = (["erase"], ["run", *tests], ["combine", "--quiet"], ["report"])
+    return max([run(str(BIN / "python"), "-m", "coverage", *step) for step in steps], key=abs)
 
 
 def check() -> int:
@@ -128,6 +144,8 @@ def main(argv: list[str]) -> int:
         serve(argv[1:])
     if argv[0] == "test":
         test(argv[1:])
+    if argv[0] == "coverage":
+        return coverage(argv[1:])
     if argv[0] == "check":
         return check()
     if argv[0] == "wheel":
