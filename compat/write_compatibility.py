@@ -25,26 +25,27 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 
 | feature | what happens instead |
 | --- | --- |
-| xDS, peering | 404; but services get [certificates](reference/http-api.md#connect) |
+| xDS | no proxies are configured; but services get [certificates](reference/http-api.md#connect) |
+| cluster peering | `GET /v1/peerings` returns an empty list; the other peering endpoints return 404 |
 | gRPC | its ports are closed |
 | some configuration keys | no effect; marked in the [reference](reference/configuration.md), with a warning |
 | logins with `aws-iam` | refused; `kubernetes`, `jwt` are there |
-| members found by a cloud (`retry_join = ["provider=aws …"]`) | an agent does not start with it: use addresses |
+| cloud auto-join (`retry_join = ["provider=aws …"]`) | an agent does not start with it: use addresses |
 | mesh gateways between datacenters | [their servers reach each other](tutorial/several-datacenters.md) |
 
 ## What differs on purpose
 
 | situation | difference |
 | --- | --- |
-| a blocking read of a missing key | returns only when the key is created. Consul also returns for some other keys |
+| a blocking query of a missing key | returns only when the key is created. Consul also returns for some other keys |
 | the third server of a cluster with two voters | gets its vote as soon as it has caught up; in Consul, after 10 s |
 | a full disk | writes are refused with 503, reads still work |
 | `[null]` as a transaction | an empty transaction. Consul closes the connection |
 | what a rule forbids on a node, service, session or query | is forbidden for `Web` and `web`: the catalog has one |
-| a level with capital letters, such as `"Deny"` | forbids what it would with small letters |
-| a session in another datacenter, asked of a client agent of ours | is created. Consul's client agents refuse it |
+| a level with capital letters, such as `"Deny"` | forbids what it would in lower case |
+| a session in another datacenter, requested at a client agent of ours | is created. Consul's client agents refuse it |
 | rules without effect | come with [a warning](reference/access-control.md#mistakes-in-rules) |
-| a service or check that an agent registers | needs the right to what has its ID so far, and to what an alias shows |
+| a service or check that an agent registers | needs permission for what has its ID so far, and for what an alias shows |
 | DNS: AAAA of a service or node whose address is a host name | the name's AAAA records. Consul asks for A |
 | DNS: an address that nobody has, below `arpa` | NXDOMAIN. Consul says SERVFAIL |
 | a session that locks more than 8,000 keys | is refused the next one. Consul has no limit |
@@ -63,16 +64,16 @@ The tests in `compat/` run these with a real agent:
 | Go `github.com/hashicorp/consul/api` | 1.24.0 | its own test suite (exceptions: `compat/go_api/not_passing.py`) |
 | Go `github.com/docker/libkv` | 0.2.1 | its own test suite, but no watches: they expect events without a change |
 | Docker Engine (cluster store) | 20.10 | recorded conversations, and three real engines |
-| Python `py-consul`, `python-consul2` | 1.8.0, 0.1.5 | keys, waiting, sessions, locks, transactions, services, events |
+| Python `py-consul`, `python-consul2` | 1.8.0, 0.1.5 | keys, blocking queries, sessions, locks, transactions, services, events |
 | npm `consul` | 2.0.1 | keys, sessions, transactions, services, watches |
 | Client agents of Consul | 1.16.1 | [with our servers](design/consul-agents.md) |
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
 | HAProxy, dnsmasq, unbound, Patroni | Debian 12's | as [shown](../README.md#what-you-can-do-with-it) |
 | Prometheus, consul-template, Terraform | 2.45.6, 0.37.4, 1.5.7 | as [shown](../README.md#what-you-can-do-with-it) |
 
-## Rights
+## Permissions
 
-`compat/real_consul/test_permissions.py` asks three of our datacenters and three of Consul's the same: 18 kinds of
+`compat/real_consul/test_permissions.py` sends the same to three of our datacenters and three of Consul's: 18 kinds of
 tokens, 154 requests, and 27 routes (a server, our client agent or Consul's, in each datacenter for each datacenter).
 One secondary replicates tokens, and one does not. CI takes 8,316 of the cells; `python3 dev.py test -s -m soak
 compat/real_consul/test_permissions.py` takes all that Consul serves:
@@ -81,16 +82,16 @@ compat/real_consul/test_permissions.py` takes all that Consul serves:
 | --- | --: |
 | the same status, and the same names of data | 65,217 |
 | **gives more than Consul** | **0** |
-| a local token of the primary gets 403 in a secondary, where Consul takes it for a token without rights | 920 |
+| a local token of the primary gets 403 in a secondary, where Consul takes it for a token without permissions | 920 |
 | a prepared query with a token of its own is refused to an invalid token | 237 |
 | DNS refuses a default token that is local to another datacenter | 212 |
 | what may not be read is not found, where Consul refuses | 156 |
 | following the proxies of a service that may not be read is refused, where Consul gives none | 132 |
 | 403, where Consul says 500 | 48 |
-| a request for the primary goes by way of the datacenter in `?dc=`, where the primary's local tokens do not hold | 38 |
+| a request for the primary goes by way of the datacenter in `?dc=`, where the primary's local tokens are not valid | 38 |
 
-The same test [takes rights away](reference/access-control.md#when-rights-are-taken-away) in seven ways while 1,224
-reads wait, are cached or are subscribed to. None of them gets a later change.
+The same test [revokes permissions](reference/access-control.md#when-permissions-are-revoked) in seven ways while 1,224
+reads are blocked, cached or subscribed to. None of them gets a later change.
 
 ## Recorded conversations
 

@@ -1,4 +1,4 @@
-"""Reads of the cluster's state. HTTP reference, "Parameters of reads" and "Blocking reads".
+"""Reads of the cluster's state. HTTP reference, "Parameters of reads" and "Blocking queries".
 
 A read that waited is answered from the current state. That is correct for every consistency mode, because this state is
 newer than the request.

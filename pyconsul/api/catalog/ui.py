@@ -1,5 +1,5 @@
 """``/v1/internal/ui/…``: nodes and services with their health, as Consul's own web page asks for them. HTTP reference,
-"For web pages".
+"For web UIs".
 """
 
 from __future__ import annotations

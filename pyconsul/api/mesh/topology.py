@@ -1,6 +1,6 @@
 """``/v1/internal/ui/service-topology``: who connects to a service, and what it connects to.
 
-HTTP reference, "For web pages".
+HTTP reference, "For web UIs".
 """
 
 from __future__ import annotations
