@@ -17,8 +17,9 @@ if TYPE_CHECKING:
     from pyconsul.gossip.pool.config import GossipConfig
     from pyconsul.gossip.pool.pool import GossipPool
     from pyconsul.gossip.timings import Timings
+    from pyconsul.system.clock import SystemClock
 
-__all__ = ["GossipConfig", "GossipCore", "GossipEvent", "GossipPool", "Keyring", "Member", "Timings"]
+__all__ = ["GossipConfig", "GossipCore", "GossipEvent", "GossipPool", "Keyring", "Member", "SystemClock", "Timings"]
 
 __getattr__ = lazy_exports(
     __name__,
@@ -29,4 +30,5 @@ __getattr__ = lazy_exports(
     "pyconsul.gossip.pool.config.GossipConfig",
     "pyconsul.gossip.pool.pool.GossipPool",
     "pyconsul.gossip.timings.Timings",
+    "pyconsul.system.clock.SystemClock",
 )
