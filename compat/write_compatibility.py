@@ -45,7 +45,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | a level with capital letters, such as `"Deny"` | forbids what it would in lower case |
 | a session in another datacenter, requested at a client agent of ours | is created. Consul's client agents refuse it |
 | rules without effect | come with [a warning](reference/access-control.md#mistakes-in-rules) |
-| a service or check that an agent registers | needs permission for what has its ID so far, and for what an alias shows |
+| a service or check that an agent registers | needs permission for what it replaces, and for what an alias shows |
 | DNS: AAAA of a service or node whose address is a host name | the name's AAAA records. Consul asks for A |
 | DNS: an address that nobody has, below `arpa` | NXDOMAIN. Consul says SERVFAIL |
 | a session that locks more than 8,000 keys | is refused the next one. Consul has no limit |
@@ -64,7 +64,7 @@ The tests in `compat/` run these with a real agent:
 | Go `github.com/hashicorp/consul/api` | 1.24.0 | its own test suite (exceptions: `compat/go_api/not_passing.py`) |
 | Go `github.com/docker/libkv` | 0.2.1 | its own test suite, but no watches: they expect events without a change |
 | Docker Engine (cluster store) | 20.10 | recorded conversations, and three real engines |
-| Python `py-consul`, `python-consul2` | 1.8.0, 0.1.5 | keys, blocking queries, sessions, locks, transactions, services, events |
+| Python `py-consul`, `python-consul2` | 1.8.0, 0.1.5 | KV, blocking queries, sessions, locks, txn, services, events |
 | npm `consul` | 2.0.1 | keys, sessions, transactions, services, watches |
 | Client agents of Consul | 1.16.1 | [with our servers](design/consul-agents.md) |
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
@@ -73,7 +73,7 @@ The tests in `compat/` run these with a real agent:
 
 ## Permissions
 
-`compat/real_consul/test_permissions.py` sends the same to three of our datacenters and three of Consul's: 18 kinds of
+`compat/real_consul/test_permissions.py` compares three of our datacenters with three of Consul's: 18 kinds of
 tokens, 154 requests, and 27 routes (a server, our client agent or Consul's, in each datacenter for each datacenter).
 One secondary replicates tokens, and one does not. CI takes 8,316 of the cells; `python3 dev.py test -s -m soak
 compat/real_consul/test_permissions.py` takes all that Consul serves:
@@ -88,7 +88,7 @@ compat/real_consul/test_permissions.py` takes all that Consul serves:
 | what may not be read is not found, where Consul refuses | 156 |
 | following the proxies of a service that may not be read is refused, where Consul gives none | 132 |
 | 403, where Consul says 500 | 48 |
-| a request for the primary goes by way of the datacenter in `?dc=`, where the primary's local tokens are not valid | 38 |
+| a request for the primary goes through the datacenter in `?dc=`, where the primary's local tokens are not valid | 38 |
 
 The same test [revokes permissions](reference/access-control.md#when-permissions-are-revoked) in seven ways while 1,224
 reads are blocked, cached or subscribed to. None of them gets a later change.
