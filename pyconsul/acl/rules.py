@@ -18,6 +18,7 @@ from functools import lru_cache
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from pyconsul.acl.merging import following
@@ -25,7 +26,7 @@ from pyconsul.codec import json
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.model.acl import FOLLOWS, UNREADABLE, WEAK, Policy, Rule
+from pyconsul.model.acl import FOLLOWS, POLICY, UNREADABLE, WEAK, Policy, Rule
 
 NAMED = ("agent", "event", "key", "node", "query", "service", "session")
 UNNAMED = ("acl", "keyring", "mesh", "operator", "peering")
@@ -132,6 +133,12 @@ def readable_rules(text: str) -> list[Rule]:
         return parse_rules(text)
     except RulesError:
         return NOTHING
+
+
+def policy_from_msgpack(value: Any) -> Policy:
+    """A policy from an archive or from another datacenter, with its rules parsed. Raises DecodeError."""
+    policy = POLICY.from_msgpack(value)
+    return msgspec.structs.replace(policy, rules=readable_rules(policy.text))
 
 
 def parse_document(text: str) -> tuple[Document, str]:

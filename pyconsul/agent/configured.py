@@ -20,8 +20,7 @@ from pyconsul.local.check_runner import SCRIPTS_ARE_OFF
 from pyconsul.local.definitions import INVALID_CHECK, CheckDefinition
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import SIDECAR_SUFFIX
-from pyconsul.model.catalog import Service
-from pyconsul.model.record_fields import read_service
+from pyconsul.model.catalog import Service, read_service
 
 _LOCAL_SCRIPTS_ARE_OFF = (
     "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' "

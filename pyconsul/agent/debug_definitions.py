@@ -9,7 +9,7 @@ from pyconsul.agent.configured import given_check, given_service
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.fields import Field, Kind
 from pyconsul.codec.redact import HIDDEN, without_secrets
-from pyconsul.model.record_fields import AGENT_CHECK, AGENT_SERVICE
+from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
 
 _EMPTY: Mapping[str, Any] = {"string": "", "boolean": False, "integer": 0, "array": [], "object": {}}
 _ALWAYS: Mapping[str, Any] = {"EnterpriseMeta": {}, "Token": HIDDEN}

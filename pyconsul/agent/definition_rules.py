@@ -17,7 +17,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.local.definitions import INVALID_CHECK, CheckDefinition, check_rules
 from pyconsul.model.catalog import Service
-from pyconsul.model.record_fields import NO_PROXY
+from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.metadata import service_meta_error
 
 _MESH_GATEWAY_MODES = ("", "none", "local", "remote")

@@ -5,9 +5,12 @@ Schemas of records come from their field tables.
 
 from __future__ import annotations
 
-from pyconsul.codec.fields import Schema, shown
-from pyconsul.model.query_fields import PREPARED_QUERY
-from pyconsul.model.record_fields import CHECK, EVENT, INSTANCE, NODE, SERVICE, SESSION
+from pyconsul.codec.fields import Schema, response_schema
+from pyconsul.model.catalog import CHECK, INSTANCE, NODE, SERVICE
+from pyconsul.model.kv import KV_ENTRY
+from pyconsul.model.prepared_query import PREPARED_QUERY
+from pyconsul.model.session import SESSION
+from pyconsul.model.user_event import EVENT
 
 
 def ref(name: str) -> Schema:
@@ -102,24 +105,12 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
 }
 
 SCHEMAS: dict[str, Schema] = {
-    "Entry": {
-        "type": "object",
-        "properties": {
-            "LockIndex": NUMBER,
-            "Key": TEXT,
-            "Flags": NUMBER,
-            "Value": or_null({"type": "string", "contentEncoding": "base64"}),
-            "Session": TEXT,
-            "CreateIndex": NUMBER,
-            "ModifyIndex": NUMBER,
-        },
-        "required": ["LockIndex", "Key", "Flags", "Value", "CreateIndex", "ModifyIndex"],
-    },
-    "Session": shown(SESSION),
-    "Event": shown(EVENT),
-    "Node": shown(NODE),
-    "Check": shown(CHECK),
-    "Service": shown(SERVICE),
-    "Instance": shown(INSTANCE),
-    "PreparedQuery": shown(PREPARED_QUERY),
+    "Entry": response_schema(KV_ENTRY),
+    "Session": response_schema(SESSION),
+    "Event": response_schema(EVENT),
+    "Node": response_schema(NODE),
+    "Check": response_schema(CHECK),
+    "Service": response_schema(SERVICE),
+    "Instance": response_schema(INSTANCE),
+    "PreparedQuery": response_schema(PREPARED_QUERY),
 }

@@ -1,5 +1,5 @@
-"""Tables of fields for all records. One table reads JSON, writes it, describes both to OpenAPI, and defines the keys in
-configuration files.
+"""Fields and their kinds. A table of fields reads JSON, serializes it, describes both to OpenAPI, and defines the keys
+in configuration files. ``field_table`` derives MessagePack and protobuf from it.
 
 All readers raise DecodeError with the messages of Go's decoder.
 """
@@ -7,6 +7,7 @@ All readers raise DecodeError with the messages of Go's decoder.
 from __future__ import annotations
 
 import re
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable
 from functools import cache
 from math import isfinite
@@ -14,44 +15,69 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from pyconsul.codec import protobuf
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.duration import format_duration, parse_duration
 from pyconsul.codec.go_numbers import UINT64_MAX
+from pyconsul.codec.utf8 import to_text, valid_text
 from pyconsul.errors import DecodeError
 
 Schema = dict[str, Any]
+Converter = Callable[[Any], Any]
 _word_begins = re.compile("(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
 class Kind(NamedTuple):
-    """What a field holds.
+    """The type of a field, and its form in each format. A converter that is None leaves the value as it is."""
 
-    ``read``: its value from JSON. ``schema``: for OpenAPI. ``in_files``: its kind in configuration files. ``inner``:
-    the fields of an object. ``show``: how JSON shows it, if not as it is. ``null_counts``: null is a value of its own;
-    for others it is as if the field was left out.
-    """
-
-    read: Callable[[Any], Any]
+    read: Converter
+    """From JSON in a request."""
     schema: Schema
+    """For OpenAPI."""
     in_files: str = "any"
+    """Its type in configuration files."""
     inner: tuple[Field, ...] = ()
-    show: Callable[[Any], Any] | None = None
+    """The fields of an object, or of each object in a list or map."""
+    serialize: Converter | None = None
+    """To JSON in a response."""
     null_counts: bool = False
+    """null is a value of its own. Otherwise it is as if the field was left out."""
+    to_msgpack: Converter | None = None
+    from_msgpack: Converter | None = None
+    """None: by way of JSON and ``read``."""
+    json_to_msgpack: Converter | None = None
+    msgpack_to_json: Converter | None = None
+    """RPC replies are made of JSON responses, and the other way round. Objects are converted by ``inner``."""
+    to_protobuf: protobuf.Kind | None = None
+    """From the JSON value. Objects are written by ``inner``."""
 
 
 class Field(NamedTuple):
-    """``name``: in JSON. ``attribute``: of the record; "" for what is taken and not kept.
-
-    ``omit``: not shown while it is empty. ``empty``: shown in place of what is empty or not kept. ``underscored``: the
-    agent's own endpoints take the name of configuration files (``tls_server_name``), too.
-    """
+    """One row of a table."""
 
     name: str
+    """In JSON and MessagePack."""
     attribute: str
+    """Of the record. Empty: the field is accepted and not stored."""
     kind: Kind
+    number: int | tuple[int, int] | None = None
+    """In protobuf, or ``NOT_IN_PROTOBUF``. A pair is the number of a nested message and the number in there."""
     omit: bool = False
+    """Left out of JSON while it is empty."""
+    null: bool = False
+    """null while it is empty."""
     empty: Any = None
+    """Serialized in place of a value that is empty or not stored."""
     underscored: bool = False
+    """The agent's own endpoints accept the name of configuration files (``tls_server_name``), too."""
+    read_only: bool = False
+    """The server sets it. In a request it is accepted and ignored."""
+    split: tuple[str, ...] = ()
+    """The attributes that store the inner fields of an object. ``attribute`` is then a property that joins them."""
+
+    @property
+    def in_responses(self) -> bool:
+        return bool(self.attribute) or self.empty is not None
 
     @property
     def in_files(self) -> str:
@@ -67,7 +93,7 @@ def snake_case(name: str) -> str:
 
 class WrongTypeError(DecodeError):
     """A JSON value of another type than the field takes. ``holder``, ``path``: the object that has the field, and the
-    way to it. ``in_named``: the outermost object so far has a name.
+    path to it. ``in_named``: the outermost object so far has a name.
     """
 
     def __init__(self, given: str, wanted: str, holder: str = "", path: str = "", in_named: bool = False) -> None:
@@ -88,7 +114,7 @@ class Reader:
     """
 
     def __init__(self, fields: Iterable[Field], strict: bool = True, underscored: bool = False, go: str = "") -> None:
-        self.fields = tuple(fields)
+        self.fields = tuple(Field(field.name, "", ANY) if field.read_only else field for field in fields)
         self.type = (go if "." in go else f"structs.{go}") if go else "object"
         self._go = go.rpartition(".")[2]
         self._strict = strict
@@ -114,7 +140,7 @@ class Reader:
         return found
 
     def _named(self, error: WrongTypeError, field: str) -> WrongTypeError:
-        """The same error as Go's decoder tells it of a whole object: with the way to the value."""
+        """The same error as Go's decoder reports it for a whole object: with the path to the value."""
         path = field if self._go else f"Alias.{field}"
         holder = self._go
         if error.path:
@@ -124,37 +150,39 @@ class Reader:
         return WrongTypeError(error.given, error.wanted, holder, path, bool(self._go))
 
 
-def shower(name: str, fields: Iterable[Field]) -> Callable[[Any], Any]:
-    """The function that makes of a record what JSON shows of it: a structure, which is encoded faster than a dict.
+def serializer(name: str, fields: Iterable[Field]) -> Converter:
+    """The function that turns a record into its JSON value: a Struct, which is encoded faster than a dict.
 
     It is compiled from the table, because a list of services is made of thousands of records.
     """
-    fields = [field for field in fields if field.attribute or field.empty is not None]
+    fields = [field for field in fields if field.in_responses]
     shape = msgspec.defstruct(name, [(field.name, object) for field in fields], gc=False)
+    names: dict[str, Any] = {"shape": shape, "UNSET": msgspec.UNSET}
     values = []
     for at, field in enumerate(fields):
+        names |= {f"serialize{at}": field.kind.serialize, f"empty{at}": field.empty}
         value = f"record.{field.attribute}" if field.attribute else "None"
-        if field.kind.show is not None:
-            value = f"show[{at}]({value})"
+        if field.kind.serialize is not None:
+            value = f"{value} and serialize{at}({value})" if field.omit else f"serialize{at}({value})"
         if field.omit:
             value += " or UNSET"
-        elif field.empty is not None:
-            value += f" or empty[{at}]"
+        elif field.null or field.empty is not None:
+            value += f" or empty{at}"
         values.append(value)
-    names = {
-        "shape": shape,
-        "UNSET": msgspec.UNSET,
-        "show": [field.kind.show for field in fields],
-        "empty": [field.empty for field in fields],
-    }
-    made: Callable[[Any], Any] = eval(f"lambda record: shape({', '.join(values)})", names)
-    return made
+    compiled: Converter = eval(f"lambda record: shape({', '.join(values)})", names)
+    return compiled
 
 
-def as_dict(shown: Any) -> dict[str, Any]:
-    """What a shower made, to be changed."""
-    found: dict[str, Any] = msgspec.to_builtins(shown)
+def as_dict(serialized: Any) -> dict[str, Any]:
+    """A copy of what a serializer returned, which may be changed."""
+    found: dict[str, Any] = msgspec.to_builtins(serialized)
     return found
+
+
+def reordered(fields: Iterable[Field], names: str) -> tuple[Field, ...]:
+    """The fields with these names in this order, then all others. For views in which Consul has another order."""
+    rank = {name: at for at, name in enumerate(names.split())}
+    return tuple(sorted(fields, key=lambda field: rank.get(field.name, len(rank))))
 
 
 def nested(*fields: Field, strict: bool = True, underscored: bool = False, go: str = "") -> Kind:
@@ -183,17 +211,17 @@ def or_null(kind: Kind) -> Kind:
 
 
 def properties(fields: Iterable[Field]) -> Schema:
-    """What OpenAPI says of the fields of a body."""
+    """The OpenAPI schemas of the fields of a request body."""
     return {field.name: field.kind.schema for field in fields if field.kind.schema}
 
 
-def shown(fields: Iterable[Field]) -> Schema:
-    """What OpenAPI says of a record in an answer."""
+def response_schema(fields: Iterable[Field]) -> Schema:
+    """The OpenAPI schema of a record in a response."""
     found, required = {}, []
     for field in fields:
-        if field.attribute or field.empty is not None:
+        if field.in_responses:
             schema = field.kind.schema
-            if field.empty is None and schema.get("type") in ("object", "array"):
+            if field.empty is None and (schema.get("type") in ("object", "array") or (field.null and "type" in schema)):
                 schema = {"oneOf": [schema, {"type": "null"}]}
             found[field.name] = schema
             if not field.omit:
@@ -279,6 +307,37 @@ def _lists(value: Any) -> dict[str, list[str]]:
     return {name: _texts(item or []) for name, item in a_map(value, "map[string][]string").items()}
 
 
+class SparseMap(dict[Any, Any]):
+    """An object from Consul. A field that is missing is None, as it is empty in Go."""
+
+    def __missing__(self, name: Any) -> None:
+        return None
+
+
+def as_json(value: Any) -> Any:
+    """A MessagePack value with valid text in place of its strings.
+
+    Consul's MessagePack has one type for text and bytes. It arrives as ``bytes`` from archives, and from RPC as ``str``
+    with a surrogate for each byte that is not UTF-8.
+    """
+    if isinstance(value, bytes):
+        return to_text(value)
+    if isinstance(value, str):
+        return valid_text(value)
+    if isinstance(value, dict):
+        return {as_json(name): as_json(item) for name, item in value.items()}
+    return [as_json(item) for item in value] if isinstance(value, list) else value
+
+
+def binary(value: Any) -> bytes:
+    """The bytes of a MessagePack string."""
+    return value if isinstance(value, bytes) else _text(value).encode("utf-8", "surrogateescape")
+
+
+def _msgpack_text(value: Any) -> str:
+    return to_text(value) if isinstance(value, bytes) else valid_text(_text(value))
+
+
 def _wrong_type(value: Any, wanted: str) -> WrongTypeError:
     kinds = {dict: "object", list: "array", str: "string", bool: "bool", type(None): "null"}
     given = kinds.get(type(value), "number")
@@ -290,23 +349,40 @@ def _wrong_type(value: Any, wanted: str) -> WrongTypeError:
 _TEXT: Schema = {"type": "string"}
 _OBJECT: Schema = {"type": "object"}
 
-TEXT = Kind(_text, _TEXT, "string")
-FLAG = Kind(_flag, {"type": "boolean"}, "bool")
-INTEGER = Kind(_integer, {"type": "integer"}, "int")
+TEXT = Kind(_text, _TEXT, "string", from_msgpack=_msgpack_text, to_protobuf=protobuf.text)
+FLAG = Kind(_flag, {"type": "boolean"}, "bool", from_msgpack=_flag, to_protobuf=protobuf.integer)
+INTEGER = Kind(_integer, {"type": "integer"}, "int", from_msgpack=_integer, to_protobuf=protobuf.integer)
 """64 bits with sign."""
-UNSIGNED = Kind(_unsigned, {"type": "integer"}, "int")
+UNSIGNED = INTEGER._replace(read=_unsigned, from_msgpack=_unsigned)
 NUMBER = Kind(_number, {"type": "number"}, "float64")
-DURATION = Kind(_duration, _TEXT, "duration", show=format_duration)
-"""Nanoseconds: from a text in Go's notation, which is how it is shown, or from a number."""
-NANOSECONDS = DURATION._replace(show=None)
-"""The same, shown as a number."""
-BYTES = Kind(lambda value: decode_base64(_text(value)), {"type": "string", "contentEncoding": "base64"})
-TEXTS = Kind(_texts, {"type": "array", "items": _TEXT}, "strings")
+NANOSECONDS = Kind(_duration, _TEXT, "duration", to_protobuf=protobuf.duration)
+"""A duration, read from a text in Go's notation or from a number. It is serialized as a number."""
+DURATION = NANOSECONDS._replace(
+    serialize=format_duration,
+    json_to_msgpack=_duration,
+    msgpack_to_json=lambda value: format_duration(_duration(as_json(value))),
+)
+"""The same, in JSON as a text."""
+BYTES = Kind(
+    lambda value: decode_base64(_text(value)),
+    {"type": "string", "contentEncoding": "base64"},
+    from_msgpack=binary,
+    json_to_msgpack=b64decode,
+    msgpack_to_json=lambda value: b64encode(binary(value)).decode(),
+)
+TEXTS = Kind(_texts, {"type": "array", "items": _TEXT}, "strings", to_protobuf=protobuf.each(protobuf.text))
 """Null items count as empty texts."""
 NUMBERS = Kind(lambda value: [_number(item) for item in a_list(value)], {"type": "array", "items": NUMBER.schema})
-TEXT_MAP = Kind(_text_map, {"type": "object", "additionalProperties": _TEXT}, "map")
-LISTS = Kind(_lists, {"type": "object", "additionalProperties": TEXTS.schema}, "lists")
+TEXT_MAP = Kind(
+    _text_map, {"type": "object", "additionalProperties": _TEXT}, "map", to_protobuf=protobuf.map_of(protobuf.text)
+)
+LISTS = Kind(
+    _lists,
+    {"type": "object", "additionalProperties": TEXTS.schema},
+    "lists",
+    to_protobuf=protobuf.map_of(protobuf.message(("", 1, protobuf.each(protobuf.text)))),
+)
 """Lists of texts by name."""
-OBJECT = Kind(lambda value: free(an_object(value, "map[string]interface {}")), _OBJECT)
-"""Kept as it is given, but for the order of names."""
+OBJECT = Kind(lambda value: free(an_object(value, "map[string]interface {}")), _OBJECT, to_protobuf=protobuf.free)
+"""Stored as it is given, but for the order of names."""
 ANY = Kind(lambda value: value, {})

@@ -107,7 +107,7 @@ def _can_be_selected(field: Field) -> bool:
     """Not indexes, what is not shown, or objects about whose fields nothing is known."""
     schema = field.kind.schema
     known = schema.get("type") != "object" or field.kind.inner or "additionalProperties" in schema
-    return bool(known and (field.attribute or field.empty is not None) and not field.name.endswith("Index"))
+    return bool(known and field.in_responses and not field.name.endswith("Index"))
 
 
 def _not_valid(match: Match, at: int) -> DecodeError:

@@ -36,7 +36,8 @@ from pyconsul.config.schema import (
     nested,
 )
 from pyconsul.config.setting import keys_of
-from pyconsul.model.record_fields import AGENT_CHECK, AGENT_SERVICE, NAMESPACE
+from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
+from pyconsul.model.common import NAMESPACE
 
 TLS_PARTS = ("defaults", "internal_rpc", "https", "grpc")
 REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")

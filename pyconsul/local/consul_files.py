@@ -11,19 +11,17 @@ from typing import Any
 import msgspec
 
 from pyconsul.codec import json
-from pyconsul.codec.fields import Reader, an_object
+from pyconsul.codec.fields import Reader, SparseMap, an_object
 from pyconsul.errors import DecodeError
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.files import SavedCheck, SavedReport, SavedService
-from pyconsul.model.record_fields import CHECK_OF_SERVICE
-from pyconsul.state.archive.catalog_records import service_from
-from pyconsul.state.archive.state_reader import Fields
+from pyconsul.model.catalog import CHECK_OF_SERVICE, SERVICE
 
 _read_definition = Reader(CHECK_OF_SERVICE, strict=False)
 
 
-def _service(found: Fields) -> SavedService:
-    service = service_from(_part(found, "Service"), "")
+def _service(found: SparseMap) -> SavedService:
+    service = SERVICE.from_msgpack(found["Service"])
     as_registered = msgspec.structs.replace(
         service,
         tags=service.tags or [],
@@ -33,7 +31,7 @@ def _service(found: Fields) -> SavedService:
     return SavedService(as_registered, secret=found["Token"] or "")
 
 
-def _check(found: Fields) -> SavedCheck:
+def _check(found: SparseMap) -> SavedCheck:
     """Without a type, it is the mark of a node or service that is in maintenance."""
     record = _part(found, "Check")
     definition = CheckDefinition(
@@ -50,20 +48,20 @@ def _check(found: Fields) -> SavedCheck:
     return SavedCheck(definition, record["Status"], record["Output"] or "", record["Type"] or "")
 
 
-def _report(found: Fields) -> SavedReport:
+def _report(found: SparseMap) -> SavedReport:
     return SavedReport(found["CheckID"], found["Status"], found["Output"] or "", float(found["Expires"]))
 
 
-_READERS: dict[Any, Callable[[Fields], Any]] = {SavedService: _service, SavedCheck: _check, SavedReport: _report}
+_READERS: dict[Any, Callable[[SparseMap], Any]] = {SavedService: _service, SavedCheck: _check, SavedReport: _report}
 
 
 def read(data: bytes, kind: Any) -> Any:
     """What a file of Consul holds, as one of ours. Raises DecodeError."""
     try:
-        return _READERS[kind](Fields(an_object(json.decode(data))))
+        return _READERS[kind](SparseMap(an_object(json.decode(data))))
     except (LookupError, TypeError, ValueError) as error:
         raise DecodeError(f"it is not as Consul writes it: {error!r}") from error
 
 
-def _part(found: Fields, name: str) -> Fields:
-    return Fields(an_object(found[name]))
+def _part(found: SparseMap, name: str) -> SparseMap:
+    return SparseMap(an_object(found[name]))

@@ -1,11 +1,32 @@
-"""The certificate authority for services, as it is stored."""
+"""The CA of the service mesh as it is stored, and the table of fields of its roots."""
 
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
 
+from pyconsul.codec.duration import SECOND
+from pyconsul.codec.field_table import (
+    table_of,
+)
+from pyconsul.codec.fields import (
+    FLAG,
+    INTEGER,
+    TEXT,
+    TEXTS,
+    UNSIGNED,
+    Field,
+)
+from pyconsul.codec.times import format_time, pack_time
+from pyconsul.model.common import (
+    INDEXES,
+    TIME,
+    ZERO_TIME,
+    time_from_msgpack,
+)
+
 PROVIDER = "consul"
-"""The built-in authority is the only one that is served."""
+"""The built-in CA is the only one that is served."""
 ROOT_NAME = "Consul CA Primary Cert"
 
 
@@ -33,6 +54,37 @@ class Root(msgspec.Struct, array_like=True, frozen=True):
     modify_index: int = 0
     signer: str = ""
 
+    @property
+    def is_active(self) -> bool:
+        return not self.retired
+
+
+_SECONDS = TIME._replace(
+    serialize=lambda seconds: format_time(seconds * SECOND),
+    to_msgpack=lambda seconds: pack_time(seconds * SECOND),
+    from_msgpack=lambda value: time_from_msgpack(value) // SECOND,
+)
+
+ROOT = table_of(
+    Root,
+    Field("ID", "id", TEXT),
+    Field("Name", "", TEXT, empty=ROOT_NAME),
+    Field("SerialNumber", "serial", UNSIGNED),
+    Field("SigningKeyID", "key_id", TEXT),
+    Field("ExternalTrustDomain", "", TEXT, empty=""),
+    Field("NotBefore", "not_before", _SECONDS, empty=ZERO_TIME),
+    Field("NotAfter", "not_after", _SECONDS, empty=ZERO_TIME),
+    Field("RootCert", "certificate", TEXT),
+    Field("IntermediateCerts", "intermediates", TEXTS, null=True),
+    Field("Active", "is_active", FLAG),
+    Field("PrivateKeyType", "key_type", TEXT),
+    Field("PrivateKeyBits", "key_bits", INTEGER),
+    *INDEXES,
+    msgpack_only=[Field("RotatedOutAt", "retired", _SECONDS)],
+    not_carried=["private_key", "signer"],
+)
+"""Archives have the key and the signer in the record of the provider's state."""
+
 
 class Authority(msgspec.Struct, array_like=True, frozen=True):
     """``config``: as operators gave it. ``roots``: the active one first."""
@@ -46,6 +98,14 @@ class Authority(msgspec.Struct, array_like=True, frozen=True):
     @property
     def trust_domain(self) -> str:
         return f"{self.cluster_id}.consul"
+
+    def published_roots(self, convert: Callable[[Root], dict[str, Any]]) -> list[dict[str, Any]]:
+        """The roots as Consul has them: with the cluster's ID, and with the signer as the last intermediate."""
+        return [
+            convert(msgspec.structs.replace(root, intermediates=[*root.intermediates, *filter(None, [root.signer])]))
+            | {"ExternalTrustDomain": self.cluster_id}
+            for root in self.roots
+        ]
 
 
 class Certificate(msgspec.Struct, array_like=True, frozen=True):

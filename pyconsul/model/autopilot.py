@@ -1,19 +1,37 @@
 """The autopilot configuration as it is stored, and what autopilot finds out about the servers."""
 
+from typing import Any
+
 import msgspec
 
-DEFAULTS: dict[str, bool | int | str] = {
-    "CleanupDeadServers": True,
-    "LastContactThreshold": "200ms",
-    "MaxTrailingLogs": 250,
-    "MinQuorum": 0,
-    "ServerStabilizationTime": "10s",
-    "RedundancyZoneTag": "",
-    "DisableUpgradeMigration": False,
-    "UpgradeVersionTag": "",
+from pyconsul.codec.duration import format_duration
+from pyconsul.codec.fields import (
+    DURATION,
+    FLAG,
+    TEXT,
+    UNSIGNED,
+    Field,
+    Kind,
+)
+from pyconsul.model.common import READ_ONLY_INDEXES
+
+_DURATION_TEXT = DURATION._replace(read=lambda value: format_duration(DURATION.read(value)), serialize=None)
+"""Stored in Go's notation."""
+
+_SETTINGS: dict[str, tuple[Kind, bool | int | str]] = {
+    "CleanupDeadServers": (FLAG, True),
+    "LastContactThreshold": (_DURATION_TEXT, "200ms"),
+    "MaxTrailingLogs": (UNSIGNED, 250),
+    "MinQuorum": (UNSIGNED, 0),
+    "ServerStabilizationTime": (_DURATION_TEXT, "10s"),
+    "RedundancyZoneTag": (TEXT, ""),
+    "DisableUpgradeMigration": (FLAG, False),
+    "UpgradeVersionTag": (TEXT, ""),
 }
-"""A new cluster has these settings where those of its first leader say nothing else, and what a change leaves out goes
-back to them."""
+DEFAULTS = {name: default for name, (_, default) in _SETTINGS.items()}
+"""A new cluster has these settings unless its first leader is configured otherwise. An update resets what it leaves
+out."""
+AUTOPILOT = (*(Field(name, name, kind) for name, (kind, _) in _SETTINGS.items()), *READ_ONLY_INDEXES)
 
 
 class AutopilotConfig(msgspec.Struct, array_like=True, frozen=True):
@@ -22,6 +40,9 @@ class AutopilotConfig(msgspec.Struct, array_like=True, frozen=True):
     config: dict[str, bool | int | str]
     create_index: int = 0
     modify_index: int = 0
+
+    def serialize(self) -> dict[str, Any]:
+        return {**DEFAULTS, **self.config, "CreateIndex": self.create_index, "ModifyIndex": self.modify_index}
 
 
 class AutopilotServer(msgspec.Struct, array_like=True, frozen=True):

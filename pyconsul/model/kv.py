@@ -1,6 +1,14 @@
-"""One key with its value."""
+"""A KV entry, and its table of fields."""
+
+from collections.abc import Iterable
 
 import msgspec
+
+from pyconsul.codec.field_table import table_of
+from pyconsul.codec.fields import BYTES, TEXT, UNSIGNED, Field, binary
+from pyconsul.codec.json import encode
+from pyconsul.codec.utf8 import to_text
+from pyconsul.model.common import INDEXES
 
 
 class KVEntry(msgspec.Struct, gc=False, array_like=True, frozen=True):
@@ -17,3 +25,20 @@ class KVEntry(msgspec.Struct, gc=False, array_like=True, frozen=True):
     modify_index: int
     lock_index: int = 0
     session: str = ""
+
+
+KV_ENTRY = table_of(
+    KVEntry,
+    Field("LockIndex", "lock_index", UNSIGNED),
+    Field("Key", "key", TEXT._replace(serialize=to_text, from_msgpack=binary)),
+    Field("Flags", "flags", UNSIGNED),
+    Field("Value", "value", BYTES, null=True),
+    Field("Session", "session", TEXT, omit=True),
+    *INDEXES,
+)
+serialize_entry = KV_ENTRY.serialize
+
+
+def encode_entries(entries: Iterable[KVEntry]) -> bytes:
+    """A list of KV entries as JSON."""
+    return encode(list(map(serialize_entry, entries)))

@@ -1,12 +1,30 @@
 """Prepared queries: searches for a service that are stored under a name.
 
-Fields have Consul's names in JSON and in snapshots. None and [] or {} are both kept, because reads show the difference.
+The records have Consul's names, so they are their own JSON and MessagePack, and the table is derived from them. None
+and [] or {} are both stored, because JSON has the difference.
 """
 
+from types import UnionType
+from typing import Any, get_args
+
 from msgspec import Struct, field
+from msgspec.structs import fields
+
+from pyconsul.codec.fields import (
+    FLAG,
+    INTEGER,
+    TEXT,
+    TEXT_MAP,
+    TEXTS,
+    UNSIGNED,
+    Field,
+    Kind,
+    list_of,
+    nested,
+)
 
 HIDDEN = "<hidden>"
-"""Shown in place of a token."""
+"""Serialized in place of a token."""
 
 
 class Template(Struct, frozen=True, rename="pascal"):
@@ -18,7 +36,7 @@ class Template(Struct, frozen=True, rename="pascal"):
 
 
 class Target(Struct, frozen=True, rename="pascal"):
-    """Where else to look: one of the two."""
+    """A failover target: one of the two."""
 
     peer: str = ""
     datacenter: str = ""
@@ -74,5 +92,35 @@ class PreparedQuery(Struct, frozen=True, rename="pascal"):
 
     @property
     def resource(self) -> str | None:
-        """The name on which rights are needed. None: the ID is a secret, and whoever knows it may do everything."""
+        """The name on which permissions are needed. None: the ID is a secret, and its holder may do everything."""
         return self.name if self.name or self.is_template else None
+
+
+_KINDS: dict[Any, Kind] = {str: TEXT, bool: FLAG, int: INTEGER, list[str]: TEXTS, dict[str, str]: TEXT_MAP}
+_GO_NAMES = {
+    Template: "QueryTemplateOptions",
+    Target: "QueryFailoverTarget",
+    Failover: "QueryFailoverOptions",
+    ServiceQuery: "ServiceQuery",
+    ForDns: "QueryDNSOptions",
+}
+
+
+def _table(record: type[Struct]) -> tuple[Field, ...]:
+    return tuple(
+        Field(each.encode_name, each.encode_name, UNSIGNED if each.name.endswith("_index") else _kind(each.type))
+        for each in fields(record)
+    )
+
+
+def _kind(annotation: Any) -> Kind:
+    if isinstance(annotation, UnionType):  # with None
+        return _kind(get_args(annotation)[0])
+    if annotation in _GO_NAMES:
+        return nested(*_table(annotation), go=_GO_NAMES[annotation])
+    if annotation == list[Target]:
+        return list_of(_kind(Target))
+    return _KINDS[annotation]
+
+
+PREPARED_QUERY = _table(PreparedQuery)

@@ -4,6 +4,16 @@ from __future__ import annotations
 
 import msgspec
 
+from pyconsul.codec.field_table import (
+    table_of,
+)
+from pyconsul.codec.fields import (
+    BYTES,
+    INTEGER,
+    TEXT,
+    Field,
+    or_null,
+)
 from pyconsul.errors import DecodeError
 
 EVENT_PREFIX = "consul:event:"
@@ -21,6 +31,19 @@ class UserEvent(msgspec.Struct, frozen=True):
     tag_filter: str = ""
     version: int = 1
     lamport_time: int = 0
+
+
+EVENT = table_of(
+    UserEvent,
+    Field("ID", "id", TEXT),
+    Field("Name", "name", TEXT),
+    Field("Payload", "payload", or_null(BYTES), null=True),
+    Field("NodeFilter", "node_filter", TEXT),
+    Field("ServiceFilter", "service_filter", TEXT),
+    Field("TagFilter", "tag_filter", TEXT),
+    Field("Version", "version", INTEGER),
+    Field("LTime", "lamport_time", INTEGER),
+)
 
 
 class _Wire(msgspec.Struct, omit_defaults=True):

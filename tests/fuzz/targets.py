@@ -35,10 +35,8 @@ from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN
 from pyconsul.local.events import EventBuffer
-from pyconsul.model.catalog import Check, Health, Node, Service
-from pyconsul.model.prepared_query import PreparedQuery
-from pyconsul.model.query_fields import PREPARED_QUERY
-from pyconsul.model.record_fields import HEALTH
+from pyconsul.model.catalog import HEALTH, Check, Health, Node, Service
+from pyconsul.model.prepared_query import PREPARED_QUERY, PreparedQuery
 from pyconsul.model.user_event import EVENT_PREFIX
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL
 from pyconsul.net.http.protocol import HttpProtocol

@@ -122,7 +122,7 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
 def api_form(definition: Mapping[str, Any]) -> dict[str, Any]:
     """A service with a configuration file's names (``tls_server_name``) in the API's (``TLSServerName``)."""
     from pyconsul.api.catalog.service_kinds import PROXIES
-    from pyconsul.model.record_fields import AGENT_SERVICE
+    from pyconsul.model.catalog import AGENT_SERVICE
 
     found = _renamed(AGENT_SERVICE, definition)
     if found.get("Kind") not in PROXIES:  # only over HTTP are there others
@@ -160,7 +160,7 @@ def _value(field: Field, value: Any) -> Any:
 
 def _check_form(given: Mapping[str, Any]) -> dict[str, Any]:
     """A service's check: its ID is ``id`` in files and ``CheckID`` over HTTP, which knows no token or service there."""
-    from pyconsul.model.record_fields import CHECK_OF_SERVICE
+    from pyconsul.model.catalog import CHECK_OF_SERVICE
 
     names = {"id": "CheckID"} | {field.in_files: field.name for field in CHECK_OF_SERVICE if field.attribute}
     return {names[name]: value for name, value in given.items() if name in names}

@@ -31,8 +31,7 @@ from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.model.acl import AuthMethod, BindingRule, Token
-from pyconsul.model.acl_fields import AUTH_METHOD, BINDING_RULE, LOGIN
+from pyconsul.model.acl import AUTH_METHOD, BINDING_RULE, LOGIN, AuthMethod, BindingRule, Token
 from pyconsul.net.http.response import Answer, Response, json_response
 from pyconsul.server.issuers import check_issuer
 from pyconsul.server.logins import identify

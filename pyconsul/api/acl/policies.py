@@ -31,8 +31,7 @@ from pyconsul.codec.percent import unescape
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError
-from pyconsul.model.acl import Policy, Rule
-from pyconsul.model.acl_fields import POLICY
+from pyconsul.model.acl import POLICY, Policy, Rule
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.acl import POLICIES, AclTables
 from pyconsul.system.clock import random_uuid

@@ -24,8 +24,7 @@ from pyconsul.api.endpoint import Route, needs
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
-from pyconsul.model.acl import Role
-from pyconsul.model.acl_fields import ROLE
+from pyconsul.model.acl import ROLE, Role
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.acl import ROLES, AclTables
 from pyconsul.system.clock import random_uuid

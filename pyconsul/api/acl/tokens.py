@@ -30,8 +30,7 @@ from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec.duration import MINUTE, format_duration
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
-from pyconsul.model.acl import Token
-from pyconsul.model.acl_fields import TOKEN
+from pyconsul.model.acl import TOKEN_REQUEST, Token
 from pyconsul.net.http.response import Answer, json_response
 from pyconsul.state.acl import TOKENS, AclTables
 from pyconsul.system.clock import random_uuid
@@ -217,7 +216,7 @@ def _expiry_ns(given: Mapping[str, Any], now_ns: int) -> int:
     return int(expires_ns)
 
 
-_BODY = body("Token", TOKEN)
+_BODY = body("Token", TOKEN_REQUEST)
 _NO_ACCESSOR = needs("Missing token AccessorID")
 
 ROUTES = (

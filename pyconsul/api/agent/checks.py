@@ -23,8 +23,7 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules
 from pyconsul.local.state import UNKNOWN_CHECK, UNKNOWN_SERVICE, valid_status
-from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check
-from pyconsul.model.record_fields import AGENT_CHECK, CHECK
+from pyconsul.model.catalog import AGENT_CHECK, CHECK, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check
 from pyconsul.net.http.response import EMPTY, Response, json_response
 from pyconsul.state.catalog import Catalog
 

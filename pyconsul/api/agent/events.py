@@ -13,12 +13,10 @@ from pyconsul.api.sight import Sight
 from pyconsul.api.waiting import Wait, Wake, Watched
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.fields import shower
 from pyconsul.codec.pattern import Pattern
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.local.events import EventBuffer, events_index
-from pyconsul.model.record_fields import EVENT
-from pyconsul.model.user_event import EVENT_PREFIX, UserEvent, encode_user_event
+from pyconsul.model.user_event import EVENT, EVENT_PREFIX, UserEvent, encode_user_event
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.clock import random_uuid
@@ -26,7 +24,7 @@ from pyconsul.system.clock import random_uuid
 EVENT_SIZE_MAX = 512
 EVENT_TOO_LARGE = "error broadcasting event: user event exceeds configured limit of 512 bytes before encoding"
 
-show_event = shower("Event", EVENT)
+show_event = EVENT.serialize
 
 
 def _check_event(call: Call) -> None:

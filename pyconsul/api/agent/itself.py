@@ -8,14 +8,14 @@ from pyconsul.api.guards import filtered
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.api.sight import Sight
 from pyconsul.api.warning_head import warning_head
-from pyconsul.codec.fields import shower, shown
+from pyconsul.codec.fields import response_schema, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.model.record_fields import MEMBER
+from pyconsul.model.member import MEMBER
 from pyconsul.net.http.response import EMPTY, Response, json_response
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
-show_member = shower("Member", MEMBER)
+show_member = serializer("Member", MEMBER)
 
 
 async def self_info(call: Call) -> Response:
@@ -78,7 +78,7 @@ ROUTES = (
             "The members of the gossip pool",
             "node:read",
             "wan segment",
-            list_of(shown(MEMBER)),
+            list_of(response_schema(MEMBER)),
             guard=filtered,
             filters=Filters(field for field in MEMBER if field.name != "Addr"),
         ),

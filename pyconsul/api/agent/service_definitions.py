@@ -17,7 +17,7 @@ from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import EMPTY_CHECK, INVALID_CHECK, CheckDefinition, check_rules
 from pyconsul.local.state import valid_status
 from pyconsul.model.catalog import Service
-from pyconsul.model.record_fields import NO_PROXY
+from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.metadata import service_meta_error
 
 NO_ADDRESS = ("0.0.0.0", "::", "[::]")

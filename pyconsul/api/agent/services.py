@@ -16,7 +16,6 @@ from pyconsul.api.agent.content_hash import content_hash
 from pyconsul.api.agent.service_definitions import service_definitions
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import UNCHECKED, Call
-from pyconsul.api.catalog.as_json import show_service
 from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Local, Route, needs
@@ -25,20 +24,15 @@ from pyconsul.api.params import parse_wait
 from pyconsul.api.schemas import ANY_OBJECT, map_of
 from pyconsul.api.sight import Sight
 from pyconsul.api.waiting import Wait, Wake, Watched, wait_seconds
-from pyconsul.codec.fields import a_map, as_dict
+from pyconsul.codec.fields import a_map, as_dict, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import UNKNOWN_SERVICE
-from pyconsul.model.catalog import Service
-from pyconsul.model.record_fields import SERVICE, read_service
+from pyconsul.model.catalog import LOCAL_SERVICE, SERVICE, Service, read_service
 from pyconsul.net.http.response import EMPTY, Answer, Response, json_response, text_response
 
-SHOWN = (
-    "Kind", "ID", "Service", "Tags", "Meta", "Port", "Address", "SocketPath", "TaggedAddresses", "Weights",
-    "EnableTagOverride", "ContentHash", "Proxy", "Connect", "Datacenter", "Locality",
-)  # fmt: skip
-"""The fields of services that agents show, in their order."""
+_serialize = serializer("LocalService", LOCAL_SERVICE)
 
 
 def may_read_service(call: Call) -> None:
@@ -90,7 +84,7 @@ def list_all(call: Call) -> Response:
 
 def service_fields(api: Api, service: Service) -> dict[str, Any]:
     """A service of this agent as a JSON object. Only proxies and gateways have a ``Proxy`` field."""
-    fields: dict[str, Any] = {**as_dict(show_service(service)), "Port": service.port, "Meta": service.meta or {}}
+    fields = as_dict(_serialize(service)) | {"Meta": service.meta or {}}
     if service.kind in PROXIES:
         _as_of_agents(fields["Proxy"])
     else:
@@ -103,7 +97,7 @@ def service_fields(api: Api, service: Service) -> dict[str, Any]:
 
 
 def _in_order(fields: dict[str, Any]) -> dict[str, Any]:
-    return {name: fields[name] for name in SHOWN if name in fields}
+    return {field.name: fields[field.name] for field in LOCAL_SERVICE if field.name in fields}
 
 
 def _as_of_agents(proxy: dict[str, Any]) -> None:

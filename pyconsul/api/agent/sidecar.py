@@ -14,7 +14,7 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError
 from pyconsul.local.state import SIDECAR_SUFFIX
 from pyconsul.model.catalog import Service
-from pyconsul.model.record_fields import NO_PROXY
+from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.catalog import CONNECT_PROXY
 
 PORTS = range(21000, 21256)

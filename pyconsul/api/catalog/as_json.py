@@ -6,16 +6,15 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.codec.fields import shower
-from pyconsul.model.catalog import CRITICAL, Check, Health, Node, Service
-from pyconsul.model.record_fields import CHECK, INSTANCE, NODE, SERVICE
+from pyconsul.codec.fields import serializer
+from pyconsul.model.catalog import CHECK, CRITICAL, INSTANCE, NODE, SERVICE, Check, Health, Node, Service
 
 WEIGHT_MAX = 65535
 
-show_node = shower("Node", NODE)
-show_service = shower("Service", SERVICE)
-show_instance = shower("Instance", INSTANCE)
-show_check = shower("Check", CHECK)
+show_node = NODE.serialize
+show_service = SERVICE.serialize
+show_instance = serializer("Instance", INSTANCE)
+show_check = CHECK.serialize
 
 
 def show_health(health: Health) -> dict[str, Any]:

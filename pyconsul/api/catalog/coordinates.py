@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from typing import Any
+
+import msgspec
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
@@ -15,47 +16,19 @@ from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.api.steps import answer_in_steps, listed
 from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec import json
-from pyconsul.codec.fields import NUMBER, NUMBERS, Field, Reader, nested, properties
 from pyconsul.codec.fields import TEXT as A_TEXT
+from pyconsul.codec.fields import Field, Reader, properties
 from pyconsul.errors import CallerError
-from pyconsul.model.catalog import Coordinate
+from pyconsul.model.catalog import COORDINATE, Coordinate
 from pyconsul.net.http.response import EMPTY, JSON_HEAD, Response, json_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.store import Store
 
 DIMENSIONS = 8
 
-COORDINATE = (
-    Field("Vec", "vec", NUMBERS),
-    Field("Error", "error", NUMBER),
-    Field("Adjustment", "adjustment", NUMBER),
-    Field("Height", "height", NUMBER),
-)
-COORDINATE_OF_NODE = (
-    Field("Node", "node", A_TEXT),
-    Field("Segment", "segment", A_TEXT),
-    Field("Coord", "coord", nested(*COORDINATE, go="coordinate.Coordinate")),
-)
-UPDATE = (Field("Datacenter", "datacenter", A_TEXT), *COORDINATE_OF_NODE, WRITE_REQUEST)
+UPDATE = (Field("Datacenter", "datacenter", A_TEXT), *COORDINATE, WRITE_REQUEST)
 
-
-def node_fields(coordinate: Coordinate, name: str = "") -> dict[str, Any]:
-    """A node's coordinate as a JSON object. ``name``: the node's name as the client wrote it."""
-    return {
-        "Node": name or coordinate.node,
-        "Segment": "",
-        "Coord": {
-            "Vec": [_plain(one) for one in coordinate.vec],
-            "Error": _plain(coordinate.error),
-            "Adjustment": _plain(coordinate.adjustment),
-            "Height": _plain(coordinate.height),
-        },
-    }
-
-
-def _plain(number: float) -> float | int:
-    """Writes whole numbers without a decimal point, as Go does."""
-    return int(number) if number.is_integer() else number
+node_fields = COORDINATE.serialize
 
 
 class NodesRead:
@@ -93,7 +66,8 @@ class NodeRead(NodesRead):
         found = store.catalog.coordinate(self.node)
         if found is None or self.segment:
             return Response(404, b"", head)
-        return Response(200, json.encode([node_fields(found, self.node)]), JSON_HEAD + head, True)
+        as_written = msgspec.structs.replace(found, node=self.node)
+        return Response(200, json.encode([node_fields(as_written)]), JSON_HEAD + head, True)
 
 
 def nodes(call: Call) -> NodesRead:
@@ -127,7 +101,7 @@ def update(call: Call) -> Response:
     return EMPTY
 
 
-COORDINATES = list_of({"type": "object", "properties": properties(COORDINATE_OF_NODE)})
+COORDINATES = list_of({"type": "object", "properties": properties(COORDINATE)})
 
 ROUTES = (
     Route(

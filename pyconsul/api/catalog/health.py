@@ -24,9 +24,8 @@ from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.model.catalog import PASSING, Check, Health, Service
+from pyconsul.model.catalog import CHECK, HEALTH, PASSING, Check, Health, Service
 from pyconsul.model.config_entry import INGRESS
-from pyconsul.model.record_fields import CHECK, HEALTH
 from pyconsul.state.store import Store
 
 

@@ -31,8 +31,7 @@ from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec import json
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.filters import Filters
-from pyconsul.model.catalog import Instance, Node, Service
-from pyconsul.model.record_fields import INSTANCE, NODE, SERVICE
+from pyconsul.model.catalog import INSTANCE, NODE, SERVICE, Instance, Node, Service
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import PART_ROWS
 

@@ -32,10 +32,8 @@ from pyconsul.codec.go_numbers import parse_bool, parse_int
 from pyconsul.codec.utf8 import to_text
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.model.catalog import Health
-from pyconsul.model.prepared_query import HIDDEN, PreparedQuery
-from pyconsul.model.query_fields import PREPARED_QUERY
-from pyconsul.model.record_fields import HEALTH
+from pyconsul.model.catalog import HEALTH, Health
+from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response, text_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.server.tokens import judged

@@ -24,8 +24,8 @@ from pyconsul.api.schemas import DONE
 from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.model.catalog import Check
-from pyconsul.model.record_fields import CHECK, INDEXES, NAMESPACE, NODE, SERVICE
+from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
+from pyconsul.model.common import NAMESPACE
 from pyconsul.model.txn import NodeOp
 from pyconsul.net.http.response import TRUE, Response
 from pyconsul.state.fsm.commands import Command, Deregister, Register
@@ -36,7 +36,7 @@ WRITE_REQUEST = Field("WriteRequest", "", ANY)
 
 _CHECK = nested(*CHECK, go="HealthCheck")
 REGISTRATION = (
-    *(field._replace(name="NodeMeta") if field.name == "Meta" else field for field in NODE if field not in INDEXES),
+    *REGISTERED_NODE.view(without=("CreateIndex", "ModifyIndex")),
     Field("Service", "service", nested(*SERVICE, go="NodeService")),
     Field("Check", "check", _CHECK),
     Field("Checks", "checks", fields_of_each(_CHECK)),

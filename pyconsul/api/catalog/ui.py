@@ -22,8 +22,19 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import Field, Schema, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.codec.filters import Filters
-from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check, Health, Node, Service
-from pyconsul.model.record_fields import CHECK, HEALTH, NODE, SERVICE
+from pyconsul.model.catalog import (
+    CHECK,
+    CRITICAL,
+    HEALTH,
+    NODE,
+    PASSING,
+    SERVICE,
+    WARNING,
+    Check,
+    Health,
+    Node,
+    Service,
+)
 from pyconsul.net.http.response import Response, text_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.catalog import CONNECT_PROXY, Catalog

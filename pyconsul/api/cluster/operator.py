@@ -10,11 +10,11 @@ from pyconsul.api.endpoint import Read, Route, Write
 from pyconsul.api.schemas import ANY_OBJECT, DONE
 from pyconsul.api.warning_head import unlogged_head
 from pyconsul.codec.duration import SECOND, format_duration
-from pyconsul.codec.fields import DURATION, FLAG, TEXT, UNSIGNED, Field, Reader
+from pyconsul.codec.fields import Reader
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError, DecodeError
-from pyconsul.model.autopilot import DEFAULTS, AutopilotServer
+from pyconsul.model.autopilot import AUTOPILOT, DEFAULTS, AutopilotServer
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
@@ -24,23 +24,6 @@ NEITHER = "Must specify either ?id with the server's ID or ?address with IP:port
 BOTH = "Must specify only one of ?id or ?address"
 NOT_INITIALIZED = "autopilot config not initialized yet"
 NO_STATE = "Failed to get autopilot state: no state found"
-
-
-_DURATION_TEXT = DURATION._replace(read=lambda value: format_duration(DURATION.read(value)), show=None)
-"""Kept in Go's notation."""
-
-AUTOPILOT = (
-    Field("CleanupDeadServers", "CleanupDeadServers", FLAG),
-    Field("LastContactThreshold", "LastContactThreshold", _DURATION_TEXT),
-    Field("MaxTrailingLogs", "MaxTrailingLogs", UNSIGNED),
-    Field("MinQuorum", "MinQuorum", UNSIGNED),
-    Field("ServerStabilizationTime", "ServerStabilizationTime", _DURATION_TEXT),
-    Field("RedundancyZoneTag", "RedundancyZoneTag", TEXT),
-    Field("DisableUpgradeMigration", "DisableUpgradeMigration", FLAG),
-    Field("UpgradeVersionTag", "UpgradeVersionTag", TEXT),
-    Field("CreateIndex", "", UNSIGNED),
-    Field("ModifyIndex", "", UNSIGNED),
-)
 
 
 # Raft
@@ -97,8 +80,7 @@ async def autopilot_configuration(call: Call) -> Response:
         missing = CallerError(NOT_INITIALIZED, 500)
         missing.forwarded = meta.forwarded
         raise missing
-    fields = {**DEFAULTS, **stored.config}
-    return json_response({**fields, "CreateIndex": stored.create_index, "ModifyIndex": stored.modify_index})
+    return json_response(stored.serialize())
 
 
 async def set_autopilot_configuration(call: Call) -> Response:

@@ -26,8 +26,7 @@ from pyconsul.codec.times import format_time
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.history import Author
-from pyconsul.model.kv import KVEntry
-from pyconsul.model.kv_json import encode_entries
+from pyconsul.model.kv import KVEntry, encode_entries
 from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta

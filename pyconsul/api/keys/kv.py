@@ -21,8 +21,7 @@ from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec.json import encode, encode_keys
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.model.kv import KVEntry
-from pyconsul.model.kv_json import encode_entries, shown_kv
+from pyconsul.model.kv import KVEntry, encode_entries, serialize_entry
 from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import FALSE, JSON_HEAD, RAW_HEAD, TRUE, Answer, Deferred, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
@@ -69,7 +68,7 @@ def _shown(key: bytes, store: Store, meta: ReadMeta) -> Response:
     entry = store.kv.get(key)
     if entry is None:
         return Response(404, b"", read_head(store.kv.index, meta))
-    return Response(200, encode((shown_kv(entry),)), JSON_HEAD + read_head(entry.modify_index, meta), True)
+    return Response(200, encode((serialize_entry(entry),)), JSON_HEAD + read_head(entry.modify_index, meta), True)
 
 
 def _plain(call: Call, meta: ReadMeta) -> Response:

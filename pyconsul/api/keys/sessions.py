@@ -16,11 +16,11 @@ from pyconsul.api.schemas import DONE, TEXT, list_of, ref
 from pyconsul.api.steps import answer_in_steps, listed
 from pyconsul.api.waiting import Wake, Watched, in_task
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
-from pyconsul.codec.fields import Reader, shower
+from pyconsul.codec.fields import Reader
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.catalog import SERF_CHECK_ID
-from pyconsul.model.record_fields import INDEXES, SESSION
-from pyconsul.model.session import Session
+from pyconsul.model.common import INDEXES
+from pyconsul.model.session import SESSION, Session
 from pyconsul.net.http.response import TRUE, Answer, Response, json_response, text_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import SessionCreate, SessionDestroy
@@ -31,7 +31,7 @@ from pyconsul.telemetry.names import SESSION_RENEW
 LOCK_DELAY_DEFAULT_NS = 15 * SECOND
 BEHAVIORS = ("release", "delete")
 
-show_session = shower("Session", SESSION)
+show_session = SESSION.serialize
 
 
 class SessionsRead:

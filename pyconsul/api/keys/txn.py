@@ -26,13 +26,14 @@ from pyconsul.api.schemas import ANY_OBJECT, NUMBER, TEXT, list_of, or_null
 from pyconsul.api.sight import Sight
 from pyconsul.api.waiting import in_task
 from pyconsul.codec import json
-from pyconsul.codec.fields import BYTES, UNSIGNED, Field, Kind, Reader, a_list, nested, shower
+from pyconsul.codec.fields import BYTES, UNSIGNED, Field, Kind, Reader, a_list, nested
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.model.kv_json import shown_kv
-from pyconsul.model.record_fields import CHECK, NAMESPACE, NODE, PARTITION, SERVICE
+from pyconsul.model.catalog import CHECK, NODE, SERVICE
+from pyconsul.model.common import NAMESPACE, PARTITION
+from pyconsul.model.kv import serialize_entry
 from pyconsul.model.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
 from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
@@ -78,9 +79,9 @@ OPERATION = (
 
 _read_operation = Reader(OPERATION, go="api.TxnOp")
 
-show_node = shower("Node", NODE)
-show_service = shower("Service", [field._replace(empty=None) if field.name == "Tags" else field for field in SERVICE])
-show_check = shower("Check", [field._replace(empty=None) if field.name == "ServiceTags" else field for field in CHECK])
+show_node = NODE.serialize
+show_service = SERVICE.view(Tags={"empty": None}).serialize
+show_check = CHECK.view(ServiceTags={"empty": None}).serialize
 """Tags that were not given are null in results, where other answers have an empty list."""
 
 
@@ -198,7 +199,7 @@ def _encoded(results: list[OpResult]) -> bytes:
 
 def _shown(result: OpResult) -> dict[str, object]:
     if isinstance(result, KVResult):
-        return {"KV": shown_kv(result.entry)}
+        return {"KV": serialize_entry(result.entry)}
     if isinstance(result, NodeResult):
         return {"Node": show_node(result.node)}
     if isinstance(result, CheckResult):

@@ -17,7 +17,7 @@ from pyconsul.api.mesh.resolved_config import TRANSPARENT, Asking, Resolved, Ups
 from pyconsul.api.waiting import Wake, Watched
 from pyconsul.model.catalog import Service
 from pyconsul.model.config_fields import whole
-from pyconsul.model.record_fields import PROXY, in_order
+from pyconsul.model.proxy import PROXY, in_order
 from pyconsul.state.catalog import CONNECT_PROXY
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store

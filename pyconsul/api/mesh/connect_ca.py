@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.reads import CatalogRead, watch_tables
@@ -17,15 +15,14 @@ from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.waiting import Wait, Wake, Watched, in_task, wait_seconds
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.fields import FLAG, OBJECT, TEXT, Field, Reader
+from pyconsul.codec.fields import FLAG, OBJECT, TEXT, Field, Reader, as_dict
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.codec.times import format_time
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.local.certificates import HeldCertificate, ServiceCertificates
-from pyconsul.model.authority import PROVIDER, Root
+from pyconsul.model.authority import PROVIDER, ROOT
 from pyconsul.net.http.response import Answer, Deferred, Response, json_response
 from pyconsul.server.backend import ReadMeta
-from pyconsul.state.archive.authority_records import root_to
 from pyconsul.state.store import Store
 
 PEM_HEAD = b"Content-Type: application/pem-certificate-chain\r\n"
@@ -99,15 +96,9 @@ def _roots(store: Store) -> bytes:
         {
             "ActiveRootID": authority.roots[0].id,
             "TrustDomain": authority.trust_domain,
-            "Roots": [_shown(root, authority.cluster_id) for root in authority.roots],
+            "Roots": authority.published_roots(lambda root: as_dict(ROOT.serialize(root))),
         }
     )
-
-
-def _shown(root: Root, cluster_id: str) -> dict[str, Any]:
-    shown = root_to(root, cluster_id, format_time)
-    del shown["RotatedOutAt"]
-    return shown
 
 
 async def configuration(call: Call) -> Response:

@@ -12,9 +12,10 @@ from pyconsul.api.acl.tokens import CLONE
 from pyconsul.api.call import Call as Asking
 from pyconsul.api.catalog.reads import node_meta_filter
 from pyconsul.api.query import ReadOptions
+from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.codec.times import format_time, unpack_time
 from pyconsul.errors import DecodeError
-from pyconsul.model.record_fields import PROXY
+from pyconsul.model.proxy import PROXY
 from pyconsul.rpc.consul import (
     config_entries,
     for_secondaries,
@@ -29,7 +30,6 @@ from pyconsul.rpc.consul.shapes import Shape, each, same
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_sent, pack
 from pyconsul.server.backend import ReadMode
-from pyconsul.state.archive.catalog_records import known_fields
 
 Parameter = Callable[[Argument], Iterable[tuple[str, str]]]
 """Parameters of a query, from the argument of a call."""
@@ -247,6 +247,7 @@ def _change_key(given: Argument) -> Asked:
 # The catalog
 
 _OF_REGISTRATION = ("ID", "Node", "Address", "Datacenter", "TaggedAddresses", "NodeMeta", "Locality", "SkipNodeUpdate")
+_known_proxy = msgpack_to_json(PROXY.inner)
 
 
 def _register(given: Argument) -> Asked:
@@ -256,7 +257,7 @@ def _register(given: Argument) -> Asked:
     body = {name: given.given.get(name) for name in _OF_REGISTRATION}
     body |= {"Check": _compact(check), "Checks": list(map(_compact, checks))}
     if service.given:
-        body["Service"] = {**service.given, "Proxy": known_fields(service.part("Proxy").given, PROXY)}
+        body["Service"] = {**service.given, "Proxy": _known_proxy(service.part("Proxy").given)}
     return Asked("PUT /v1/catalog/register", body=_filled(body))
 
 

@@ -10,7 +10,7 @@ from pyconsul.api.catalog.prepared_queries import FIELDS, ExecutionForOthers, Pr
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import filtered
 from pyconsul.codec.filters import Filters
-from pyconsul.model.record_fields import HEALTH
+from pyconsul.model.catalog import HEALTH
 
 PATH = "/service-dump"
 ROUTE = Route(

@@ -1,39 +1,25 @@
-"""From records as JSON shows them to what Consul's agents read: the same fields, of which a few have another type.
+"""Converts JSON responses to the MessagePack of RPC replies: the same fields, of which a few have another type.
 
-Each function changes the record that it gets.
+Each function changes the value that it gets.
 """
 
 from __future__ import annotations
 
-from base64 import b64decode
 from collections.abc import Callable
 from typing import Any
 
-from pyconsul.codec.duration import parse_duration
-from pyconsul.codec.times import pack_time, parse_time
+from pyconsul.codec.field_table import json_to_msgpack
+from pyconsul.codec.fields import DURATION
+from pyconsul.model import acl, authority, autopilot, catalog, replies
+from pyconsul.model.common import time_to_msgpack
 from pyconsul.model.config_fields import to_record
+from pyconsul.model.kv import KV_ENTRY
 
 Shape = Callable[[Any], Any]
-
-NO_TIME = b"\x01" + bytes(12) + b"\xff\xff"
-"""Go's time that is none."""
 
 
 def same(value: Any) -> Any:
     return value
-
-
-def data(value: str) -> bytes:
-    return b64decode(value)
-
-
-def duration(value: str | int) -> int:
-    """The duration in nanoseconds."""
-    return parse_duration(value) if isinstance(value, str) else value
-
-
-def time(value: str) -> bytes:
-    return NO_TIME if value.startswith("0001-") else pack_time(parse_time(value)) or NO_TIME
 
 
 def record(**shapes: Shape) -> Shape:
@@ -60,44 +46,32 @@ def each(shape: Shape) -> Shape:
     return shaped
 
 
-ENTRY = record(Value=data)
-CHECK = record(
-    Definition=record(Interval=duration, Timeout=duration, DeregisterCriticalServiceAfter=duration, TTL=duration)
-)
-INSTANCE = record(Checks=each(CHECK))
+ENTRY = json_to_msgpack(KV_ENTRY)
+CHECK = json_to_msgpack(catalog.CHECK)
+INSTANCE = json_to_msgpack(catalog.HEALTH)
 """Node, service, and the checks of both."""
 TOPOLOGY = record(Upstreams=each(INSTANCE), Downstreams=each(INSTANCE))
 RESULT = record(KV=ENTRY, Check=CHECK)
-"""What one operation of a transaction gives."""
-AUTOPILOT = record(LastContactThreshold=duration, ServerStabilizationTime=duration)
-ROOT = record(NotBefore=time, NotAfter=time, RotatedOutAt=time)
-POLICY = ROLE = record(Hash=data)
-TOKEN = record(Hash=data, CreateTime=time, ExpirationTime=time, ExpirationTTL=duration)
-AUTH_METHOD = record(MaxTokenTTL=duration)
-INTENTION = record(CreatedAt=time, UpdatedAt=time, Hash=data)
-REPLICATION = record(LastSuccess=time, LastError=time)
+"""The result of one operation of a transaction."""
 NODE = record(Checks=each(CHECK))
 """With its services."""
+AUTOPILOT = json_to_msgpack(autopilot.AUTOPILOT)
+ROOT = json_to_msgpack(authority.ROOT)
+POLICY = json_to_msgpack(acl.POLICY)
+ROLE = json_to_msgpack(acl.ROLE)
+TOKEN = json_to_msgpack(acl.TOKEN)
+AUTH_METHOD = json_to_msgpack(acl.AUTH_METHOD)
+INTENTION = json_to_msgpack(replies.INTENTION)
+REPLICATION = json_to_msgpack(replies.REPLICATION)
+server_health = json_to_msgpack(replies.SERVER_HEALTH)
 
 
 def node_in_list(value: Any) -> list[Any]:
     return [] if value is None else [NODE(value)]
 
 
-_STATUSES = {"alive": 1, "leaving": 2, "left": 3, "failed": 4}
-
-
-def server_health(value: Any) -> Any:
-    """What ``/v1/operator/autopilot/health`` answers."""
-    for server in value["Servers"]:
-        server["SerfStatus"] = _STATUSES.get(server["SerfStatus"], 0)
-        server["LastContact"] = duration(server["LastContact"])
-        server["StableSince"] = time(server["StableSince"])
-    return value
-
-
 def autopilot_state(value: Any) -> Any:
-    """What ``/v1/operator/autopilot/state`` answers, where the fields of a server stand side by side."""
+    """Converts ``/v1/operator/autopilot/state``, where the fields of a server stand side by side."""
 
     def some(server: dict[str, Any], *names: str) -> dict[str, Any]:
         return {name: server[name] for name in names}
@@ -107,8 +81,8 @@ def autopilot_state(value: Any) -> Any:
             "Server": some(server, "ID", "Name", "Address", "NodeStatus", "Version", "Meta", "NodeType")
             | {"RaftVersion": 3, "IsLeader": server["Status"] == "leader"},
             "State": server["Status"],
-            "Stats": some(server, "LastTerm", "LastIndex") | {"LastContact": duration(server["LastContact"])},
-            "Health": some(server, "Healthy") | {"StableSince": time(server["StableSince"])},
+            "Stats": some(server, "LastTerm", "LastIndex") | {"LastContact": DURATION.read(server["LastContact"])},
+            "Health": some(server, "Healthy") | {"StableSince": time_to_msgpack(server["StableSince"])},
         }
         for id_, server in value["Servers"].items()
     }
@@ -136,8 +110,12 @@ def by_name(shape: Shape) -> Shape:
 CHAIN = record(
     Chain=record(
         Nodes=by_name(
-            record(Routes=_definitions("Route"), Splits=_definitions("Split"), Resolver=record(ConnectTimeout=duration))
+            record(
+                Routes=_definitions("Route"),
+                Splits=_definitions("Split"),
+                Resolver=record(ConnectTimeout=DURATION.read),
+            )
         ),
-        Targets=by_name(record(ConnectTimeout=duration)),
+        Targets=by_name(record(ConnectTimeout=DURATION.read)),
     )
 )

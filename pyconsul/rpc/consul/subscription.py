@@ -17,9 +17,9 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.codec.protobuf import framed, integer, sized, text
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.model.catalog import write_health
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
-from pyconsul.rpc.consul.health_messages import INSTANCE
 from pyconsul.rpc.wire.grpc_status import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.rpc.wire.router import Neighbours
 from pyconsul.server.backend import ReadMode
@@ -214,7 +214,7 @@ def _event(index: int, changes: bytes) -> bytes:
 
 
 def _change(index: int, operation: bytes, instance: dict[str, Any]) -> bytes:
-    return sized(1, integer(1, index) + sized(10, operation + INSTANCE(2, instance)))
+    return sized(1, integer(1, index) + sized(10, operation + write_health(2, instance)))
 
 
 def _bytes(fields: dict[int, int | bytes], number: int) -> bytes:

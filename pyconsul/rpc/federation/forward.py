@@ -23,7 +23,7 @@ from pyconsul.api.waiting import in_task
 from pyconsul.codec import json
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.model.catalog import PASSING
-from pyconsul.model.kv_json import encode_entries
+from pyconsul.model.kv import encode_entries
 from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import (
     EMPTY,

@@ -18,10 +18,10 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import pack_time
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.autopilot import DEFAULTS
-from pyconsul.model.catalog import Node
+from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE
+from pyconsul.model.session import SESSION
 from pyconsul.model.user_event import UserEvent, encode_user_event
 from pyconsul.rpc.wire.calls import as_sent
-from pyconsul.state.archive.catalog_records import check_to, node_to, service_to, session_to
 from pyconsul.state.archive.config_entry_records import config_entry_to
 from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, TxnOp
 from pyconsul.state.txn import is_read
@@ -113,17 +113,11 @@ def _operation(op: TxnOp) -> Fields:
         entry = {"Key": as_sent(op.key), "Value": op.value, "Flags": op.flags}
         return {"KV": {"Verb": op.verb, "DirEnt": {**entry, "ModifyIndex": op.index, "Session": op.session}}}
     if isinstance(op, NodeOp):
-        return {"Node": {"Verb": op.verb, "Node": _node(op.node)}}
+        return {"Node": {"Verb": op.verb, "Node": NODE.to_msgpack(op.node)}}
     if isinstance(op, ServiceOp):
-        return {"Service": {"Verb": op.verb, "Node": op.service.node, "Service": service_to(op.service)}}
+        return {"Service": {"Verb": op.verb, "Node": op.service.node, "Service": SERVICE.to_msgpack(op.service)}}
     assert isinstance(op, CheckOp)
-    return {"Check": {"Verb": op.verb, "Check": check_to(op.check)}}
-
-
-def _node(node: Node) -> Fields:
-    fields = node_to(node)
-    fields["Meta"] = fields.pop("NodeMeta")
-    return fields
+    return {"Check": {"Verb": op.verb, "Check": CHECK.to_msgpack(op.check)}}
 
 
 # The catalog, sessions and events
@@ -131,17 +125,17 @@ def _node(node: Node) -> Fields:
 
 def registration(call: Call) -> Fields:
     command = registration_of(call.api, call.given)
-    service = {} if command.service is None else {"Service": service_to(command.service)}
+    service = {} if command.service is None else {"Service": SERVICE.to_msgpack(command.service)}
     return {
-        **node_to(command.node),
+        **REGISTERED_NODE.to_msgpack(command.node),
         **service,
-        "Checks": [check_to(check) for check in command.checks],
+        "Checks": [CHECK.to_msgpack(check) for check in command.checks],
         "SkipNodeUpdate": command.skip_node_update,
     }
 
 
 def new_session(call: Call) -> Fields:
-    return {"Op": "create", "Session": {**session_to(session_of(call.api, call.given)), "ID": ""}}
+    return {"Op": "create", "Session": {**SESSION.to_msgpack(session_of(call.api, call.given)), "ID": ""}}
 
 
 def end_session(call: Call) -> Fields:

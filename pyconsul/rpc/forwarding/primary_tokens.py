@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import Any
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, Resolved, Resolver
-from pyconsul.acl.rules import rules_of
+from pyconsul.acl.rules import policy_from_msgpack, rules_of
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, DecodeError, RpcError
+from pyconsul.model.acl import TOKEN
 from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
-from pyconsul.server.secondary.primary import Primary, as_fields
+from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.tokens import policies_in
-from pyconsul.state.archive.acl_records import policy_from, token_from
 from pyconsul.system.log import pairs
 
 ASK_SECONDS = 4.0
@@ -70,7 +70,7 @@ async def ask_primary(primary: Primary, datacenter: str, secret: str) -> TokenRu
 def _rules(found: Any, datacenter: str, source: str) -> TokenRules:
     if found["Token"] is None:
         return _UNKNOWN
-    token = token_from(as_fields(found["Token"]))
-    policies = policies_in(datacenter, token, source, map(policy_from, as_fields(found["ExpandedPolicies"] or [])))
+    token = TOKEN.from_msgpack(found["Token"])
+    policies = policies_in(datacenter, token, source, map(policy_from_msgpack, found["ExpandedPolicies"] or []))
     rules = None if policies is None else [rule for policy in policies for rule in rules_of(policy)]
     return TokenRules(token.accessor, rules, token.expires_ns / SECOND)

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from base64 import b64encode
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from pyconsul.acl.hashes import policy_hash, role_hash, token_hash
-from pyconsul.codec.times import unpack_time
+from pyconsul.acl.rules import policy_from_msgpack
+from pyconsul.codec.fields import binary
 from pyconsul.errors import CallerError
-from pyconsul.model.acl import AclRecord, Token
+from pyconsul.model import acl as model
+from pyconsul.model.acl import AclRecord, Policy, Role, Token
+from pyconsul.model.common import time_from_msgpack
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.secondary.primary import Primary, as_fields
+from pyconsul.server.secondary.primary import Primary
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
-from pyconsul.state.archive.acl_records import policy_from, role_from, token_from
 from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
@@ -45,23 +45,22 @@ class Kind(NamedTuple):
     id_field: str
     here: Callable[[AclTables], Iterable[Any]]
     id_of: Callable[[Any], str]
-    hash_of: Callable[[Any], str]
-    read: Callable[[Any], AclRecord]
+    read: Callable[[Any], Policy | Role | Token]
 
 
 POLICY = Kind(
     "policy", POLICIES, "ACL.PolicyList", {}, "ACL.PolicyBatchRead", "PolicyIDs", "Policies", "ID",
-    lambda acl: acl.policies.values(), lambda policy: policy.id, policy_hash, policy_from,
+    lambda acl: acl.policies.values(), lambda policy: policy.id, policy_from_msgpack,
 )  # fmt: skip
 ROLE = Kind(
     "role", ROLES, "ACL.RoleList", {}, "", "", "Roles", "ID",
-    lambda acl: acl.roles.values(), lambda role: role.id, role_hash, role_from,
+    lambda acl: acl.roles.values(), lambda role: role.id, model.ROLE.from_msgpack,
 )  # fmt: skip
 TOKEN = Kind(
     "token", TOKENS, "ACL.TokenList", {"IncludeGlobal": True, "IncludeLocal": False},
     "ACL.TokenBatchRead", "AccessorIDs", "Tokens", "AccessorID",
     lambda acl: [token for token in acl.tokens.values() if not token.local],
-    lambda token: token.accessor, token_hash, token_from,
+    lambda token: token.accessor, model.TOKEN.from_msgpack,
 )  # fmt: skip
 
 
@@ -119,9 +118,9 @@ class AccessRound:
         kind = self._kind
         if kind is TOKEN and not _is_same_credential(listed, old):
             return False
-        here = kind.hash_of(old)
+        here: bytes = old.hash
         # The hash there includes links to what is deleted, but the record is listed, and copied, without them.
-        return _hash(listed) == here or (kind is not POLICY and kind.hash_of(kind.read(as_fields(listed))) == here)
+        return binary(listed["Hash"] or b"") == here or (kind is not POLICY and kind.read(listed).hash == here)
 
     @property
     def _acl(self) -> AclTables:
@@ -136,7 +135,7 @@ class AccessRound:
             if any(record.get("SecretID") == HIDDEN for record in listed):
                 raise CallerError("the replication token may not see the secrets of tokens: it needs acl:write", 500)
         read = asyncio.get_running_loop().run_in_executor
-        records = await read(None, lambda: [kind.read(as_fields(record)) for record in listed])  # parses rules
+        records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
         while records:
             free = [record for record in records if self._holder(record) is None][:WRITTEN_AT_ONCE]
             if free:
@@ -166,10 +165,5 @@ class AccessRound:
 
 def _is_same_credential(listed: dict[str, Any], token: Token) -> bool:
     """What the hash leaves out. It differs where a token was deleted and made again with the same accessor."""
-    expires = listed.get("ExpirationTime")
-    expires_ns = unpack_time(expires.encode("utf-8", "surrogateescape")) if expires else 0
+    expires_ns = time_from_msgpack(listed.get("ExpirationTime"))
     return (listed.get("SecretID") or HIDDEN) in (HIDDEN, token.secret) and expires_ns == token.expires_ns
-
-
-def _hash(record: dict[str, Any]) -> str:
-    return b64encode((record["Hash"] or "").encode("utf-8", "surrogateescape")).decode()

@@ -9,12 +9,11 @@ from typing import Any
 
 from pyconsul.config.authority import AuthoritySettings, read_settings, shown
 from pyconsul.errors import DecodeError
-from pyconsul.model.authority import Authority, Root
+from pyconsul.model.authority import ROOT, Authority, Root
 from pyconsul.server.authority import CertificateAuthority, computed, retired
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.secondary.primary import Primary, as_fields
+from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replicator import Replicator
-from pyconsul.state.archive.authority_records import root_from
 from pyconsul.system.clock import Clock
 
 RENEW_AFTER = 0.5
@@ -102,10 +101,10 @@ class SecondaryAuthority(CertificateAuthority):
 
 def _read_roots(found: Any) -> tuple[str, list[Root]]:
     """The first part of the trust domain, and the roots, the active one first. Raises DecodeError."""
-    records = sorted(as_fields(found["Roots"] or []), key=lambda record: not record["Active"])
-    if not records or not records[0]["Active"]:
+    records = sorted(found["Roots"] or [], key=lambda record: not record.get("Active"))
+    if not records or not records[0].get("Active"):
         raise DecodeError("the primary datacenter has no root certificate yet")
-    return found["TrustDomain"].removesuffix(".consul"), [root_from(record, "", "") for record in records]
+    return found["TrustDomain"].removesuffix(".consul"), list(map(ROOT.from_msgpack, records))
 
 
 def _content(authority: Authority) -> Any:

@@ -8,15 +8,12 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.state.archive.state_reader import Fields
 
 ASK_SECONDS = 10.0
 FOLLOW_SECONDS = 300.0
 """How long a read waits there for a change."""
 LATE_SECONDS = 30.0
 """Waiting reads are answered up to a sixteenth later, so that they do not come all at once."""
-
-_TIMES = ("CreateTime", "ExpirationTime", "NotBefore", "NotAfter", "RotatedOutAt")
 
 
 class Datacenters(Protocol):
@@ -60,14 +57,3 @@ class Primary:
     def server_came(self) -> None:
         came, self._server_came = self._server_came, asyncio.Event()
         came.set()
-
-
-def as_fields(value: Any) -> Any:
-    """Records as archives have them: missing fields are empty, times are bytes."""
-    if isinstance(value, dict):
-        return Fields((name, _bytes(item) if name in _TIMES else as_fields(item)) for name, item in value.items())
-    return [as_fields(item) for item in value] if isinstance(value, list) else value
-
-
-def _bytes(value: str | bytes | None) -> bytes | None:
-    return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value

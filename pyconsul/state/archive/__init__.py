@@ -1,1 +1,6 @@
-"""Snapshots in Consul's archive format, both ways. No IO."""
+"""Consul's snapshot archives: what ``snapshot save`` writes and ``snapshot restore`` reads.
+
+``container`` has the tar file with its checksums (``ArchiveReader``, ``ArchiveWriter``). ``state_reader`` and
+``state_writer`` convert between the records in it and the rows of the store (``StateReader``, ``write_state``), by the
+field tables in ``pyconsul.model``. ``kinds`` has the numbers of the record types.
+"""

@@ -8,7 +8,7 @@ REGISTRATION, KEY, SESSION, LEGACY_ACL, TOMBSTONE, COORDINATES, PREPARED_QUERY, 
 INDEX, TOKEN, POLICY, CONFIG_ENTRY, ROLE, BINDING_RULE, AUTH_METHOD, CHUNKS, METADATA = (
     16, 17, 19, 22, 23, 25, 27, 29, 31
 )  # fmt: skip
-"""What Consul keeps for proxies has other numbers. Such records are kept as they are."""
+"""What Consul stores for proxies has other numbers. Such records are preserved as they are."""
 AUTHORITY_ROOT, AUTHORITY_KEY, AUTHORITY_CONFIG = AUTHORITY = 13, 14, 15
 
 _TYPE_NAMES = {
@@ -25,7 +25,7 @@ _TYPE_NAMES = {
 
 
 def name_of(kind: int) -> str:
-    """The name of a type, as Consul shows it."""
+    """The name of a type, as Consul prints it."""
     return _TYPE_NAMES.get(kind, f"Unknown{kind}")
 
 

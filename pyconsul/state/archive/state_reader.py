@@ -2,36 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import msgpack
 import msgspec
 
 from pyconsul.acl.rules import why_unreadable
-from pyconsul.codec.duration import format_duration
+from pyconsul.codec.fields import TEXT, UNSIGNED, as_json
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError, PyconsulError
-from pyconsul.model.autopilot import DEFAULTS, AutopilotConfig
-from pyconsul.model.catalog import Node, Service
+from pyconsul.model.catalog import CHECK, COORDINATE, REGISTERED_NODE, SERVICE, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
-from pyconsul.model.kv import KVEntry
-from pyconsul.model.prepared_query import PreparedQuery
+from pyconsul.model.kv import KV_ENTRY
 from pyconsul.state import store as parts
-from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, POLICIES, ROLES, TOKENS
-from pyconsul.state.archive import acl_records as acl
-from pyconsul.state.archive import catalog_records as catalog
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.authority_records import authority_from
 from pyconsul.state.archive.config_entry_records import config_entry_from
+from pyconsul.state.archive.record_types import RECORD_TYPES
 from pyconsul.state.catalog import CHECKS, NODES, SERVICES, connect_name
 from pyconsul.state.config_entries import CONFIG
-from pyconsul.state.prepared_queries import PREPARED_QUERIES
 
 VALUE_BYTES_MAX = 256 << 20
-_DURATIONS = ("LastContactThreshold", "ServerStabilizationTime")
-_TIMES = frozenset((b"CreateTime", b"ExpirationTime", b"NotBefore", b"NotAfter", b"RotatedOutAt"))
-
 _UNREADABLE = (ValueError, LookupError, TypeError, msgpack.UnpackException)
 
 Row = tuple[int, Any]
@@ -47,7 +39,7 @@ class RecordReader:
     def __init__(self) -> None:
         self.index = 0
         self._unpacker = msgpack.Unpacker(raw=True, strict_map_key=False, max_buffer_size=VALUE_BYTES_MAX)
-        self._fed = self._told = 0
+        self._fed = self._consumed = 0
         self._has_header = False
         self._kind: int | None = None
 
@@ -63,10 +55,12 @@ class RecordReader:
                     self._kind = _type(value)
                 else:
                     kind, self._kind = self._kind, None
-                    at, self._told = self._told, unpacker.tell()
-                    yield kind, value, self._told - at
+                    at, self._consumed = self._consumed, unpacker.tell()
+                    yield kind, value, self._consumed - at
         except _UNREADABLE as error:
-            raise DecodeError(f"the state in the snapshot is unreadable after {self._told} bytes: {error!r}") from error
+            raise DecodeError(
+                f"the state in the snapshot is unreadable after {self._consumed} bytes: {error!r}"
+            ) from error
 
     def end(self) -> None:
         if not self._has_header or self._kind is not None or self._unpacker.tell() != self._fed:
@@ -118,7 +112,7 @@ class StateReader:
 
     def end(self) -> Iterator[Row]:
         self._records.end()
-        authority = authority_from((kind, _record(value)) for kind, value in self._authority)
+        authority = authority_from(self._authority)
         if authority is not None:
             yield parts.AUTHORITY, authority
         else:
@@ -128,44 +122,44 @@ class StateReader:
 
     def _rows(self, kind: int, value: Any) -> Iterator[Row]:
         if kind == kinds.KEY:
-            entry = _key(value)
+            entry = KV_ENTRY.from_msgpack(value)
             if entry.modify_index > self.key_index:
                 self.key_index = entry.modify_index
             yield parts.KEYS, entry
         elif kind == kinds.TOMBSTONE:
             self._tombstones.append((value[b"ModifyIndex"], value[b"Key"]))
         elif kind == kinds.REGISTRATION:
-            yield from self._registration(_text(value))
+            yield from self._registration(value)
         elif kind == kinds.COORDINATES:
-            yield from ((parts.COORDINATES, catalog.coordinate_from(each)) for each in _text(value))
+            yield from ((parts.COORDINATES, COORDINATE.from_msgpack(each)) for each in value)
         elif kind == kinds.INDEX:
-            yield from self._index(_text(value))
+            yield from self._index(TEXT.read(as_json(value[b"Key"])), UNSIGNED.read(value[b"Value"]))
         elif kind == kinds.CONFIG_ENTRY:
             config = _config_entry(value)
             self._note(CONFIG, config)
             yield parts.CONFIG_ENTRIES, config
         elif kind in kinds.AUTHORITY:
             self._authority.append((kind, value))
-        elif kind in _READERS:
-            part, read = _READERS[kind]
-            row = read(_record(value))
-            if part in _MARKS:
-                self._note(_MARKS[part], row)
+        elif kind in RECORD_TYPES:
+            part, mark, _, from_msgpack = RECORD_TYPES[kind]
+            row = from_msgpack(value)
+            if mark:
+                self._note(mark, row)
             if part == parts.POLICIES and (why := why_unreadable(row)):
                 self.warnings.append(why)
             yield part, row
         elif kind != kinds.CHUNKS:
             yield parts.FOREIGN, (kind, self._pack(value))
 
-    def _registration(self, record: dict[str, Any]) -> Iterator[Row]:
-        node = catalog.node_from(record)
+    def _registration(self, record: dict[bytes, Any]) -> Iterator[Row]:
+        node = REGISTERED_NODE.from_msgpack(record)
         if node != self._node:
             self._node = node
             self._services.clear()
             self._note(NODES, node)
             yield parts.NODES, node
-        if record.get("Service"):
-            service = catalog.service_from(record["Service"], node.node)
+        if record.get(b"Service"):
+            service = SERVICE.from_msgpack(record[b"Service"], node=node.node)
             self._note(SERVICES, service)
             # As Consul has it: reads of one service, and of checks, have the index of the whole state.
             self._largest[kinds.mark_name(f"service.{service.service.lower()}")] = self.index
@@ -174,8 +168,8 @@ class StateReader:
                 self._largest[kinds.CONNECT + connect] = self.index
             self._services[service.id] = service
             yield parts.SERVICES, service
-        if record.get("Check"):
-            check = catalog.check_from(record["Check"])
+        if record.get(b"Check"):
+            check = CHECK.from_msgpack(record[b"Check"])
             self._largest[CHECKS] = self.index
             checked = self._services.get(check.service_id)
             if checked is not None:
@@ -185,21 +179,14 @@ class StateReader:
     def _note(self, mark: str, row: Any) -> None:
         self._largest[mark] = max(self._largest.get(mark, 0), row.modify_index)
 
-    def _index(self, record: dict[str, Any]) -> Iterator[Row]:
-        if record["Key"] in kinds.KEY_INDEXES:
-            self.key_index = max(self.key_index, record["Value"])
+    def _index(self, key: str, index: int) -> Iterator[Row]:
+        if key in kinds.KEY_INDEXES:
+            self.key_index = max(self.key_index, index)
         else:
-            name = kinds.mark_name(record["Key"])
+            name = kinds.mark_name(key)
             self._given.add(name)
             if name:
-                yield parts.MARKS, (name, record["Value"])
-
-
-class Fields(dict[Any, Any]):
-    """The fields of a record. What is missing is empty, as for Consul."""
-
-    def __missing__(self, name: Any) -> None:
-        return None
+                yield parts.MARKS, (name, index)
 
 
 def _type(value: Any) -> int:
@@ -208,65 +195,8 @@ def _type(value: Any) -> int:
     return value
 
 
-def _record(value: dict[bytes, Any]) -> Fields:
-    """A record with texts in place of bytes, but for its own times."""
-    return Fields((_text(name), item if name in _TIMES else _text(item)) for name, item in value.items())
-
-
-def _text(value: Any) -> Any:
-    """The value with texts in place of bytes. What is no UTF-8, as outputs of checks can be, is replaced as in JSON."""
-    if isinstance(value, bytes):
-        return to_text(value)
-    if isinstance(value, list):
-        return [_text(item) for item in value]
-    if isinstance(value, dict):
-        return Fields((_text(name), _text(item)) for name, item in value.items())
-    return value
-
-
-def _key(value: Any) -> KVEntry:
-    get = value.get
-    key, data, session = value[b"Key"], get(b"Value") or b"", get(b"Session") or b""
-    if not isinstance(key, bytes) or not isinstance(data, bytes):
-        raise DecodeError("a key or value that is not text")
-    flags, created, modified, locked = (
-        get(name) or 0 for name in (b"Flags", b"CreateIndex", b"ModifyIndex", b"LockIndex")
-    )
-    return KVEntry(key, data, int(flags), int(created), int(modified), int(locked), session.decode())
-
-
-def _autopilot(record: dict[str, Any]) -> AutopilotConfig:
-    config = {name: record.get(name, default) for name, default in DEFAULTS.items()}
-    for name in _DURATIONS:
-        if isinstance(config[name], int):
-            config[name] = format_duration(config[name])
-    return AutopilotConfig(config, record["CreateIndex"] or 0, record["ModifyIndex"] or 0)
-
-
 def _config_entry(value: bytes) -> ConfigEntry:
     unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
     unpacker.feed(value)
     kind, wrapped = unpacker
     return config_entry_from(to_text(kind), wrapped[b"Entry"])
-
-
-_READERS: dict[int, tuple[int, Callable[[dict[str, Any]], Any]]] = {
-    kinds.SESSION: (parts.SESSIONS, catalog.session_from),
-    kinds.PREPARED_QUERY: (parts.PREPARED_QUERIES, lambda record: msgspec.convert(record, PreparedQuery)),
-    kinds.AUTOPILOT: (parts.AUTOPILOT, _autopilot),
-    kinds.TOKEN: (parts.TOKENS, acl.token_from),
-    kinds.POLICY: (parts.POLICIES, acl.policy_from),
-    kinds.ROLE: (parts.ROLES, acl.role_from),
-    kinds.AUTH_METHOD: (parts.AUTH_METHODS, acl.auth_method_from),
-    kinds.BINDING_RULE: (parts.BINDING_RULES, acl.binding_rule_from),
-}
-
-_MARKS = {
-    parts.SESSIONS: "sessions",
-    parts.PREPARED_QUERIES: PREPARED_QUERIES,
-    parts.TOKENS: TOKENS,
-    parts.POLICIES: POLICIES,
-    parts.ROLES: ROLES,
-    parts.AUTH_METHODS: AUTH_METHODS,
-    parts.BINDING_RULES: BINDING_RULES,
-}

@@ -9,8 +9,7 @@ from hypothesis import strategies as st
 from pyconsul.codec.expression import DEPTH_MAX, EXPRESSION_MAX
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import DecodeError, OverBudgetError
-from pyconsul.model.catalog import Check, Health, Node, Service
-from pyconsul.model.record_fields import CHECK, HEALTH, NODE, SERVICE
+from pyconsul.model.catalog import CHECK, HEALTH, NODE, SERVICE, Check, Health, Node, Service
 
 DB1 = Node("", "db1", "10.0.0.1", "dc1", meta={"rack": "r1", "a-b": "2"})
 WEB = Service("db1", "w1", "web", tags=["v1", "blue"], port=80, tagged_addresses={"lan": {"Address": "::1", "Port": 8}})

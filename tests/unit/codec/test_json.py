@@ -15,8 +15,7 @@ from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.numbers import parse_bool, parse_uint
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
-from pyconsul.model.kv import KVEntry
-from pyconsul.model.kv_json import shown_kv
+from pyconsul.model.kv import KVEntry, serialize_entry
 from pyconsul.model.user_event import UserEvent, decode_user_event, encode_user_event
 
 
@@ -30,7 +29,7 @@ def test_pretty() -> None:
 
 @given(st.binary(), st.binary(), st.integers(0, 2**64 - 1), st.text(max_size=5))
 def test_entries_are_json_without_markup(key: bytes, value: bytes, flags: int, session: str) -> None:
-    data = json.encode(shown_kv(KVEntry(key, value, flags, 1, 2, 3, session)))
+    data = json.encode(serialize_entry(KVEntry(key, value, flags, 1, 2, 3, session)))
     assert not any(letter in data for letter in b"<>&")
     fields = standard.loads(data)
     assert fields.pop("Session", "") == session

@@ -8,13 +8,12 @@ import msgspec
 import pytest
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.fields import DURATION, FLAG, INTEGER, TEXT, TEXTS, Field, Reader, as_dict, or_null, shower
+from pyconsul.codec.fields import DURATION, FLAG, INTEGER, TEXT, TEXTS, Field, Reader, as_dict, or_null, serializer
 from pyconsul.errors import DecodeError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.model.catalog import Check, Node, Service
-from pyconsul.model.record_fields import AGENT_CHECK, AGENT_SERVICE, CHECK, EVENT, NODE, SERVICE, SESSION
-from pyconsul.model.session import Session
-from pyconsul.model.user_event import UserEvent
+from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE, CHECK, NODE, SERVICE, Check, Node, Service
+from pyconsul.model.session import SESSION, Session
+from pyconsul.model.user_event import EVENT, UserEvent
 
 
 @pytest.mark.parametrize(
@@ -91,6 +90,6 @@ def test_what_cannot_be_read(given: object, text: str) -> None:
 
 
 def test_showing() -> None:
-    show = shower("Thing", THING)
+    show = serializer("Thing", THING)
     assert json.loads(msgspec.json.encode(show(Thing("a")))) == {"Name": "a", "AllTags": [], "Fixed": 7}
     assert as_dict(show(Thing("a", ["x"], 2))) == {"Name": "a", "AllTags": ["x"], "Size": 2, "Fixed": 7}

@@ -24,7 +24,7 @@ from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.keys.kv import WHOLE_ENTRIES, WHOLE_NAME_LISTS
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.json import encode_keys, pretty
-from pyconsul.model.kv_json import encode_entries
+from pyconsul.model.kv import encode_entries
 from pyconsul.net.connection import UNSENT_BYTES_MAX
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.http import large_answers

@@ -27,7 +27,7 @@ from pyconsul.server import certificates
 from pyconsul.server.secondary.access import POLICY, ROLE, TOKEN, AccessRound, Kind
 from pyconsul.server.secondary.authority import SecondaryAuthority
 from pyconsul.server.secondary.entries import EntriesRound
-from pyconsul.server.secondary.primary import Primary, as_fields
+from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.server.tokens import judged
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
@@ -291,7 +291,7 @@ def key_id(certificate: x509.Certificate, kind: Any) -> Any:
 
 def rows_to_and_back(authority: Authority) -> Authority | None:
     """Through an archive."""
-    records = [(kind, as_fields(record)) for kind, record in authority_to(authority)]
+    records = list(authority_to(authority))
     return authority_from(records)
 
 

@@ -13,7 +13,7 @@ import pytest
 from pyconsul.codec.times import unpack_time
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import Node, Service
-from pyconsul.model.record_fields import PROXY
+from pyconsul.model.proxy import PROXY
 from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta
 from pyconsul.state.archive.state_reader import StateReader
 from pyconsul.state.archive.state_writer import write_state

@@ -1,0 +1,240 @@
+"""Derives a record's form in each format from its table of fields: JSON, Consul's MessagePack and protobuf.
+
+Snapshot archives and RPC use the same MessagePack. It has the fields of JSON, but times, durations and bytes have
+another type there. A field that is missing counts as empty, and one that a later version has added is skipped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from functools import cached_property
+from types import UnionType
+from typing import Any, Generic, Self, TypeVar, get_origin
+
+import msgspec
+
+from pyconsul.codec import protobuf
+from pyconsul.codec.fields import Converter, Field, Kind, a_list, an_object, as_json, list_of, nested, serializer
+from pyconsul.errors import DecodeError
+
+R = TypeVar("R", bound=msgspec.Struct)
+
+NOT_IN_PROTOBUF = 0
+"""The number of a field that Consul's protobuf message does not have."""
+
+
+class FieldTable(tuple[Field, ...], Generic[R]):
+    """A record's fields in JSON, in their order, and the converters that follow from them. ``table_of`` makes one.
+
+    Each converter is built when it is first used.
+    """
+
+    record: type[R]
+    msgpack_only: tuple[Field, ...]
+
+    def __new__(cls, record: type[R], fields: Iterable[Field], msgpack_only: Iterable[Field] = ()) -> Self:
+        table = super().__new__(cls, fields)
+        table.record, table.msgpack_only = record, tuple(msgpack_only)
+        return table
+
+    def view(self, without: Collection[str] = (), **changes: dict[str, Any]) -> FieldTable[R]:
+        """The table as one endpoint has it: ``without`` some fields, and with ``changes`` to others, both by name."""
+        unknown = {*without, *changes} - {field.name for field in self}
+        if unknown:
+            raise TypeError(f"the table of {self.record.__name__} has no field {min(unknown)}")
+        fields = (field._replace(**changes.get(field.name, {})) for field in self if field.name not in without)
+        return FieldTable(self.record, fields, self.msgpack_only)
+
+    @cached_property
+    def serialize(self) -> Converter:
+        """From a record to its JSON value."""
+        return serializer(self.record.__name__, self)
+
+    @cached_property
+    def to_msgpack(self) -> Converter:
+        """From a record to a dict. It is compiled, because an archive may have millions of records."""
+        names: dict[str, Any] = {}
+        items = []
+        for at, field in enumerate(field for field in (*self, *self.msgpack_only) if field.in_responses):
+            names[f"convert{at}"] = field.kind.to_msgpack
+            value = f"record.{field.attribute}" if field.attribute else repr(field.empty)
+            if field.kind.to_msgpack is not None:
+                value = f"convert{at}({value})"
+            items.append(f"{field.name!r}: {value}{' or None' if field.null else ''}")
+        compiled: Converter = eval(f"lambda record: {{{', '.join(items)}}}", names)
+        return compiled
+
+    def from_msgpack(self, value: Any, **others: Any) -> R:
+        """The record in a MessagePack map. ``others``: attributes that the table does not carry. Raises DecodeError."""
+        decoders, found = self._decoders, self._zeros | others
+        for name, item in an_object(value).items():
+            decoder = decoders.get(name)
+            if decoder is None or item is None:
+                continue
+            attribute, decode = decoder
+            try:
+                if attribute:
+                    found[attribute] = decode(item)
+                else:
+                    found |= decode(item)
+            except DecodeError as error:
+                raise DecodeError(f"{self.record.__name__}.{as_json(name)}: {error}") from None
+        return self.record(**found)
+
+    @cached_property
+    def _decoders(self) -> dict[str | bytes, tuple[str, Converter]]:
+        """The attribute and the decoder of each stored field. Without an attribute, the decoder returns several."""
+        found: dict[str | bytes, tuple[str, Converter]] = {}
+        for field in (*self, *self.msgpack_only):
+            if field.split or field.attribute in self.record.__struct_fields__:
+                decoder = ("", _splitter(field)) if field.split else (field.attribute, _decoder(field.kind))
+                found[field.name] = found[field.name.encode()] = decoder
+        return found
+
+    @cached_property
+    def _zeros(self) -> dict[str, Any]:
+        """Go's zero values for the attributes that have no default."""
+        return {
+            field.name: None if isinstance(field.type, UnionType) else (get_origin(field.type) or field.type)()
+            for field in msgspec.structs.fields(self.record)
+            if field.required
+        }
+
+
+def table_of(
+    record: type[R], *fields: Field, msgpack_only: Iterable[Field] = (), not_carried: Collection[str] = ()
+) -> FieldTable[R]:
+    """Declares the table of a record. Raises TypeError unless the two have the same fields.
+
+    ``not_carried``: attributes that the formats have outside of the record, or that are computed from others.
+    """
+    table, name = FieldTable(record, fields, msgpack_only), record.__name__
+    carried = {each for field in (*table, *table.msgpack_only) for each in (field.attribute, *field.split) if each}
+    for attribute in record.__struct_fields__:
+        if attribute not in carried and attribute not in not_carried:
+            raise TypeError(
+                f"{name}.{attribute} would be lost in snapshots and RPC: add a Field to the table of {name}"
+            )
+    for attribute in (*carried, *not_carried):
+        if not hasattr(record, attribute):
+            raise TypeError(f"the table of {name} names {attribute}: add that attribute to the record, or remove it")
+    return table
+
+
+def records_of(table: FieldTable[Any], strict: bool = True, go: str = "") -> Kind:
+    """A list of records inside of another record. From a request, each is read as a dict of attributes."""
+    return list_of(nested(*table, strict=strict, go=go))._replace(
+        serialize=lambda records: records and list(map(table.serialize, records)),
+        to_msgpack=lambda records: records and list(map(table.to_msgpack, records)),
+        from_msgpack=lambda value: list(map(table.from_msgpack, a_list(value))),
+    )
+
+
+def none_if_empty(kind: Kind) -> Kind:
+    """An object that is stored as None if all its fields are ``omit`` and empty. Go sends such objects, too."""
+    to_json = msgpack_to_json(kind.inner)
+    return kind._replace(from_msgpack=lambda value: kind.read(found) if (found := to_json(value)) else None)
+
+
+def _decoder(kind: Kind) -> Converter:
+    to_json = _to_json(kind)
+    return kind.from_msgpack or (lambda value: kind.read(to_json(value)))
+
+
+def _splitter(field: Field) -> Converter:
+    decode = _decoder(field.kind)
+    attributes = dict(zip((inner.attribute for inner in field.kind.inner), field.split, strict=True))
+    return lambda value: {attributes[name]: item for name, item in decode(value).items()}
+
+
+# Between JSON and MessagePack, without making records
+
+
+def msgpack_to_json(fields: Iterable[Field]) -> Converter:
+    """The function that turns a MessagePack map into the JSON object with these fields. It raises DecodeError."""
+    plan = [(field.name, field.name.encode(), _to_json(field.kind), field) for field in fields if field.in_responses]
+
+    def convert(value: Any) -> Any:
+        if value is None:
+            return None
+        given, found = an_object(value), {}
+        for name, raw_name, to_json, field in plan:
+            key = name if name in given else raw_name
+            if key not in given or (field.omit and not given[key]):
+                continue
+            item = None if given[key] is None else to_json(given[key])
+            if item or not field.omit:
+                found[name] = item if item or field.empty is None else field.empty
+        return found
+
+    return convert
+
+
+def _to_json(kind: Kind) -> Converter:
+    return kind.msgpack_to_json or (_for_each(kind, msgpack_to_json(kind.inner)) if kind.inner else as_json)
+
+
+def json_to_msgpack(fields: Iterable[Field]) -> Converter:
+    """The function that turns a JSON object with these fields into a MessagePack map. It changes its argument."""
+    plan = [(field.name, _to_msgpack(field.kind)) for field in fields if _differs(field.kind)]
+
+    def convert(value: Any) -> Any:
+        if value is not None:
+            for name, to_msgpack in plan:
+                item = value.get(name)
+                if item is not None:
+                    value[name] = to_msgpack(item)
+        return value
+
+    return convert
+
+
+def _to_msgpack(kind: Kind) -> Converter:
+    return kind.json_to_msgpack or _for_each(kind, json_to_msgpack(kind.inner))
+
+
+def _differs(kind: Kind) -> bool:
+    return kind.json_to_msgpack is not None or any(_differs(field.kind) for field in kind.inner)
+
+
+def _for_each(kind: Kind, convert: Converter) -> Converter:
+    """Applies the converter of an object to a value of this kind, which may be a list or map of such objects."""
+    if kind.in_files == "objects":
+        return lambda value: [convert(item) for item in a_list(value)]
+    if kind.in_files == "named":
+        return lambda value: {as_json(name): convert(item) for name, item in an_object(value).items()}
+    return convert
+
+
+# Protobuf
+
+
+def protobuf_message(fields: Iterable[Field]) -> protobuf.Kind:
+    """Writes a JSON object with these fields as a message. Raises TypeError for a field that cannot be written."""
+    parts: dict[int, tuple[str, int, protobuf.Kind]] = {}
+    messages: dict[int, list[Field]] = {}
+    for field in fields:
+        if not field.attribute or field.number == NOT_IN_PROTOBUF:
+            continue
+        if field.number is None:
+            raise TypeError(f"the Field {field.name} is sent in protobuf: give it its number, or NOT_IN_PROTOBUF")
+        if isinstance(field.number, tuple):
+            messages.setdefault(field.number[0], []).append(field._replace(number=field.number[1]))
+        elif field.number in parts:
+            raise TypeError(f"the Field {field.name} has the protobuf number of {parts[field.number][0]}")
+        else:
+            parts[field.number] = field.name, field.number, _to_protobuf(field)
+    written = [*parts.values(), *(("", number, protobuf_message(inner)) for number, inner in messages.items())]
+    return protobuf.message(*sorted(written, key=lambda part: part[1]))
+
+
+def _to_protobuf(field: Field) -> protobuf.Kind:
+    kind = field.kind
+    if kind.to_protobuf is not None:
+        return kind.to_protobuf
+    if not kind.inner:
+        raise TypeError(f"the Field {field.name} is sent in protobuf: give its Kind a to_protobuf")
+    message = protobuf_message(kind.inner)
+    if kind.in_files == "objects":
+        return protobuf.each(message)
+    return protobuf.map_of(message) if kind.in_files == "named" else message
