@@ -91,6 +91,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "prefix": (TEXT, "What the keys begin with, up to and with `docker/`"),
     "seconds": (NUMBER, "How long to measure; 30 if not given"),
     "separator": (TEXT, "Cut names behind this text"),
+    "seperator": (TEXT, "The former spelling of separator"),
     "service": (TEXT, "Regular expression for names of services"),
     "source": (TEXT, "Name of the service that connects"),
     "stale": (FLAG, "Whatever the asked server has"),

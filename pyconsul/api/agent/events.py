@@ -62,22 +62,24 @@ def check_size(name: str, data: bytes) -> None:
         raise CallerError(EVENT_TOO_LARGE, 500)
 
 
+def event_of(call: Call) -> UserEvent:
+    """The event that a request fires, with a new ID. A payload without Content-Length is ignored."""
+    return UserEvent(
+        id=random_uuid(),
+        name=call.argument_text,
+        payload=read_body(call) if call.announced else b"",
+        node_filter=call.query.get("node"),
+        service_filter=call.query.get("service"),
+        tag_filter=call.query.get("tag"),
+    )
+
+
 async def fire(call: Call) -> Response:
     """Sends an event to all agents of the datacenter."""
-    query, name = call.query, call.argument_text
-    # A payload whose length was not announced is none.
-    payload = read_body(call) if call.announced else b""
-    event = UserEvent(
-        id=random_uuid(),
-        name=name,
-        payload=payload,
-        node_filter=query.get("node"),
-        service_filter=query.get("service"),
-        tag_filter=query.get("tag"),
-    )
+    event = event_of(call)
     if call.api.consensus.read_now(ReadMode.DEFAULT) is None:
         await call.api.consensus.read(ReadMode.DEFAULT)  # a leader has to be there
-    serf_name, data = EVENT_PREFIX + name, encode_user_event(event)
+    serf_name, data = EVENT_PREFIX + event.name, encode_user_event(event)
     check_size(serf_name, data)
     call.api.backend.agent.fire_event(serf_name, data)
     return json_response(show_event(event))

@@ -205,11 +205,7 @@ class Explanation(QueriesRead):
     def __init__(self, call: Call) -> None:
         """Raises CallerError for an invalid parameter."""
         super().__init__(call)
-        query = call.query
-        try:
-            self._limit = parse_int(query.get("limit")) if query.get("limit") else 0
-        except ValueError as error:
-            raise CallerError(f"Bad limit: {error}", 500) from error
+        self._limit = parse_limit(call.query.get("limit"))
 
     def index(self, store: Store) -> int:
         return 1
@@ -253,11 +249,7 @@ class Execution(Explanation):
     def __init__(self, call: Call) -> None:
         """Raises CallerError for an invalid parameter."""
         super().__init__(call)
-        connect = call.query.get("connect")
-        try:
-            self._connect = bool(connect) and parse_bool(connect)
-        except ValueError as error:
-            raise CallerError(f"Error parsing 'connect' value: {error}", 500) from error
+        self._connect = parse_connect(call.query.get("connect"))
 
     async def _made(self, store: Store, meta: ReadMeta) -> Response:
         call, kept, head = self._call, self._api.kept_answers, self._head(store, meta)
@@ -326,6 +318,20 @@ class ExecutionForOthers(Execution):
 
     def _resolved(self) -> PreparedQuery:
         return query_of(self._call.given)
+
+
+def parse_limit(text: str) -> int:
+    try:
+        return parse_int(text) if text else 0
+    except ValueError as error:
+        raise CallerError(f"Bad limit: {error}", 500) from error
+
+
+def parse_connect(text: str) -> bool:
+    try:
+        return bool(text) and parse_bool(text)
+    except ValueError as error:
+        raise CallerError(f"Error parsing 'connect' value: {error}", 500) from error
 
 
 def client_address(call: Call) -> str:

@@ -83,16 +83,18 @@ async def autopilot_configuration(call: Call) -> Response:
     return json_response(stored.serialize())
 
 
+def parse_cas(text: str) -> int:
+    try:
+        return parse_uint(text)
+    except DecodeError as error:
+        raise CallerError(f"Error parsing cas value: {error}") from error
+
+
 async def set_autopilot_configuration(call: Call) -> Response:
     """Replaces the configuration. With ``cas``, only if its ModifyIndex matches; the answer is ``true`` or
     ``false``.
     """
-    cas_index = -1
-    if "cas" in call.query:
-        try:
-            cas_index = parse_uint(call.query.get("cas"))
-        except DecodeError as error:
-            raise CallerError(f"Error parsing cas value: {error}") from error
+    cas_index = parse_cas(call.query.get("cas")) if "cas" in call.query else -1
     try:
         written = await call.api.consensus.write(AutopilotConfigSet({**DEFAULTS, **call.given}, cas_index))
     except ApplyError as error:

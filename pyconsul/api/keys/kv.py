@@ -242,19 +242,25 @@ def get(call: Call) -> Answer:
     return answer_read(call, question)
 
 
+def check_put(call: Call) -> None:
+    """Raises CallerError for a missing key, or more than one condition."""
+    query = call.query
+    if not call.argument:
+        raise CallerError(MISSING_KEY)
+    if ("cas" in query) + ("acquire" in query) + ("release" in query) > 1:
+        raise CallerError(f"Conflicting flags: {query.encoded()}")
+
+
 def put(call: Call) -> Answer:
     """Writes a key: unconditionally, with check-and-set, or while acquiring or releasing its lock."""
     query, key, flags, cas = call.query, call.argument, 0, None
-    if not key:
-        raise CallerError(MISSING_KEY)
-    if query is NO_QUERY:
+    if key and query is NO_QUERY:
         return _write(call, KVSet(key, value_of(call)))
-    if ("cas" in query) + ("acquire" in query) + ("release" in query) > 1:
-        raise CallerError(f"Conflicting flags: {query.encoded()}")
+    check_put(call)
     if "flags" in query:
-        flags = _number(query.get("flags"))
+        flags = parse_number(query.get("flags"))
     if "cas" in query:
-        cas = _number(query.get("cas"))
+        cas = parse_number(query.get("cas"))
     value = value_of(call)
     command: Command[bool]
     if cas is not None:
@@ -272,19 +278,24 @@ def put(call: Call) -> Answer:
     return _write(call, command)
 
 
+def check_delete(call: Call) -> None:
+    """Raises CallerError unless the request names either a key or a prefix."""
+    recurse = "recurse" in call.query
+    if recurse and "cas" in call.query:
+        raise CallerError(f"Conflicting flags: {call.query.encoded()}")
+    if not call.argument and not recurse:
+        raise CallerError(MISSING_KEY)
+
+
 def delete(call: Call) -> Answer:
     """Deletes a key, optionally with check-and-set, or all keys with a prefix."""
     query, key = call.query, call.argument
-    recurse = "recurse" in query
-    if recurse and "cas" in query:
-        raise CallerError(f"Conflicting flags: {query.encoded()}")
-    if not key and not recurse:
-        raise CallerError(MISSING_KEY)
+    check_delete(call)
     command: Command[bool]
-    if recurse:
+    if "recurse" in query:
         command = KVDeleteTree(key)
     elif "cas" in query:
-        command = KVDeleteCas(key, _number(query.get("cas")))
+        command = KVDeleteCas(key, parse_number(query.get("cas")))
     else:
         command = KVDelete(key)
     return _write(call, command)
@@ -322,7 +333,7 @@ def _separator(query: Query) -> bytes:
     return query.raw("separator" if "separator" in query else "seperator")
 
 
-def _number(text: str) -> int:
+def parse_number(text: str) -> int:
     """The number in ``flags`` or ``cas``. A wrong one is answered with 500, as by Consul."""
     try:
         return parse_uint(text)
@@ -337,7 +348,7 @@ ROUTES = (
             get,
             "Reads a key, the keys with a prefix, or their names",
             "key:read",
-            "recurse keys separator raw index wait",
+            "recurse keys separator seperator raw index wait",
             {"oneOf": [list_of(ref("Entry")), TEXTS]},
             guard=_may_read,
             check=_one_or_list,

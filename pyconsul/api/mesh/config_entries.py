@@ -87,9 +87,13 @@ async def write(call: Call) -> Response:
     return json_response(await call.api.consensus.write(command))
 
 
-async def delete(call: Call) -> Response:
+def check_named(call: Call) -> None:
     if not call.argument_text.partition("/")[2]:
         raise CallerError("Must provide both a kind and name to delete", 404)
+
+
+async def delete(call: Call) -> Response:
+    check_named(call)
     kind, name = _named(call)
     cas_index = _cas_index(call)
     await call.api.consensus.read(ReadMode.DEFAULT)
@@ -101,10 +105,12 @@ async def delete(call: Call) -> Response:
 
 def _cas_index(call: Call) -> int:
     """-1 without ``cas``."""
-    if "cas" not in call.query:
-        return -1
+    return parse_cas(call.query.get("cas")) if "cas" in call.query else -1
+
+
+def parse_cas(text: str) -> int:
     try:
-        return parse_uint(call.query.get("cas"))
+        return parse_uint(text)
     except DecodeError as error:
         raise CallerError(f"Invalid cas value: {error}") from error
 

@@ -77,13 +77,14 @@ class PemRead(CatalogRead):
 
 def roots_or_pem(call: Call) -> CatalogRead:
     """The same, with ``pem`` as certificates one after the other."""
-    read, pem = roots(call), call.query.get("pem")
+    read = roots(call)
+    return PemRead(call.options.mode, index=read.index, watch=read.watch, body=_roots) if wants_pem(call) else read
+
+
+def wants_pem(call: Call) -> bool:
+    pem = call.query.get("pem")
     try:
-        return (
-            PemRead(call.options.mode, index=read.index, watch=read.watch, body=_roots)
-            if pem and parse_bool(pem)
-            else read
-        )
+        return bool(pem) and parse_bool(pem)
     except DecodeError as error:
         raise CallerError("The 'pem' query parameter must be a boolean value") from error
 

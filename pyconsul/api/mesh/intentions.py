@@ -42,6 +42,7 @@ from pyconsul.system.clock import random_uuid
 Change = Callable[[list[Source]], list[Source] | None]
 """New sources of a destination; None: nothing to change."""
 
+NOT_FOUND = "Intention not found"
 _SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
 
 INTENTION = Reader(
@@ -72,7 +73,7 @@ SELECTABLE = (
 
 
 def _destination(call: Call) -> str:
-    return _named(call, "destination")
+    return service_named(call, "destination")
 
 
 def _may_change_id(call: Call) -> None:
@@ -119,7 +120,7 @@ def _read(call: Call, body: Callable[[Store], Any]) -> CatalogRead:
     )
 
 
-def _named(call: Call, parameter: str) -> str:
+def service_named(call: Call, parameter: str) -> str:
     """The name of a service in the query, without its namespace. Raises CallerError."""
     value = call.query.get(parameter)
     if not value:
@@ -144,8 +145,8 @@ def intentions(call: Call) -> CatalogRead:
     return _read(call, body)
 
 
-def match(call: Call) -> CatalogRead:
-    """For each name, the rules with this source or destination, in the order in which they count."""
+def match_query(call: Call) -> tuple[str, dict[str, str]]:
+    """``by``, and for each ``name`` the service without its namespace. Raises CallerError."""
     by = call.query.get("by")
     if not by:
         raise CallerError("required query parameter 'by' not set")
@@ -154,6 +155,12 @@ def match(call: Call) -> CatalogRead:
     names = {name: _local(name) for name in call.query.all("name")}
     if not names:
         raise CallerError("required query parameter 'name' not set")
+    return by, names
+
+
+def match(call: Call) -> CatalogRead:
+    """For each name, the rules with this source or destination, in the order in which they count."""
+    by, names = match_query(call)
     return _read(
         call,
         lambda store: {name: [shown(rule) for rule in rules_for(store, by, at)] for name, at in names.items()},
@@ -161,12 +168,12 @@ def match(call: Call) -> CatalogRead:
 
 
 def check(call: Call) -> CatalogRead:
-    source, destination = _named(call, "source"), _named(call, "destination")
+    source, destination = service_named(call, "source"), service_named(call, "destination")
     return _read(call, lambda store: {"Allowed": verdict(call.api, source, destination)[0]})
 
 
 def exact(call: Call) -> CatalogRead:
-    source, destination = _named(call, "source"), _named(call, "destination")
+    source, destination = service_named(call, "source"), service_named(call, "destination")
     return _read(call, lambda store: _found(store, lambda rule: _is(rule, source, destination)))
 
 
@@ -182,7 +189,7 @@ def _is(rule: Rule, source: str, destination: str) -> bool:
 def _found(store: Store, wanted: Callable[[Rule], bool]) -> dict[str, Any]:
     rule = next(filter(wanted, all_rules(store)), None)
     if rule is None:
-        raise CallerError("Intention not found", 404)
+        raise CallerError(NOT_FOUND, 404)
     return shown(rule)
 
 
@@ -265,7 +272,7 @@ async def delete_by_id(call: Call) -> Response:
 
 async def upsert(call: Call) -> Response:
     """Creates or replaces the rule for a source and a destination."""
-    source, destination, given = _named(call, "source"), _named(call, "destination"), dict(call.given)
+    source, destination, given = service_named(call, "source"), service_named(call, "destination"), dict(call.given)
     _pair(given)  # the query names them
 
     def replace(sources: list[Source]) -> list[Source]:
@@ -276,7 +283,7 @@ async def upsert(call: Call) -> Response:
 
 
 async def delete_exact(call: Call) -> Response:
-    source, destination = _named(call, "source"), _named(call, "destination")
+    source, destination = service_named(call, "source"), service_named(call, "destination")
     await _change(call.api, destination, _without(source))
     return json_response(True)
 

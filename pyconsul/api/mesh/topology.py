@@ -44,11 +44,23 @@ class Connections(NamedTuple):
     downstreams: dict[str, Decision]
 
 
-def connections(call: Call) -> Callable[[Store], Connections]:
-    """Finds those of the service that is asked for. Raises CallerError."""
-    name, kind = call.argument_text, call.query.get("kind")
+def _kind(call: Call) -> str:
+    kind = call.query.get("kind")
     if kind not in ("", INGRESS):
         raise CallerError(f"Unsupported service kind {quote(kind)}")
+    return kind
+
+
+def check_kind(call: Call) -> None:
+    """Raises CallerError if ``kind`` is missing or has no topology."""
+    if "kind" not in call.query:
+        raise CallerError("Missing service kind")
+    _kind(call)
+
+
+def connections(call: Call) -> Callable[[Store], Connections]:
+    """Finds those of the service that is asked for. Raises CallerError."""
+    name, kind = call.argument_text, _kind(call)
     if not call.api.config.connect.enabled:
         chain = f'failed to fetch discovery chain for "{name}": no cluster ca config setup'
         raise CallerError(f'failed to get sources for discovery chain target "{name}": {chain}', 500)
@@ -68,8 +80,7 @@ def connections(call: Call) -> Callable[[Store], Connections]:
 
 
 def topology(call: Call) -> UiRead:
-    if "kind" not in call.query:
-        raise CallerError("Missing service kind")
+    check_kind(call)
     find = connections(call)
 
     def body(store: Store) -> bytes:

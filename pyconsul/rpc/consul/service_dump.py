@@ -21,7 +21,10 @@ ROUTE = Route(
 )
 AT_ADDRESS_PATH = "/services-at/{address}"
 AT_ADDRESS = Route(
-    AT_ADDRESS_PATH, GET=BlockingRead(at_address, "The instances at an address", "service:read node:read")
+    AT_ADDRESS_PATH,
+    GET=BlockingRead(
+        at_address, "The instances at an address", "service:read node:read", "node-meta near merge-central-config"
+    ),
 )
 FOR_OTHERS_PATH = "/query-of-others"
 FOR_OTHERS = Route(
