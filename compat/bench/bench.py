@@ -67,7 +67,7 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--seconds", type=int, default=4, help="of each load")
     parser.add_argument("--groups", default=",".join(GROUPS), help="of " + ", ".join(GROUPS))
     parser.add_argument("--peers", default="pyconsul,etcd")
-    others = "consul; release, with which the price of a change is judged; or a pyconsul by any other name"
+    others = "consul; release, to measure the cost of a change; or a pyconsul by any other name"
     parser.add_argument("--peer", action="append", default=[], metavar="NAME=PATH", help=others)
     parser.add_argument("--tiny", action="store_true")
     parser.add_argument("--out", type=Path)

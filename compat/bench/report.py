@@ -26,40 +26,17 @@ def shown(row: Row, value: float | None) -> str:
     value *= _SCALE.get(row.unit, 1.0)
     if row.unit == "/s":
         return f"{value:,.0f}/s"
-    return f"{value:.2f} {row.unit}" if row.unit not in ("x", "ratio") else f"{value:.2f}"
-
-
-def verdict(row: Row, results: Results) -> str:
-    """Each goal with the ratio reached; better is always above 1."""
-    ours = median(results, "pyconsul", row.name)
-    if ours is None:
-        return ""
-    said = []
-    for peer, factor in row.goals.items():
-        theirs = median(results, "pyconsul", peer) if peer == "fdatasync" else median(results, peer, row.name)
-        if not theirs:
-            continue
-        ratio = theirs / ours if row.less_is_better else ours / theirs
-        said.append(f"{ratio:.2f} × {peer} (goal {factor:g}) {'✓' if ratio >= factor else '✗'}")
-    if row.limit is not None:
-        value = ours * _SCALE.get(row.unit, 1.0)
-        good = value <= row.limit if row.less_is_better else value >= row.limit
-        bound = "≤" if row.less_is_better else "≥"
-        said.append(
-            f"goal {bound} {row.limit:g} {row.unit if row.unit not in ('x', 'ratio') else ''}".rstrip()
-            + (" ✓" if good else " ✗")
-        )
-    return ", ".join(said)
+    return f"{value:.2f} {row.unit}".rstrip()
 
 
 def table(results: Results) -> str:
     """Markdown."""
     peers = list(results)
-    lines = ["| work | " + " | ".join(peers) + " | reached |", "| --- |" + " --- |" * (len(peers) + 1)]
+    lines = ["| work | " + " | ".join(peers) + " |", "| --- |" + " --: |" * len(peers)]
     for row in ROWS:
         cells = [shown(row, median(results, peer, row.name)) for peer in peers]
         if any(cell != "–" for cell in cells):
-            lines.append(f"| {row.title} | {' | '.join(cells)} | {verdict(row, results)} |")
+            lines.append(f"| {row.title} | {' | '.join(cells)} |")
     return "\n".join(lines)
 
 

@@ -1,4 +1,4 @@
-"""The rows of the table: what is measured, in which unit, and what the goal says."""
+"""The rows of the table: what is measured, and in which unit."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from compat.bench import load
 from compat.bench.frequent import frequent
@@ -177,91 +178,81 @@ GROUPS: dict[str, Callable[[Peer, Settings], Values | Iterator[Values]]] = {
 }
 
 
-class Row:
-    """A line of the table.
+class Row(NamedTuple):
+    """A line of the table. ``unit``: /s, µs, ms, s, MB, or empty for a ratio."""
 
-    ``unit``: per second, µs, ms, s, MB, or a quotient: x (more is better) or ratio (less is better). ``goals``: against
-    which peer, and by which factor ours must be better.
-    """
-
-    def __init__(self, name: str, title: str, unit: str, goals: dict[str, float], limit: float | None = None) -> None:
-        self.name = name
-        self.title = title
-        self.unit = unit
-        self.goals = goals
-        self.limit = limit
-
-    @property
-    def less_is_better(self) -> bool:
-        return self.unit in ("µs", "ms", "s", "MB", "ratio")
+    name: str
+    title: str
+    unit: str
 
 
 ROWS = (
-    Row("each GET", "GET, 20,000 keys in turn, 64 connections", "/s", {"release": 1.0, "consul": 3.0}),
-    Row("each GET cost", "… processor time of the server for each", "µs", {"release": 1.0}),
-    Row("each GET consistent", "GET ?consistent", "/s", {"release": 1.0}),
-    Row("each GET consistent cost", "… processor time", "µs", {"release": 1.0}),
-    Row("each txn", "transaction of 8 writes", "/s", {"release": 1.0, "consul": 2.0}),
-    Row("each txn cost", "… processor time", "µs", {"release": 1.0}),
-    Row("each renewal", "renewal of a session", "/s", {"release": 1.0, "consul": 1.5}),
-    Row("each renewal cost", "… processor time", "µs", {"release": 1.0}),
-    Row("each PUT", "PUT", "/s", {"release": 1.0}),
-    Row("each PUT cost", "… processor time", "µs", {"release": 1.0}),
-    Row("wake few", "one write wakes 150 blocking reads, last answer", "ms", {"release": 1.0, "consul": 2.0}),
-    Row("1 GET", "one server, GET, 64 connections", "/s", {"consul": 3.0, "etcd": 3.0}),
-    Row("1 GET p99", "… its p99", "ms", {"consul": 4.0}),
-    Row("1 PUT", "one server, PUT, 64 connections", "/s", {"consul": 3.0, "etcd": 1.5}),
-    Row("1 PUT p99", "… its p99", "ms", {}),
-    Row("1 PUT 1 conn", "one server, PUT, one connection", "/s", {}),
-    Row("1 PUT 1 conn p50", "… its p50", "ms", {"fdatasync": 0.5}),
-    Row("access GET", "one server with access control, GET with a token", "/s", {}),
-    Row("access GET ratio", "… ÷ without access control", "x", {}, 0.9),
-    Row("access PUT", "one server with access control, PUT with a token", "/s", {}),
-    Row("access PUT ratio", "… ÷ without access control", "x", {}, 0.9),
-    Row("https GET", "one server, HTTPS, GET, 64 connections", "/s", {"consul": 2.2}),
-    Row("https PUT", "one server, HTTPS, PUT, 64 connections", "/s", {"consul": 2.0}),
-    Row("https new", "… new connections, each for one GET", "/s", {"consul": 1.0}),
-    Row("3 PUT leader", "three servers, PUT at the leader", "/s", {"consul": 3.0, "etcd": 1.2}),
-    Row("3 PUT leader p99", "… its p99", "ms", {"consul": 4.0}),
-    Row("3 PUT follower", "three servers, PUT at a follower", "/s", {"consul": 3.0, "etcd": 1.2}),
-    Row("3 PUT follower p99", "… its p99", "ms", {}),
-    Row("3 GET default leader", "three servers, GET at the leader", "/s", {"consul": 3.0}),
-    Row("3 GET default leader p99", "… its p99", "ms", {}),
-    Row("3 GET default follower", "three servers, GET at a follower", "/s", {"consul": 2.0}),
-    Row("3 GET default follower p99", "… its p99", "ms", {}),
-    Row("3 GET default ratio", "… ÷ at the leader", "x", {}, 0.8),
-    Row("3 GET consistent leader", "three servers, GET ?consistent at the leader", "/s", {"consul": 2.0}),
-    Row("3 GET consistent leader p99", "… its p99", "ms", {}),
-    Row("3 GET consistent follower", "three servers, GET ?consistent at a follower", "/s", {"consul": 2.0}),
-    Row("3 GET consistent follower p99", "… its p99", "ms", {}),
-    Row("3 GET consistent ratio", "… ÷ at the leader", "x", {}, 0.8),
-    Row("1 list", "list of 1,000 keys", "/s", {"consul": 2.0}),
-    Row("wake", "one write wakes 1,000 blocking reads, last answer", "ms", {}, 30),
-    Row("catalog healthy", "health/service, 100 instances", "/s", {"consul": 3.0}),
-    Row("catalog services", "catalog/services, 5 services on 100 nodes", "/s", {"consul": 2.0}),
-    Row("catalog nodes", "catalog/nodes, 100 nodes", "/s", {"consul": 2.0}),
-    Row("dns A", "DNS, A of a service with 100 instances", "/s", {"consul": 5.0}),
-    Row("dns SRV", "DNS, SRV of a service with 100 instances", "/s", {"consul": 5.0}),
-    Row("dns node", "DNS, A of a node", "/s", {"consul": 2.0}),
-    Row("many healthy", "5,000 nodes, 20,000 instances, 50 changes/s: health/service of each", "/s", {}, 3710),
-    Row("many dns A", "… DNS, A of each service", "/s", {}, 8164),
-    Row("many dns SRV", "… DNS, SRV of each service", "/s", {}, 5300),
-    Row("many dns node", "… DNS, A of each node", "/s", {}, 38704),
-    Row("many block", "… longest block of the event loop", "ms", {}, 50),
-    Row("many memory", "… memory", "MB", {"consul": 1.0}),
-    Row("many snapshot", "… a snapshot", "s", {}, 5.0),
-    Row("many start", "… start after kill -9 to the next write", "s", {}, 5.0),
-    Row("start 1", "start of one server to its first write", "s", {}, 0.7),
-    Row("start 3", "start of three servers to the first write through each", "s", {}, 2.5),
-    Row("failover median", "kill -9 of the leader to the next write, median", "s", {}, 2.0),
-    Row("failover worst", "… worst", "s", {}),
-    Row("memory empty", "memory, empty server", "MB", {}, 60),
-    Row("memory many", "memory, 1,000,000 keys of 100 bytes", "MB", {}, 700),
-    Row("memory peak", "… its peak under 20 s of writes ÷ that", "ratio", {}, 1.3),
-    Row("growth PUT", "PUT at 1,000,000 keys ÷ at 1,000", "x", {}, 0.8),
-    Row("growth PUT p99", "… its p99, while snapshots are taken", "ms", {}),
-    Row("growth GET", "GET at 1,000,000 keys ÷ at 1,000", "x", {}, 0.8),
-    Row("growth start", "start with 1,000,000 keys after kill -9 to the next write", "s", {}),
+    Row("each GET", "GET, 20,000 keys in turn, 64 connections", "/s"),
+    Row("each GET cost", "… CPU time of the server per request", "µs"),
+    Row("each GET consistent", "GET ?consistent", "/s"),
+    Row("each GET consistent cost", "… CPU time", "µs"),
+    Row("each txn", "transaction of 8 writes", "/s"),
+    Row("each txn cost", "… CPU time", "µs"),
+    Row("each renewal", "renewal of a session", "/s"),
+    Row("each renewal cost", "… CPU time", "µs"),
+    Row("each PUT", "PUT", "/s"),
+    Row("each PUT cost", "… CPU time", "µs"),
+    Row("wake few", "one write wakes 150 blocking queries, latency of the last", "ms"),
+    Row("1 GET", "one server, GET, 64 connections", "/s"),
+    Row("1 GET p99", "… p99 latency", "ms"),
+    Row("1 PUT", "one server, PUT, 64 connections", "/s"),
+    Row("1 PUT p99", "… p99 latency", "ms"),
+    Row("1 PUT 1 conn", "one server, PUT, one connection", "/s"),
+    Row("1 PUT 1 conn p50", "… p50 latency", "ms"),
+    Row("fdatasync", "… one fdatasync on this disk", "ms"),
+    Row("access GET", "one server with access control, GET with a token", "/s"),
+    Row("access GET ratio", "… throughput ÷ that without access control", ""),
+    Row("access PUT", "one server with access control, PUT with a token", "/s"),
+    Row("access PUT ratio", "… throughput ÷ that without access control", ""),
+    Row("https GET", "one server, HTTPS, GET, 64 connections", "/s"),
+    Row("https PUT", "one server, HTTPS, PUT, 64 connections", "/s"),
+    Row("https new", "… new connections, each for one GET", "/s"),
+    Row("3 PUT leader", "three servers, PUT at the leader", "/s"),
+    Row("3 PUT leader p99", "… p99 latency", "ms"),
+    Row("3 PUT follower", "three servers, PUT at a follower", "/s"),
+    Row("3 PUT follower p99", "… p99 latency", "ms"),
+    Row("3 GET default leader", "three servers, GET at the leader", "/s"),
+    Row("3 GET default leader p99", "… p99 latency", "ms"),
+    Row("3 GET default follower", "three servers, GET at a follower", "/s"),
+    Row("3 GET default follower p99", "… p99 latency", "ms"),
+    Row("3 GET default ratio", "… throughput ÷ that at the leader", ""),
+    Row("3 GET consistent leader", "three servers, GET ?consistent at the leader", "/s"),
+    Row("3 GET consistent leader p99", "… p99 latency", "ms"),
+    Row("3 GET consistent follower", "three servers, GET ?consistent at a follower", "/s"),
+    Row("3 GET consistent follower p99", "… p99 latency", "ms"),
+    Row("3 GET consistent ratio", "… throughput ÷ that at the leader", ""),
+    Row("1 list", "list of 1,000 keys", "/s"),
+    Row("wake", "one write wakes 1,000 blocking queries, latency of the last", "ms"),
+    Row("catalog healthy", "health/service, 100 instances", "/s"),
+    Row("catalog services", "catalog/services, 5 services on 100 nodes", "/s"),
+    Row("catalog nodes", "catalog/nodes, 100 nodes", "/s"),
+    Row("dns A", "DNS, A of a service with 100 instances", "/s"),
+    Row("dns SRV", "DNS, SRV of a service with 100 instances", "/s"),
+    Row("dns node", "DNS, A of a node", "/s"),
+    Row("many healthy", "5,000 nodes, 20,000 instances, 50 changes/s: health/service of each", "/s"),
+    Row("many dns A", "… DNS, A of each service", "/s"),
+    Row("many dns SRV", "… DNS, SRV of each service", "/s"),
+    Row("many dns node", "… DNS, A of each node", "/s"),
+    Row("many block", "… longest block of the event loop", "ms"),
+    Row("many memory", "… memory", "MB"),
+    Row("many snapshot", "… a snapshot", "s"),
+    Row("many start", "… start after kill -9 to the next write", "s"),
+    Row("start 1", "start of one server to its first write", "s"),
+    Row("start 3", "start of three servers to the first write through each", "s"),
+    Row("failover median", "failover: kill -9 of the leader to the next write, median", "s"),
+    Row("failover worst", "… worst", "s"),
+    Row("memory empty", "memory, empty server", "MB"),
+    Row("memory many", "memory, 1,000,000 keys of 100 bytes", "MB"),
+    Row("memory peak", "… its peak under 20 s of writes ÷ that", ""),
+    Row("growth PUT", "PUT throughput at 1,000,000 keys ÷ at 1,000", ""),
+    Row("growth PUT p99", "… p99 latency, while snapshots are taken", "ms"),
+    Row("growth GET", "GET throughput at 1,000,000 keys ÷ at 1,000", ""),
+    Row("growth start", "start with 1,000,000 keys after kill -9 to the next write", "s"),
 )
 
 

@@ -26,7 +26,7 @@ def test_tiny(tmp_path: Path) -> None:
         "renewal of a session",
         "one server, GET",
         "three servers, PUT at a follower",
-        "wakes 1,000 blocking reads",
+        "wakes 1,000 blocking queries",
         "A of a node",
         "start with 1,000,000 keys",
     ):
