@@ -24,7 +24,7 @@ SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
 BLOCK = 2
 
-# Each of these showed a bug once (tests/TRACK_RECORD.md).
+# Each of these showed a bug once (docs/design/regressions.md).
 REMARKABLE = [24, 39, 64, 105, 159, 175]
 
 

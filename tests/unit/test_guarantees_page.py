@@ -1,4 +1,4 @@
-"""The table "What expires" in docs/guarantees.md names tests that are there."""
+"""The table "What expires" in docs/guarantees.md and those of docs/design/regressions.md name tests that are there."""
 
 import re
 from pathlib import Path
@@ -9,12 +9,16 @@ from tests.support.paths import ROOT
 
 SECTION = (ROOT / "docs" / "guarantees.md").read_text().partition("## What expires\n")[2].partition("\n## ")[0]
 ROWS = [line.strip("|").split("|") for line in SECTION.splitlines() if line.startswith("|")][2:]
+REGRESSIONS = (ROOT / "docs" / "design" / "regressions.md").read_text()
+ROWS += [line.strip("|").split("|") for line in re.findall(r"^\| (?!mistake |---).*", REGRESSIONS, re.MULTILINE)]
 NAMED = re.compile(r"`([\w/]+\.py)::(\w+)`")
 
 
 def names_in(source: str) -> set[str]:
-    """Of tests, and of the cases that a test runs."""
-    return set(re.findall(r"^(?:async )?def (test_\w+)\(", source, re.MULTILINE)) | cases_in(source)
+    """Of tests, and of the cases and deliberate bugs that a test runs."""
+    tests = re.findall(r"^(?:async )?def (test_\w+)\(", source, re.MULTILINE)
+    bugs = re.findall(r"^@bug\ndef (\w+)\(", source, re.MULTILINE)
+    return {*tests, *bugs, *cases_in(source)}
 
 
 def cases_in(source: str) -> set[str]:
