@@ -45,8 +45,8 @@ recordings of it.
 - A slash at the end of an agent's address does no harm.
 - `lock` kills its child process when it is killed itself, or when it could not renew its session within the TTL.
 - `lock` also ends what its child leaves behind, when it is told to stop or has lost the lock.
-- Text files may be in UTF-16, with byte order marks and with the line ends of any system. Mistakes in them are named with
-  their position, and the frequent ones with their remedy.
+- Text files may be in UTF-16, with byte order marks and with the line ends of any system. Mistakes in them are named
+  with their position, and the frequent ones with their remedy.
 - What Consul drops or misreads silently is read or refused: the second `service` of a JSON file, everything
   after a missing comma, durations without a unit (`ConnectTimeout = 15`).
 
