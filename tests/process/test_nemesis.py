@@ -1,6 +1,6 @@
 """Three agents on three hosts (network namespaces), clients at all of them, and somebody who breaks things meanwhile.
 
-What the clients saw is saved as history.jsonl, then judged (tests/check): each key's history has an explanation, no
+What the clients saw is saved as history.jsonl, then checked by history.py: each key's history has an explanation, no
 acknowledged write is missing at the end, no lock was held twice. NEMESIS_SECONDS=600 is the long version,
 NEMESIS_ACCESS=1 the one with access control.
 """

@@ -1,4 +1,4 @@
-"""Clients that use a cluster while a test changes it. What they saw is judged afterwards (tests/check)."""
+"""Clients that use a cluster while a test changes it. history.py checks afterwards what they saw."""
 
 from __future__ import annotations
 
