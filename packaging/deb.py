@@ -24,7 +24,7 @@ Depends: libc6 (>= 2.17)
 Recommends: ca-certificates
 Section: net
 Priority: optional
-Description: small coordination server that speaks Consul's protocols
+Description: Consul-compatible server for service discovery and key-value storage
  Servers that hold a replicated key-value store with sessions and locks, know
  which hosts are alive, and tell where services are.
 """

@@ -16,7 +16,7 @@ SPEC = """\
 Name: pyconsul
 Version: {version}
 Release: {build}
-Summary: Small coordination server that speaks Consul's protocols
+Summary: Consul-compatible server for service discovery and key-value storage
 License: MIT, and those in /usr/lib/pyconsul/licenses
 AutoReqProv: no
 Requires: glibc >= 2.17
