@@ -80,5 +80,5 @@ async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Pat
 def test_there_is_an_answer_to_each_method_that_an_agent_calls() -> None:
     """``real_consul/test_agent_methods.py`` compares this list with the program's source."""
     called = (HERE / "consul_calls/methods.txt").read_text().split()
-    known = {*METHODS, *WITHOUT_CERTIFICATE}
+    known = {*METHODS.by_method, *WITHOUT_CERTIFICATE}
     assert [method for method in called if method not in known and own_answer(method, Argument({})) is None] == []

@@ -33,7 +33,7 @@ KNOWN = list({json.dumps(step, sort_keys=True): step for step in STEPS}.values()
 CALLS = [(method, other) for method, argument in KNOWN for other in changed(argument)]
 CALLS += [
     (method, dict.fromkeys(PARTS, other))
-    for method in sorted(METHODS.keys() - {method for method, _ in STEPS})
+    for method in sorted(METHODS.by_method.keys() - {method for method, _ in STEPS})
     for other in OTHERS
 ]
 

@@ -44,7 +44,7 @@ IGNORED = {
     r".* AllowNotModifiedResponse": "it permits a shorter reply; the whole one is always right",
     r".* (.*\.)?(\w*NS|Namespace|\w*Partition|Segment|\w*SamenessGroups?)": "only Consul Enterprise has these",
     r"\S+ (Session\.)?(Create|Modify)Index|.*DirEnt\.(Create|Lock)Index": "the servers set these indexes",
-    r"(ACL\.(Authorize|BootstrapTokens)|Internal\.EventFire|Session\.Renew) AllowStale": "no reads: nothing is stale",
+    r"(ACL\.(Authorize|BootstrapTokens)|Internal\.EventFire) AllowStale": "no reads: nothing is stale",
     r"ACL\.ReplicationStatus (AllowStale|RequireConsistent)": "the leader always answers, as in Consul",
     r"ACL\.TokenClone Create": "a clone is always new",
     r".* (Source|Agent)\.Datacenter": "the node is looked up in this datacenter; if it is not here, nothing is sorted",
@@ -240,8 +240,8 @@ async def endpoints() -> AsyncIterator[NotingEndpoints]:
 
 async def test_each_field_of_each_method_is_read_or_listed(consul_source: Path, endpoints: NotingEndpoints) -> None:
     go = GoSource(consul_source)
-    served = {name for name in go.methods if name in {*METHODS, SIGN} or own_answer(name, Argument({}))}
-    assert METHODS.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
+    served = {name for name in go.methods if name in {*METHODS.by_method, SIGN} or own_answer(name, Argument({}))}
+    assert METHODS.by_method.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
     unread = []
     for method in sorted(served):
         paths = set(go.paths(go.methods[method])) - await fields_read(go, endpoints, method)

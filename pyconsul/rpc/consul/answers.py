@@ -17,7 +17,7 @@ from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
 from pyconsul.rpc.consul.endpoints import Endpoints, error_of, has_value, pieces_of, rows_in, told_by
 from pyconsul.rpc.consul.large_replies import Fill, LargeReplies, Pause
-from pyconsul.rpc.consul.methods import METHODS, Method
+from pyconsul.rpc.consul.methods import METHODS, RpcBinding
 from pyconsul.rpc.consul.own import own_answer
 from pyconsul.rpc.wire import hops
 from pyconsul.rpc.wire.argument import Argument
@@ -63,10 +63,8 @@ class Answers:
             own = own_answer(call.method, given)
             if own is not None:
                 return answer_later(call, partial(own, self._endpoints.api(turns), given), turns, done)
-            method = METHODS.get(call.method)
-            if method is None:
-                raise DecodeError(f"rpc: can't find method {call.method}")
-            asked = method.ask(given)
+            binding = METHODS.serving(call.method, given)
+            asked = binding.decode_request(given)
             if given.number(hops.FIELD):
                 asked = asked._replace(query=(*asked.query, (hops.PARAMETER, str(given.number(hops.FIELD)))))
             answer = self._endpoints.ask(turns, asked, as_bytes(given.token), given.data("Datacenter"))
@@ -75,20 +73,20 @@ class Answers:
             return None
 
         if isinstance(answer, Response):
-            return self._reply(call, method, answer, turns, done)
+            return self._reply(call, binding, answer, turns, done)
         waiting = answer
 
         def answered(response: Response) -> None:
-            if (building := self._reply(call, method, response, turns, done)) is not None:
+            if (building := self._reply(call, binding, response, turns, done)) is not None:
                 waiting.follow(building)
 
         waiting.then(answered)
         return waiting
 
-    def _reply(self, call: Call, method: Method, response: Response, turns: Turns, done: Done) -> Deferred | None:
+    def _reply(self, call: Call, binding: RpcBinding, response: Response, turns: Turns, done: Done) -> Deferred | None:
         if has_value(response) and (isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES):
-            return self._reply_in_steps(call, partial(_fill_result, method, response), turns, done)
-        done(_answer(call, method, response))
+            return self._reply_in_steps(call, partial(_fill_result, binding, response), turns, done)
+        done(_answer(call, binding, response))
         return None
 
     def _reply_in_steps(self, call: Call, fill: Fill, turns: Turns, done: Done) -> Deferred:
@@ -136,29 +134,29 @@ def _reply_later(call: Call, reply: Callable[[], Awaitable[Reply]], done: Done) 
     return Deferred(asyncio.get_running_loop().create_task(run()).cancel)
 
 
-def _answer(call: Call, method: Method, response: Response) -> bytes:
-    if not has_value(response) and not (method.may_miss and response.status == 404):
+def _answer(call: Call, binding: RpcBinding, response: Response) -> bytes:
+    if not has_value(response) and not (binding.may_miss and response.status == 404):
         return encode_answer(call, NOTHING, error_of(response))
-    return encode_answer(call, _result(method, response))
+    return encode_answer(call, _result(binding, response))
 
 
-async def _fill_result(method: Method, response: Response, reply: bytearray, pause: Pause) -> None:
+async def _fill_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
     """A list row by row. A value of another kind is gathered as JSON first."""
     begin, head, count = len(reply), 0, 0
     async for piece in pieces_of(response, pause):
-        if len(reply) == begin and method.field and piece.startswith(b"["):
-            reply += _before(method, response) + bytes(_LIST.size)
+        if len(reply) == begin and binding.field and piece.startswith(b"["):
+            reply += _before(binding, response) + bytes(_LIST.size)
             head = len(reply) - _LIST.size
         if not head:
             reply += piece
             continue
         for rows in rows_in(piece):
             count += len(rows)
-            await _fill_items((method.shape(_decode(row)) for row in rows), reply, pause)
+            await _fill_items((binding.shape(_decode(row)) for row in rows), reply, pause)
     if head:
         _LIST.pack_into(reply, head, 0xDD, count)
     else:
-        reply[begin:] = _result(method, Response(response.status, bytes(reply[begin:]), response.head))
+        reply[begin:] = _result(binding, Response(response.status, bytes(reply[begin:]), response.head))
 
 
 async def _fill_as_it_came(result: Any, reply: bytearray, pause: Pause) -> None:
@@ -185,22 +183,22 @@ async def _fill_items(items: Iterable[Any], reply: bytearray, pause: Pause) -> N
             await pause()
 
 
-def _result(method: Method, response: Response) -> bytes:
+def _result(binding: RpcBinding, response: Response) -> bytes:
     value = response.body if has_value(response) and response.body else b"null"  # a few endpoints answer without a body
-    if method.join is not None:
-        return pack(method.join(_decode(value), told_by(response.head)))
-    if method.field is None:
-        return pack(method.shape(_decode(value)))
-    if not method.field:
-        return pack({**told_by(response.head), **(method.shape(_decode(value)) or {})})
+    if binding.join is not None:
+        return pack(binding.join(_decode(value), told_by(response.head)))
+    if binding.field is None:
+        return pack(binding.shape(_decode(value)))
+    if not binding.field:
+        return pack({**told_by(response.head), **(binding.shape(_decode(value)) or {})})
     if not value.startswith(b"["):
-        return _before(method, response) + pack(method.shape(_decode(value)))
-    return _before(method, response) + pack([method.shape(row) for row in _decode(value)])
+        return _before(binding, response) + pack(binding.shape(_decode(value)))
+    return _before(binding, response) + pack([binding.shape(row) for row in _decode(value)])
 
 
-def _before(method: Method, response: Response) -> bytes:
+def _before(binding: RpcBinding, response: Response) -> bytes:
     """What a read tells of itself, and the name of the field with its answer."""
-    return _packed_before(response.head, method.field or "")
+    return _packed_before(response.head, binding.field or "")
 
 
 @lru_cache(maxsize=256)

@@ -14,7 +14,7 @@ from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.answers import Done, answer_later
 from pyconsul.rpc.consul.auto_config import Introduced, initial_configuration, introduced
 from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, whole_body
-from pyconsul.rpc.consul.methods import METHODS
+from pyconsul.rpc.consul.methods.mesh import ROOTS
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.forwarding.agent_certificate import NOT_ALLOWED
 from pyconsul.rpc.wire.argument import Argument
@@ -74,7 +74,7 @@ class CertificateAnswers:
             )
         return {
             "IssuedCert": await sign(api, given),
-            "ConnectCARoots": METHODS["ConnectCA.Roots"].shape(await self._roots(turns)),
+            "ConnectCARoots": ROOTS(await self._roots(turns)),
             "ManualCARoots": settings.roots,
             "VerifyServerHostname": settings.verify_server_hostname,
         }

@@ -6,7 +6,6 @@ from typing import Any
 
 from pyconsul.errors import DecodeError
 from pyconsul.model.config_fields import check_kind, from_record, to_record
-from pyconsul.rpc.consul.endpoints import Asked
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_sent, pack, unpack_all
 
@@ -44,22 +43,18 @@ def _record(entry: dict[str, Any]) -> Any:
     return pack(fields) if kind == "proxy-defaults" else fields
 
 
-def change(given: Argument) -> Asked:
-    """Raises DecodeError."""
-    kind, entry = given.text("Kind"), given.given.get("Entry")
-    check_kind(kind)
-    if isinstance(entry, str):  # of proxy-defaults
-        entry = next(iter(unpack_all(entry)), None)
-    record, operation = Argument(entry), given.text("Op")
-    cas = (("cas", str(record.number("ModifyIndex"))),) if operation.endswith("-cas") else ()
-    if not operation or operation.startswith("delete"):  # a method of its own, or one of its operations
-        place = f"{kind}/{record.text('Name')}".encode("utf-8", "surrogateescape")
-        return Asked("DELETE /v1/config/{entry}", place, cas)
-    if not operation.startswith("upsert"):
-        raise DecodeError(f"Invalid config entry operation '{operation}'")
-    indexes = ("CreateIndex", "ModifyIndex")
-    fields = from_record(kind, {name: item for name, item in record.given.items() if name not in indexes})
-    return Asked("PUT /v1/config", query=cas, body={**fields, "Kind": kind, "Name": record.text("Name")})
+def entry_in(argument: Argument) -> Argument:
+    """The entry that a call writes or deletes. Raises DecodeError."""
+    check_kind(argument.text("Kind"))
+    entry = argument.given.get("Entry")  # that of proxy-defaults is packed
+    return Argument(next(iter(unpack_all(entry)), None) if isinstance(entry, str) else entry)
+
+
+def body_of(argument: Argument) -> dict[str, Any]:
+    """The same as a JSON body."""
+    kind, entry = argument.text("Kind"), entry_in(argument)
+    fields = {name: item for name, item in entry.given.items() if name not in ("CreateIndex", "ModifyIndex")}
+    return {**from_record(kind, fields), "Kind": kind, "Name": entry.text("Name")}
 
 
 def argument_of(value: Any) -> Argument:

@@ -30,11 +30,6 @@ OF_ONE_KIND_PATH = "/replicated/tokens-of-one-kind"
 ENTRIES_PATH = "/replicated/config-entries"
 
 
-def ids(field: str) -> Callable[[Argument], list[tuple[str, str]]]:
-    """In one text: there may be tens of thousands."""
-    return lambda given: [("ids", " ".join(given.texts(field)))]
-
-
 def _wanted(call: Call) -> list[str]:
     return call.query.get("ids").split()
 
@@ -73,11 +68,6 @@ def _tokens_of_one_kind(call: Call) -> ListRead:
 
 def _show_to(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
     return lambda acl, token: show_token(acl, token, secret=call.access.allows("acl:write"))
-
-
-def kind_of_tokens(given: Argument) -> str:
-    """``all``, or ``one`` if only local or only global ones are wanted."""
-    return "all" if given.flag("IncludeLocal") == given.flag("IncludeGlobal") else "one"
 
 
 class EntriesRead(CatalogRead):

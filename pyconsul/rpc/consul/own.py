@@ -13,7 +13,7 @@ from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.user_event import EVENT_PREFIX
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, joined_body
-from pyconsul.rpc.consul.methods import options
+from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.server.backend import ReadMode
@@ -85,7 +85,7 @@ async def request(api: Api, given: Argument) -> Any:
         raise CallerError("this server is too old for it", 501)
     query = given.texts("Query")
     answer = endpoint.ask(
-        api, given.data("Argument"), options(given), token=given.token, body=given.data("Body"),
+        api, given.data("Argument"), read_options(given), token=given.token, body=given.data("Body"),
         more=zip(query[::2], query[1::2], strict=False),
     )  # fmt: skip
     response = await response_of(answer)

@@ -12,8 +12,7 @@ from pyconsul.codec.protobuf import integer, read
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of
-from pyconsul.rpc.consul.mesh_reads import NO_PEERINGS
-from pyconsul.rpc.consul.methods import of_peer
+from pyconsul.rpc.consul.mesh_reads import FROM_PEERS, NO_PEERINGS
 from pyconsul.rpc.wire.grpc_status import INVALID, UNIMPLEMENTED, UNKNOWN, EndedError
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import Turns
@@ -42,8 +41,7 @@ class Request(NamedTuple):
 async def single_answer(request: Request, endpoints: Endpoints, turns: Turns) -> bytes:
     """Raises EndedError."""
     if request.path in _NOTHING:
-        options = _options(request)
-        asked = Asked("GET /v1/peerings", options=options) if request.path in _READS else of_peer(options)
+        asked = Asked("GET /v1/peerings" if request.path in _READS else f"GET {FROM_PEERS}", options=_options(request))
         await _ask(asked, request, endpoints, turns)
         return _NOTHING[request.path]
     if request.path.startswith(_PEERINGS):

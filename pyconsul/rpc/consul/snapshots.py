@@ -18,7 +18,7 @@ from pyconsul.net.connection import SILENT_SECONDS_MAX
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.silence import keep_alive
 from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, told_by
-from pyconsul.rpc.consul.methods import options
+from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.system.tasks import Tasks
@@ -81,7 +81,7 @@ class SnapshotConnection(asyncio.Protocol):
             given = Argument(value)
             operation = given.number("Op")
             asked = {
-                SAVE: Asked("GET /v1/snapshot", options=options(given)),
+                SAVE: Asked("GET /v1/snapshot", options=read_options(given)),
                 RESTORE: Asked("PUT /v1/snapshot", query=(("stale", ""),) if given.flag("AllowStale") else ()),
             }.get(operation)
             if asked is None:

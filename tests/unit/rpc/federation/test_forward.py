@@ -4,41 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from collections.abc import AsyncIterator
-from typing import Any
 
 import msgspec
 import pytest
 
-from pyconsul.api.app import App
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Everywhere
 from pyconsul.api.own_requests import response_of
 from pyconsul.api.routes import ROUTES
-from pyconsul.gossip.member import ALIVE
-from pyconsul.net.dial import Dialler
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Deferred, Response, StreamedResponse
+from pyconsul.net.http.response import Deferred, StreamedResponse
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, told_by
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.federation import responses
-from pyconsul.rpc.federation.forward import WAYS, Elsewhere, Way
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.router import Neighbours
-from pyconsul.server.tags import ServerInfo
-from pyconsul.system.clock import seeded_random
-from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
-from tests.support.consul_port import served_port
-from tests.support.permissions_table import IDS, SITE, TABLE, with_ids
+from pyconsul.testing.local_backend import LocalBackend
+from tests.support.permissions_table import IDS, SITE, TABLE
+from tests.unit.rpc.federation.servers import SECRET, Server, body_for, comparable, forwarding_to, server_of
 
-SECRET = "11111111-2222-3333-4444-555555555555"
-_VOLATILE = re.compile(
-    r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\dT[\d:.]+Z|(?<="Hash":")[^"]+|([0-9a-f]{2}:){19}..'
-    r"|-----BEGIN[^\"]+|(?<=Number\":)\d+"
-)
-_OF_PYCONSUL = re.compile('"DataFormat":.*?,"PyconsulVersion":".*?",')
-"""What Consul's methods do not tell of servers."""
 _NOT_ALIKE = ("GET /v1/snapshot", "PUT /v1/snapshot")
 """Snapshots have times in them."""
 _OF_NO_DATACENTER = {
@@ -49,70 +33,20 @@ _OF_NO_DATACENTER = {
 }
 
 
-class Server:
-    """Answers requests to its HTTP API. ``dc``: for another datacenter."""
-
-    def __init__(self, app: App, dc: str = "") -> None:
-        self.app, self.dc = app, dc
-        self.ids: dict[str, str] = {}
-
-    async def ask(self, method: str, target: str, data: bytes = b"") -> Response:
-        target = with_ids(target, self.ids)
-        if self.dc:
-            target += f"{'&' if '?' in target else '?'}dc={self.dc}"
-        request = Request(method.encode(), target.encode(), {b"x-consul-token": SECRET.encode()}, data, len(data))
-        response = await response_of(self.app.handle(request))
-        if isinstance(response, StreamedResponse):
-            pieces = [piece async for piece in response.pieces if piece]
-            if not response.is_json:
-                return Response(response.status, b"".join(pieces), response.head)
-            joined = pieces[0] if len(pieces) == 1 else b"[%b]" % b",".join(piece[1:-1] for piece in pieces)
-            return Response(response.status, joined, response.head, True)
-        return response
-
-
-async def _far() -> LocalBackend:
-    return LocalBackend(datacenter="dc2", management_secret=SECRET)
-
-
 @pytest.fixture
 async def servers() -> AsyncIterator[tuple[Server, Server]]:
-    """A server of dc2, and one of dc1 that asks another dc2 with the same content."""
-    itself = await local_server(backend=await _far())
-    behind, own = await _far(), LocalBackend(management_secret=SECRET)
-    async with served_port(behind, await tokens_of(behind, SECRET)) as port:
-        neighbours = Neighbours("dc1", "server.{}.consul".format, Dialler(), seeded_random(1))
-        neighbours.update(
-            [ServerInfo("s.dc2", "", "dc2", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)]
-        )
-        near = await local_server(backend=own)
-        near.app.api.elsewhere = Elsewhere(neighbours)
-        yield Server(itself.app), Server(near.app, "dc2")
-        await neighbours.stop()
-        itself.app.api.consensus.close()
-        own.consensus.close()
-
-
-def _data(target: str, body: Any) -> bytes:
-    if target.startswith("/v1/catalog/"):
-        body = {**body, "Datacenter": "dc2"} if body else None  # there the query does not count
-    return b"" if body is None else json.dumps(body).encode()
-
-
-def _seen(response: Response) -> tuple[int, Any, list[str]]:
-    """Without what differs between two servers with the same content, and who told an error."""
-    body = _VOLATILE.sub("0", _OF_PYCONSUL.sub("", response.body.decode()))
-    if response.status >= 400 and not response.is_json:
-        return response.status, body.removeprefix("rpc error making call: "), []
-    head = sorted(line for line in response.head.decode().splitlines() if line and "-Index" not in line)
-    return response.status, json.loads(body) if response.is_json else body, head
+    """A server of dc2, and one of dc1 that forwards to another dc2 with the same content."""
+    direct, remote = (LocalBackend(datacenter="dc2", management_secret=SECRET) for _ in range(2))
+    async with forwarding_to(remote) as forwarding:
+        yield await server_of(direct), forwarding
+    direct.consensus.close()
 
 
 async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Server, Server]) -> None:
     for method, target, body in SITE:
         if target.startswith("/v1/agent/"):
             continue
-        data = _data(target, body)
+        data = body_for(target, body)
         for server in servers:
             answer = await server.ask(method, target, data)
             assert answer.status == 200, (server.dc, target, answer.body)
@@ -123,7 +57,7 @@ async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Ser
         if name in _OF_NO_DATACENTER or name in _NOT_ALIKE:
             continue
         itself, other = [
-            _seen(await server.ask(name.split()[0], asked.target, _data(asked.target, asked.body)))
+            comparable(await server.ask(name.split()[0], asked.target, body_for(asked.target, asked.body)))
             for server in servers
         ]
         if itself != other:
@@ -142,7 +76,7 @@ async def test_requests_with_other_parts_than_those_of_the_table(servers: tuple[
         ("GET", "/v1/internal/ui/gateway-services-nodes/gate", None),
         ("POST", "/v1/internal/acl/authorize", questions),
     ):
-        itself, other = [_seen(await server.ask(method, target, _data(target, body))) for server in servers]
+        itself, other = [comparable(await server.ask(method, target, body_for(target, body))) for server in servers]
         assert itself[0] == 200
         assert other == itself
 
@@ -161,8 +95,9 @@ async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[Server, Ser
 
 
 def test_an_agent_of_consul_can_ask_for_the_usage_of_all_datacenters() -> None:
-    asked = [METHODS["Operator.Usage"].ask(Argument({"Global": wanted})).query for wanted in (True, False)]
-    assert asked == [(("global", "true"),), ()]
+    arguments = [Argument({"Global": wanted}) for wanted in (True, False)]
+    queries = [METHODS.serving("Operator.Usage", each).decode_request(each).query for each in arguments]
+    assert queries == [(("global", "true"),), ()]
 
 
 async def test_addresses_of_nodes_are_those_of_the_wan_if_they_are_translated(servers: tuple[Server, Server]) -> None:
@@ -194,9 +129,8 @@ async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[Se
     _, near = servers
     call = Call(near.app.api, ENDPOINTS["GET /v1/acl/tokens"])
     for name, field in (("tokens", "Tokens"), ("policies", "Policies"), ("roles", "Roles")):
-        way = WAYS[f"GET /v1/acl/{name}"]
-        way = way if isinstance(way, Way) else way(call)
-        assert isinstance(way.answer(call, {field: [{"Hash": ""}] * 1000}), StreamedResponse)
+        (binding,) = METHODS.by_endpoint[f"GET /v1/acl/{name}"]
+        assert isinstance(binding.decode_reply(call, {field: [{"Hash": ""}] * 1000}), StreamedResponse)
 
 
 async def test_a_long_answer_is_translated_in_steps() -> None:
@@ -227,6 +161,6 @@ async def test_what_is_wrong_is_said_in_the_same_words(servers: tuple[Server, Se
         ("PUT", "/v1/session/destroy/"),
         ("GET", "/v1/connect/intentions/exact?source=a"),
     ):
-        itself, other = [_seen(await server.ask(method, target)) for server in servers]
+        itself, other = [comparable(await server.ask(method, target)) for server in servers]
         assert other[0] == itself[0], target
         assert other[1].partition("&dc=")[0] == itself[1], target

@@ -1,0 +1,192 @@
+"""Rows for the catalog, health and network coordinates."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.as_json import show_health
+from pyconsul.api.catalog.health import only_passing
+from pyconsul.api.catalog.reads import node_meta_filter
+from pyconsul.api.catalog.registering import registration_of
+from pyconsul.codec.field_table import msgpack_to_json
+from pyconsul.errors import DecodeError
+from pyconsul.model.catalog import CHECK, PASSING, REGISTERED_NODE, SERVICE
+from pyconsul.model.proxy import PROXY
+from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
+from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding, empty_reply
+from pyconsul.rpc.consul.methods.mappings import (
+    Fields,
+    Mapping,
+    body,
+    filled,
+    fixed,
+    flag,
+    if_set,
+    on_reply,
+    path,
+    text,
+    unsupported,
+)
+from pyconsul.rpc.federation import responses
+from pyconsul.rpc.wire.argument import Argument
+
+NEAR = text("near", "Source.Node")._replace(
+    encode=lambda call: {"Source.Node": call.near, "Source.Datacenter": call.datacenter} if call.near else {}
+)
+"""Consul sorts only by the distance from a node of the datacenter that answers."""
+_NODE_META = Mapping(
+    ("node-meta",),
+    lambda argument: [("node-meta", f"{name}:{value}") for name, value in argument.pairs("NodeMetaFilters")],
+    lambda call: {"NodeMetaFilters": node_meta_filter(call)},
+)
+_MERGED = flag("merge-central-config", "MergeCentralConfig")
+_PEER = text("peer", "PeerName")
+
+
+def _decode_tags(argument: Argument) -> list[tuple[str, str]]:
+    if not argument.flag("TagFilter"):
+        return []
+    wanted = [argument.text("ServiceTag")] if argument.text("ServiceTag") else argument.texts("ServiceTags")
+    return [("tag", tag) for tag in wanted]
+
+
+_TAGS = Mapping(
+    ("tag",),
+    _decode_tags,
+    lambda call: {"TagFilter": True, "ServiceTags": call.query.all("tag")} if "tag" in call.query else {},
+)
+
+
+def unless_of_peer(first: RpcBinding, *others: RpcBinding) -> Rows:
+    """For a method whose calls may name a cluster peer. There are no peers, so nothing is found then."""
+    of_peer = f"GET {mesh_reads.FROM_PEERS}"
+    return RpcBinding(first.method, of_peer, if_set("PeerName"), field=first.field, shape=first.shape), first, *others
+
+
+# Reads
+
+
+def _instances(endpoint: str, *mappings: Mapping, respond: replies.Respond | None = None) -> RpcBinding:
+    shared = NEAR, _NODE_META, _MERGED
+    return RpcBinding("Catalog.ServiceNodes", endpoint, *mappings, *shared, field="ServiceNodes", respond=respond)
+
+
+def _passing(call: Call, instances: list[Fields] | None) -> list[Fields] | None:
+    if not only_passing(call):
+        return instances
+    return [each for each in instances or () if all(check["Status"] == PASSING for check in each["Checks"] or ())]
+
+
+def _health(kind: str, *mappings: Mapping) -> RpcBinding:
+    return RpcBinding(
+        "Health.ServiceNodes", f"GET /v1/health/{kind}/{{service}}", path("ServiceName"), *mappings,
+        NEAR, _NODE_META, _MERGED, _PEER, on_reply("passing", _passing),
+        field="Nodes", shape=shapes.INSTANCE, respond=replies.read(lambda each: show_health(responses.health(each))),
+    )  # fmt: skip
+
+
+def _checks(method: str, endpoint: str, *mappings: Mapping) -> Rows:
+    return unless_of_peer(
+        RpcBinding(method, endpoint, *mappings, NEAR, _NODE_META,
+                   field="HealthChecks", shape=shapes.CHECK, respond=replies.read(responses.check))
+    )  # fmt: skip
+
+
+def _node_services(value: Fields | None) -> Any:
+    if value is None or value.get("Node") is None:
+        return None
+    node, services = responses.node(value["Node"]), value.get("Services")
+    if isinstance(services, list):
+        return {"Node": node, "Services": list(map(responses.service, services))}
+    return {"Node": node, "Services": {name: responses.service(item) for name, item in (services or {}).items()}}
+
+
+def _in_segment(call: Call, coordinates: list[Fields] | None) -> list[Fields]:
+    segment = call.query.get("segment")
+    return [each for each in coordinates or () if not segment or each.get("Segment") == segment]
+
+
+# Writes
+
+_OF_REGISTRATION = ("ID", "Node", "Address", "Datacenter", "TaggedAddresses", "NodeMeta", "Locality", "SkipNodeUpdate")
+_known_proxy = msgpack_to_json(PROXY.inner)
+
+
+def _decode_registration(argument: Argument) -> Fields:
+    service, check, checks = argument.part("Service"), argument.part("Check"), argument.parts("Checks")
+    if any(each.text("PeerName") for each in (argument, service, check, *checks)):
+        raise DecodeError("cannot register requests with PeerName in them")
+    fields = {name: argument.given.get(name) for name in _OF_REGISTRATION}
+    fields |= {"Check": _compact(check), "Checks": list(map(_compact, checks))}
+    if service.given:
+        fields["Service"] = {**service.given, "Proxy": _known_proxy(service.part("Proxy").given)}
+    return filled(fields)
+
+
+def _compact(check: Argument) -> Fields:
+    """With their empty fields, some hundred checks would be more values than a body may have."""
+    return filled({**check.given, "Definition": filled(check.part("Definition").given)})
+
+
+def _encode_registration(call: Call) -> Fields:
+    command = registration_of(call.api, call.given)
+    service = {} if command.service is None else {"Service": SERVICE.to_msgpack(command.service)}
+    node, checks = REGISTERED_NODE.to_msgpack(command.node), list(map(CHECK.to_msgpack, command.checks))
+    return {**node, **service, "Checks": checks, "SkipNodeUpdate": command.skip_node_update}
+
+
+def _decode_deregistration(argument: Argument) -> Fields:
+    return {name: argument.text(name) for name in ("Datacenter", "Node", "ServiceID", "CheckID")}
+
+
+def _decode_coordinate(argument: Argument) -> Fields:
+    return {"Node": argument.text("Node"), "Segment": argument.text("Segment"), "Coord": argument.part("Coord").given}
+
+
+_CONNECT = fixed("Connect", True)
+_INSTANCES = replies.read(responses.instance)
+_NODE_SERVICES = replies.read(_node_services, empty=None)
+_SEGMENT = on_reply("segment", _in_segment)
+
+ROWS: Rows = (
+    RpcBinding("Catalog.Register", "PUT /v1/catalog/register", body("", _decode_registration, _encode_registration),
+               shape=empty_reply, respond=replies.true),
+    RpcBinding("Catalog.Deregister", "PUT /v1/catalog/deregister", unsupported("PeerName", mesh_reads.NO_PEERINGS),
+               body("", _decode_deregistration), shape=empty_reply, respond=replies.true),
+    RpcBinding("Catalog.ListDatacenters", "GET /v1/catalog/datacenters"),
+    *unless_of_peer(RpcBinding("Catalog.ListNodes", "GET /v1/catalog/nodes", NEAR, _NODE_META,
+                               field="Nodes", respond=replies.read(responses.node))),
+    RpcBinding("Catalog.ListServices", "GET /v1/catalog/services", _NODE_META,
+               unsupported("PeerName", "listing service names imported from a peer is not supported"),
+               field="Services", respond=replies.read(empty={})),
+    *unless_of_peer(
+        _instances(f"GET {service_dump.AT_ADDRESS_PATH}", if_set("ServiceAddress"), path("ServiceAddress")),
+        _instances("GET /v1/catalog/connect/{service}", _CONNECT, path("ServiceName"), respond=_INSTANCES),
+        _instances("GET /v1/catalog/service/{service}", _TAGS, path("ServiceName"), respond=_INSTANCES),
+    ),
+    *unless_of_peer(RpcBinding("Catalog.NodeServices", "GET /v1/catalog/node/{node}", path("Node"),
+                               field="NodeServices", respond=_NODE_SERVICES)),
+    *unless_of_peer(RpcBinding("Catalog.NodeServiceList", "GET /v1/catalog/node-services/{node}", path("Node"), _MERGED,
+                               field="NodeServices", respond=_NODE_SERVICES)),
+    RpcBinding("Catalog.GatewayServices", "GET /v1/catalog/gateway-services/{gateway}", path("ServiceName"),
+               field="Services", respond=replies.read(responses.BEHIND_GATEWAY)),
+    *unless_of_peer(RpcBinding("Catalog.ServiceList", f"GET {mesh_reads.SERVICE_NAMES}", field="Services")),
+    RpcBinding("Catalog.VirtualIPForService", f"GET {mesh_reads.VIRTUAL_ADDRESS}", path("ServiceName")),
+
+    _health("connect", _CONNECT),
+    _health("ingress", fixed("Ingress", True)),
+    _health("service", _TAGS),
+    *_checks("Health.ServiceChecks", "GET /v1/health/checks/{service}", path("ServiceName"), _PEER),
+    *_checks("Health.NodeChecks", "GET /v1/health/node/{node}", path("Node"), _PEER),
+    *_checks("Health.ChecksInState", "GET /v1/health/state/{state}", path("State")),
+
+    RpcBinding("Coordinate.ListDatacenters", "GET /v1/coordinate/datacenters"),
+    RpcBinding("Coordinate.ListNodes", "GET /v1/coordinate/nodes", _SEGMENT,
+               field="Coordinates", respond=replies.read(responses.COORDINATE, mode=False)),
+    RpcBinding("Coordinate.Node", "GET /v1/coordinate/node/{node}", path("Node"), _SEGMENT,
+               field="Coordinates", may_miss=True, respond=replies.read(responses.COORDINATE, mode=False, or_404=True)),
+    RpcBinding("Coordinate.Update", "PUT /v1/coordinate/update", body("", _decode_coordinate),
+               shape=empty_reply, respond=replies.no_body),
+)  # fmt: skip

@@ -1,0 +1,224 @@
+"""Rows for keys, transactions, sessions and events."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Callable, Sequence
+from itertools import chain
+from typing import Any
+
+from pyconsul.api.agent.events import event_of, show_event
+from pyconsul.api.call import Call
+from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
+from pyconsul.api.keys.sessions import session_of
+from pyconsul.api.steps import Steps, answer_in_steps
+from pyconsul.codec import json
+from pyconsul.errors import DecodeError
+from pyconsul.model.catalog import CHECK, NODE, SERVICE
+from pyconsul.model.kv import encode_entries
+from pyconsul.model.session import SESSION
+from pyconsul.model.user_event import encode_user_event
+from pyconsul.net.http.large_answers import in_parts
+from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, Response, json_response, text_response
+from pyconsul.rpc.consul import shapes
+from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, id_reply
+from pyconsul.rpc.consul.methods.mappings import (
+    Fields,
+    Mapping,
+    body,
+    checked,
+    fixed,
+    getter,
+    having,
+    in_response,
+    no_effect,
+    number,
+    path,
+    text,
+)
+from pyconsul.rpc.federation import responses
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.calls import as_sent
+from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, TxnOp
+from pyconsul.state.txn import is_read
+
+# Keys
+
+_KEY = "/v1/kv/{key}"
+_SEPARATORS = text("seperator", "Seperator")._replace(decode=None), text("separator", "Seperator")
+_VALUE = Mapping((), getter("DirEnt.Value", Argument.data), lambda call: {"DirEnt.Value": value_of(call)}, "body")
+_PUT = f"PUT {_KEY}", checked(check_put), number("flags", "DirEnt.Flags", parse_number), _VALUE
+_DELETE = f"DELETE {_KEY}", checked(check_delete)
+_CAS = having(number("cas", "DirEnt.ModifyIndex", parse_number), empty="0")
+
+
+def _apply(operation: str, endpoint: str, *mappings: Mapping, condition: Mapping | None = None) -> RpcBinding:
+    """Consul's servers report success only for a write with a condition."""
+    mappings = (*mappings, fixed("Op", operation), path("DirEnt.Key"), *([condition] if condition else []))
+    return RpcBinding("KVS.Apply", endpoint, *mappings, respond=replies.true_or_false if condition else replies.true)
+
+
+def _key_names(call: Call, names: Any, reply: Fields) -> Response:
+    return replies.read(mode=False, or_404=bool(call.argument))(call, names, reply)
+
+
+def _entries(call: Call, entries: Any, reply: Fields) -> Response:
+    head = replies.meta_head(reply)
+    return answer_in_steps(_encoded(entries), head) if entries else Response(404, b"", head)
+
+
+def _entry(call: Call, entries: Any, reply: Fields) -> Response:
+    if entries and "raw" in call.query:
+        return Response(200, responses.entry(entries[0]).value, RAW_HEAD + replies.meta_head(reply))
+    return _entries(call, entries, reply)
+
+
+def _encoded(entries: Sequence[Any]) -> Steps:
+    parts = in_parts(map(responses.entry, entries), lambda entry: len(entry.value))
+    first, second = next(parts), next(parts, None)
+    if second is None:
+        yield encode_entries(first)
+        return
+    yield b""
+    for part in chain((first, second), parts):
+        yield encode_entries(part)
+
+
+# Transactions
+
+
+def _decode_operation(operation: Argument) -> Fields:
+    """Only operations on keys have other fields in HTTP."""
+    found = {name: item for name, item in operation.given.items() if item is not None}
+    for name in found.keys() - {"KV", "Node", "Service", "Check"}:
+        raise DecodeError(f"a transaction here has no operations on {name!r}")
+    if "KV" not in found:
+        return found
+    entry = operation.part("KV").part("DirEnt")
+    return {
+        "KV": {
+            "Verb": operation.part("KV").text("Verb"),
+            "Key": entry.text("Key"),
+            "Value": b64encode(entry.data("Value")).decode(),
+            "Flags": entry.number("Flags"),
+            "Index": entry.number("ModifyIndex"),
+            "Session": entry.text("Session"),
+        }
+    }
+
+
+def _encode_operation(op: TxnOp) -> Fields:
+    if isinstance(op, KVOp):
+        entry = {"Key": as_sent(op.key), "Value": op.value, "Flags": op.flags}
+        return {"KV": {"Verb": op.verb, "DirEnt": {**entry, "ModifyIndex": op.index, "Session": op.session}}}
+    if isinstance(op, NodeOp):
+        return {"Node": {"Verb": op.verb, "Node": NODE.to_msgpack(op.node)}}
+    if isinstance(op, ServiceOp):
+        return {"Service": {"Verb": op.verb, "Node": op.service.node, "Service": SERVICE.to_msgpack(op.service)}}
+    assert isinstance(op, CheckOp)
+    return {"Check": {"Verb": op.verb, "Check": CHECK.to_msgpack(op.check)}}
+
+
+_OPERATIONS = body(
+    "",
+    lambda argument: list(map(_decode_operation, argument.parts("Ops"))),
+    lambda call: {"Ops": list(map(_encode_operation, call.given["operations"]))},
+)
+_RESULTS = shapes.record(Results=shapes.each(shapes.RESULT))
+_RESULT_OF: dict[str, Callable[[Any], bytes]] = {
+    "KV": lambda value: b'{"KV":%b}' % responses.one_entry(value),
+    "Node": lambda value: json.encode({"Node": responses.node(value)}),
+    "Service": lambda value: json.encode({"Service": responses.service_as_stored(value)}),
+    "Check": lambda value: json.encode({"Check": responses.check_as_stored(value)}),
+}
+
+
+def _only_reads(call: Call) -> bool:
+    return is_read(call.given["operations"])
+
+
+def _results(call: Call, value: Any, reply: Fields) -> Response:
+    head, more = JSON_HEAD, b""
+    if _only_reads(call):
+        meta = replies.meta_fields(reply)
+        more = b"," + json.encode(meta)[1:-1] if meta else b""
+        known, contact = json.encode(meta.get("KnownLeader", True)), meta.get("LastContact", 0) // 1_000_000
+        head += b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, contact)
+    if failed := responses.readable(reply.get("Errors")):
+        errors = json.encode([{"OpIndex": one["OpIndex"], "What": one["What"]} for one in failed])
+        return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), head, True)
+    results = reply.get("Results") or ()
+    rows = [encode(one[name]) for one in results for name, encode in _RESULT_OF.items() if one.get(name)]
+    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (b",".join(rows), more), head, True)
+
+
+# Sessions and events
+
+_SESSIONS = replies.read(responses.session, mode=False)
+
+
+def _decode_session(session: Argument) -> Fields:
+    """``NodeChecks`` stays null if it is: a missing one has a default."""
+    fields = {
+        name: session.given.get(name) for name in ("Name", "Node", "Behavior", "TTL", "ServiceChecks", "NodeChecks")
+    }
+    checks = {"Checks": session.texts("Checks")} if session.texts("Checks") else {}
+    return {**fields, **checks, "LockDelay": f"{session.number('LockDelay')}ns"}
+
+
+def _encode_session(call: Call) -> Fields:
+    return {**SESSION.to_msgpack(session_of(call.api, call.given)), "ID": ""}
+
+
+def _renewed(call: Call, sessions: Any, reply: Fields) -> Response:
+    if not sessions:
+        return text_response(404, f"Session id '{call.argument_text}' not found")
+    return json_response(list(map(responses.session, sessions)))
+
+
+def _encode_event(call: Call) -> Fields:
+    """The event gets its ID here, and the response has to name it."""
+    event = event_of(call)
+    call.given = {"event": event}
+    return {"Name": event.name, "Payload": encode_user_event(event)}
+
+
+_EVENT = Mapping(("node", "service", "tag"), encode=_encode_event, serves=lambda argument: False)
+"""``own.py`` serves the method."""
+
+ROWS: Rows = (
+    RpcBinding("KVS.ListKeys", f"GET {_KEY}", having("keys"), path("Prefix"), *_SEPARATORS, no_effect("raw"),
+               field="Keys", may_miss=True, respond=_key_names),
+    RpcBinding("KVS.List", f"GET {_KEY}", having("recurse"), path("Key"), no_effect("raw", "separator", "seperator"),
+               field="Entries", shape=shapes.ENTRY, may_miss=True, respond=_entries),
+    RpcBinding("KVS.Get", f"GET {_KEY}", path("Key"), in_response("raw"), no_effect("separator", "seperator"),
+               field="Entries", shape=shapes.ENTRY, may_miss=True, respond=_entry),
+    _apply("cas", *_PUT, condition=_CAS),
+    _apply("lock", *_PUT, condition=having(text("acquire", "DirEnt.Session"))),
+    _apply("unlock", *_PUT, condition=having(text("release", "DirEnt.Session"))),
+    _apply("set", *_PUT),
+    _apply("delete-tree", *_DELETE, having("recurse")),
+    _apply("delete-cas", *_DELETE, condition=_CAS),
+    _apply("delete", *_DELETE),
+    Refusal("KVS.Apply", "Invalid KVS operation '{}'", "Op"),
+
+    RpcBinding("Txn.Read", "PUT /v1/txn", Mapping(forwards=_only_reads), _OPERATIONS,
+               field="", shape=_RESULTS, respond=_results, repeatable=True),
+    RpcBinding("Txn.Apply", "PUT /v1/txn", _OPERATIONS, shape=_RESULTS, respond=_results),
+
+    RpcBinding("Session.Apply", "PUT /v1/session/create", fixed("Op", "create"),
+               body("Session", _decode_session, _encode_session), shape=id_reply, respond=replies.new_id),
+    RpcBinding("Session.Apply", "PUT /v1/session/destroy/{id}", fixed("Op", "destroy"), path("Session.ID"),
+               shape=id_reply, respond=replies.true),
+    Refusal("Session.Apply", "Invalid session operation '{}'", "Op"),
+    RpcBinding("Session.Renew", "PUT /v1/session/renew/{id}", path("SessionID"),
+               field="Sessions", may_miss=True, respond=_renewed, repeatable=True),
+    RpcBinding("Session.Get", "GET /v1/session/info/{id}", path("SessionID"), field="Sessions", respond=_SESSIONS),
+    RpcBinding("Session.List", "GET /v1/session/list", field="Sessions", respond=_SESSIONS),
+    RpcBinding("Session.NodeSessions", "GET /v1/session/node/{node}", path("Node"),
+               field="Sessions", respond=_SESSIONS),
+
+    RpcBinding("Internal.EventFire", "PUT /v1/event/fire/{name}", _EVENT,
+               respond=lambda call, value, reply: json_response(show_event(call.given["event"]))),
+)  # fmt: skip

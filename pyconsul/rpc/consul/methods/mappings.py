@@ -1,0 +1,200 @@
+"""How the fields of an RPC argument and the parts of an HTTP request correspond.
+
+Each function here makes one ``Mapping`` for a row of the method table. A field inside another is named by its path, as
+``DirEnt.Key``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, Literal, NamedTuple, TypeVar
+
+from pyconsul.api.bodies import Body
+from pyconsul.api.call import Call
+from pyconsul.api.query import ReadOptions
+from pyconsul.codec.fields import Field, Kind
+from pyconsul.codec.times import pack_time
+from pyconsul.errors import DecodeError
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.calls import as_sent
+from pyconsul.server.backend import ReadMode
+
+T = TypeVar("T")
+Fields = dict[str, Any]
+
+
+class Mapping(NamedTuple):
+    """``parameters``: the query parameters that it accounts for.
+
+    Serving: ``decode`` makes the part ``into`` of the request; ``serves`` says whether the row is for this argument.
+    Forwarding: ``encode`` makes fields of the argument; ``forwards`` says whether the row is for this request;
+    ``apply`` changes the value in the reply.
+    """
+
+    parameters: tuple[str, ...] = ()
+    decode: Callable[[Argument], Any] | None = None
+    encode: Callable[[Call], Fields] | None = None
+    into: Literal["query", "argument", "body", "options", "node", "client"] = "query"
+    serves: Callable[[Argument], object] | None = None
+    forwards: Callable[[Call], object] | None = None
+    apply: Callable[[Call, Any], Any] | None = None
+
+
+def getter(field: str, get: Callable[[Argument, str], T]) -> Callable[[Argument], T]:
+    """Reads a field by its path. ``get``: the method of ``Argument`` for its type."""
+    outer, _, inner = field.partition(".")
+    if not inner:
+        return lambda argument: get(argument, field)
+    get_inner = getter(inner, get)
+    return lambda argument: get_inner(argument.part(outer))
+
+
+# Query parameters that are sent in a field
+
+
+def _parameter(name: str, field: str, get: Callable[[Argument], object], parse: Callable[[str], Any]) -> Mapping:
+    return Mapping(
+        (name,),
+        lambda argument: ((name, str(value)),) if (value := get(argument)) else (),
+        lambda call: {field: parse(call.query.get(name))} if name in call.query else {},
+    )
+
+
+def text(name: str, field: str) -> Mapping:
+    return _parameter(name, field, getter(field, Argument.text), str)._replace(
+        encode=lambda call: {field: as_sent(call.query.raw(name))} if name in call.query else {}
+    )
+
+
+def number(name: str, field: str, parse: Callable[[str], int] = int) -> Mapping:
+    """``parse``: the handler's own parser, so that a wrong value is refused in the same words."""
+    return _parameter(name, field, getter(field, Argument.number), parse)
+
+
+def flag(name: str, field: str, parse: Callable[[str], bool] = lambda value: True) -> Mapping:
+    """Without ``parse``, it is set by being there."""
+    is_set = getter(field, Argument.flag)
+    return _parameter(name, field, lambda argument: is_set(argument) and "true", parse)
+
+
+def read_options(argument: Argument) -> ReadOptions:
+    """The consistency mode and the options of a blocking query."""
+    mode = ReadMode.DEFAULT
+    if argument.flag("RequireConsistent"):
+        mode = ReadMode.CONSISTENT
+    elif argument.flag("AllowStale"):
+        mode = ReadMode.STALE
+    return ReadOptions(mode, max(0, argument.number("MinQueryIndex")), argument.number("MaxQueryTime"))
+
+
+# Query parameters that are not sent
+
+
+def on_reply(name: str, apply: Callable[[Call, Any], Any]) -> Mapping:
+    """The forwarding server applies the parameter to the value in the reply."""
+    return Mapping((name,), apply=apply)
+
+
+def in_response(*names: str) -> Mapping:
+    """The row's ``respond`` looks at these."""
+    return Mapping(names)
+
+
+def no_effect(*names: str) -> Mapping:
+    """The handler ignores these in the requests that the row is for."""
+    return Mapping(names)
+
+
+# Path and body
+
+
+def path(field: str) -> Mapping:
+    """The argument in the path."""
+    return Mapping((), getter(field, Argument.data), lambda call: {field: as_sent(call.argument)}, "argument")
+
+
+def body_fields(call: Call) -> Fields:
+    """A JSON body by Consul's names of its fields, with durations and times as RPC has them."""
+    declared = getattr(call.terms, "body", None)
+    assert isinstance(declared, Body)
+    return _named(declared.fields, call.given)
+
+
+def _named(fields: Iterable[Field], found: Fields) -> Fields:
+    return {
+        field.name: pack_time(value) if field.attribute == "expires_ns" else _inner(field.kind, value)
+        for field in fields
+        if field.attribute and field.attribute in found
+        for value in (found[field.attribute],)
+    }
+
+
+def _inner(kind: Kind, value: Any) -> Any:
+    if isinstance(value, list):
+        return [_inner(kind, item) for item in value]
+    return _named(kind.inner, value) if kind.inner and isinstance(value, dict) else value
+
+
+def body(
+    field: str,
+    decode: Callable[[Argument], Any] = lambda record: record.given,
+    encode: Callable[[Call], Fields] = body_fields,
+) -> Mapping:
+    """The body is the record in ``field``; with an empty ``field``, it is the whole argument."""
+    if not field:
+        return Mapping((), decode, encode, "body")
+    return Mapping((), lambda argument: decode(argument.part(field)), lambda call: {field: encode(call)}, "body")
+
+
+def filled(fields: Fields) -> Fields:
+    """Go sends every field, also the empty ones."""
+    return {name: item for name, item in fields.items() if item}
+
+
+# Which row is for a call or a request
+
+
+def fixed(field: str, value: str | bool) -> Mapping:
+    """The row serves calls with this value, and sends it."""
+    get = getter(field, Argument.flag if isinstance(value, bool) else Argument.text)
+    return Mapping(encode=lambda call: {field: value}, serves=lambda argument: get(argument) == value)
+
+
+def if_set(field: str) -> Mapping:
+    """The row serves calls in which this text is not empty."""
+    return Mapping(serves=getter(field, Argument.text))
+
+
+def having(parameter: str | Mapping, empty: str = "") -> Mapping:
+    """The row forwards requests with this parameter, and serves calls with it. ``empty``: for an empty field."""
+    mapping = Mapping((parameter,)) if isinstance(parameter, str) else parameter
+    (name,), decode = mapping.parameters, mapping.decode
+    return mapping._replace(
+        decode=lambda argument: (decode and decode(argument)) or ((name, empty),),
+        forwards=lambda call: name in call.query,
+    )
+
+
+# Validation
+
+
+def checked(check: Callable[[Call], object]) -> Mapping:
+    """Runs the handler's own check before a request is forwarded, because errors of RPC have no status."""
+
+    def encode(call: Call) -> Fields:
+        check(call)
+        return {}
+
+    return Mapping(encode=encode)
+
+
+def unsupported(field: str, error: str) -> Mapping:
+    """Refuses calls in which this text is not empty."""
+    get = getter(field, Argument.text)
+
+    def decode(argument: Argument) -> tuple[()]:
+        if get(argument):
+            raise DecodeError(error)
+        return ()
+
+    return Mapping(decode=decode)

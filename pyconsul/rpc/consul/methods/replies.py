@@ -1,0 +1,89 @@
+"""Makes HTTP responses of the replies of a remote datacenter: the ``respond`` of rows that need none of their own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyconsul.api.cached import cache_head
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.reads import consistency_head
+from pyconsul.api.reading import read_head
+from pyconsul.api.steps import answer_in_steps, shown
+from pyconsul.errors import CallerError
+from pyconsul.net.http.response import EMPTY, FALSE, TRUE, Response, json_response
+from pyconsul.rpc.consul.methods.mappings import Fields
+from pyconsul.rpc.federation.responses import Form, as_it_is
+from pyconsul.server.backend import ReadMeta
+
+Respond = Callable[[Call, Any, Any], Response]
+"""Gets the request, the value in the row's ``field``, and the whole reply."""
+
+_META = ("Index", "LastContact", "KnownLeader", "ConsistencyLevel", "NotModified", "Backend", "ResultsFilteredByACLs")
+
+
+def meta_head(reply: Fields) -> bytes:
+    """The query meta of a reply, as headers."""
+    meta = ReadMeta(reply.get("KnownLeader", True), reply.get("LastContact", 0) // 1_000_000, True)
+    filtered = b"X-Consul-Results-Filtered-By-Acls: true\r\n" if reply.get("ResultsFilteredByACLs") else b""
+    return read_head(reply.get("Index", 0), meta) + filtered
+
+
+def full_head(call: Call, reply: Fields) -> bytes:
+    """The same with the consistency mode. Nothing of a remote datacenter is cached."""
+    cached = "cached" in call.query and "cached" in getattr(call.terms, "parameters", ())
+    miss = cache_head(False, 0) if cached and call.api.config.http.use_cache else b""
+    return meta_head(reply) + consistency_head(call.options.mode) + miss
+
+
+def meta_fields(reply: Fields) -> Fields:
+    """The query meta, for responses that repeat it in their body."""
+    return {name: reply[name] for name in _META if reply.get(name) is not None}
+
+
+def read(form: Form = as_it_is, *, mode: bool = True, empty: Any = (), or_404: bool = False) -> Respond:
+    """The value with the headers of a read. ``form``: of the value, or of each item of a list. ``mode``: the headers
+    name the consistency mode. ``empty``: stands for null. ``or_404``: if the value is empty."""
+
+    def respond(call: Call, value: Any, reply: Fields) -> Response:
+        head = full_head(call, reply) if mode else meta_head(reply)
+        value = empty if value is None else value
+        if or_404 and not value:
+            return Response(404, b"", head)
+        if isinstance(value, list | tuple):
+            return answer_in_steps(shown(value, form), head)
+        return json_response(form(value), head=head)
+
+    return respond
+
+
+def plain(form: Form = as_it_is) -> Respond:
+    """The value without the headers of a read."""
+    return lambda call, value, reply: json_response(form(value))
+
+
+def true(call: Call, value: Any, reply: Any) -> Response:
+    """For writes without a condition, whose reply says nothing."""
+    return TRUE
+
+
+def true_or_false(call: Call, value: Any, reply: Any) -> Response:
+    return TRUE if value else FALSE
+
+
+def no_body(call: Call, value: Any, reply: Any) -> Response:
+    return EMPTY
+
+
+new_id = plain(lambda value: {"ID": value})
+
+
+def not_found(text: str) -> Callable[[Call, CallerError], Response]:
+    """An ``on_error`` that makes 404 of this error. Consul's RPC has no error codes, only texts."""
+
+    def on_error(call: Call, error: CallerError) -> Response:
+        if text in str(error):
+            error.status = 404
+        return call.failed(error)
+
+    return on_error

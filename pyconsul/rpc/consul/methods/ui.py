@@ -1,0 +1,90 @@
+"""Rows for what the web UI reads."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.ui import Summaries, Summary
+from pyconsul.api.mesh.topology import check_kind
+from pyconsul.api.steps import Steps, answer_in_steps, shown
+from pyconsul.errors import DecodeError
+from pyconsul.net.http.response import Response, json_response
+from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
+from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding
+from pyconsul.rpc.consul.methods.catalog import unless_of_peer
+from pyconsul.rpc.consul.methods.mappings import Fields, Mapping, checked, path, text
+from pyconsul.rpc.federation import responses
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.system.time_slices import part_by_part
+
+_UI = "GET /v1/internal/ui"
+_NODE = responses.form(
+    "ID Node Address TaggedAddresses Meta Services Checks",
+    Services=responses.each(responses.service_as_stored), Checks=responses.each(responses.check_as_stored),
+)  # fmt: skip
+_OF_KIND = Mapping(
+    ("kind",), lambda argument: [("kind", argument.text("ServiceKind"))] if argument.flag("UseServiceKind") else ()
+)
+"""The empty kind is that of ordinary services."""
+
+
+def _decode_gateway(argument: Argument) -> bytes:
+    names = [entry.data("Name") for entry in argument.part("Match").parts("Entries")]
+    if len(names) != 1:
+        raise DecodeError(f"Expected 1 gateway name, got {len(names)}")
+    return names[0]
+
+
+def _encode_gateway(call: Call) -> Fields:
+    return {"Match": {"Type": "destination", "Entries": [{"Namespace": "default", "Name": call.argument_text}]}}
+
+
+def _node(call: Call, nodes: Any, reply: Fields) -> Response:
+    return replies.read(_NODE, mode=False, or_404=True)(call, nodes and nodes[0], reply)
+
+
+def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
+    def steps() -> Steps:
+        summaries = Summaries()
+        rows = [row for row in instances or () if row.get("Node")]  # a gateway's service may have no instance
+        yield from part_by_part(rows, lambda part: summaries.add(map(responses.health, part)))
+        yield from shown(summaries.sorted(), Summary.shown)
+
+    return answer_in_steps(steps(), replies.meta_head(reply))
+
+
+def _topology(call: Call, value: Any, reply: Fields) -> Response:
+    found = responses.readable(value or {})
+    topology = {"Protocol": found["MetricsProtocol"] or "", "TransparentProxy": bool(found["TransparentProxy"])}
+    for end in ("Upstream", "Downstream"):
+        decisions, sources = found[f"{end}Decisions"] or {}, found[f"{end}Sources"] or {}
+        topology[f"{end}s"] = [
+            {**Summary.shown(each), "Source": sources[each.name], "Intention": decisions[each.name]}
+            for each in Summaries(map(responses.health, found[f"{end}s"] or ())).sorted()
+            if each.name in decisions
+        ]
+    topology["FilteredByACLs"] = bool(reply.get("ResultsFilteredByACLs"))
+    return json_response(topology, head=replies.meta_head(reply))
+
+
+ROWS: Rows = (
+    *unless_of_peer(RpcBinding("Internal.NodeInfo", f"{_UI}/node/{{node}}", path("Node"),
+                               field="Dump", shape=shapes.node_in_list, may_miss=True, respond=_node)),
+    *unless_of_peer(RpcBinding("Internal.NodeDump", f"{_UI}/nodes",
+                               field="Dump", shape=shapes.NODE, respond=replies.read(_NODE, mode=False))),
+    *unless_of_peer(RpcBinding("Internal.ServiceDump", f"{_UI}/services", _OF_KIND,
+                               served_by=f"GET {service_dump.PATH}",
+                               field="Nodes", shape=shapes.INSTANCE, respond=_summaries)),
+    *unless_of_peer(RpcBinding("Internal.GatewayServiceDump", f"{_UI}/gateway-services-nodes/{{gateway}}",
+                               path("ServiceName"), served_by=f"GET {mesh_reads.BEHIND_GATEWAY}",
+                               field="Dump", shape=shapes.INSTANCE, respond=_summaries)),
+    RpcBinding("Internal.ServiceTopology", f"{_UI}/service-topology/{{service}}", path("ServiceName"),
+               checked(check_kind), text("kind", "ServiceKind"), served_by=f"GET {mesh_reads.TOPOLOGY}",
+               field="ServiceTopology", shape=shapes.TOPOLOGY, respond=_topology),
+    RpcBinding("Internal.GatewayIntentions", f"{_UI}/gateway-intentions/{{gateway}}",
+               Mapping((), _decode_gateway, _encode_gateway, "argument"),
+               field="Intentions", shape=shapes.INTENTION, respond=replies.read(responses.INTENTION, mode=False)),
+    RpcBinding("Internal.CatalogOverview", f"{_UI}/catalog-overview", respond=replies.plain(responses.OVERVIEW)),
+)  # fmt: skip
