@@ -1,4 +1,4 @@
-"""The tables of fields: they have all that the records have, and read and show it."""
+"""Tables of fields read and serialize records, and refuse to be declared with a field missing."""
 
 from __future__ import annotations
 
@@ -8,28 +8,16 @@ import msgspec
 import pytest
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.fields import DURATION, FLAG, INTEGER, TEXT, TEXTS, Field, Reader, as_dict, or_null, serializer
+from pyconsul.codec.field_table import NOT_IN_PROTOBUF, msgpack_to_json, protobuf_message, table_of
+from pyconsul.codec.fields import ANY, DURATION, FLAG, INTEGER, TEXT, TEXTS, Field, Reader, as_dict, or_null, serializer
 from pyconsul.errors import DecodeError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE, CHECK, NODE, SERVICE, Check, Node, Service
-from pyconsul.model.session import SESSION, Session
-from pyconsul.model.user_event import EVENT, UserEvent
+from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
 
 
-@pytest.mark.parametrize(
-    ("record", "table", "not_shown"),
-    [
-        (Node, NODE, set()),
-        (Service, SERVICE, {"node", "weights_passing", "weights_warning", "is_sidecar"}),
-        (Check, CHECK, set()),
-        (CheckDefinition, AGENT_CHECK, {"shows_times", "secret"}),
-        (Session, SESSION, set()),
-        (UserEvent, EVENT, set()),
-    ],
-)
-def test_no_field_is_forgotten(record: type[msgspec.Struct], table: tuple[Field, ...], not_shown: set[str]) -> None:
-    attributes = {field.attribute for field in table if field.attribute}
-    assert set(record.__struct_fields__) - attributes == not_shown
+def test_a_check_definition_has_no_field_that_requests_cannot_set() -> None:
+    attributes = {field.attribute for field in AGENT_CHECK}
+    assert set(CheckDefinition.__struct_fields__) - attributes == {"shows_times", "secret"}
 
 
 class Thing(msgspec.Struct):
@@ -89,7 +77,54 @@ def test_what_cannot_be_read(given: object, text: str) -> None:
     assert str(refused.value) == text
 
 
-def test_showing() -> None:
-    show = serializer("Thing", THING)
-    assert json.loads(msgspec.json.encode(show(Thing("a")))) == {"Name": "a", "AllTags": [], "Fixed": 7}
-    assert as_dict(show(Thing("a", ["x"], 2))) == {"Name": "a", "AllTags": ["x"], "Size": 2, "Fixed": 7}
+def test_serializing() -> None:
+    serialize = serializer("Thing", THING)
+    assert json.loads(msgspec.json.encode(serialize(Thing("a")))) == {"Name": "a", "AllTags": [], "Fixed": 7}
+    assert as_dict(serialize(Thing("a", ["x"], 2))) == {"Name": "a", "AllTags": ["x"], "Size": 2, "Fixed": 7}
+
+
+def test_a_field_that_the_table_lacks_is_refused() -> None:
+    with pytest.raises(TypeError, match=r"Thing\.size would be lost .*: add a Field to the table of Thing"):
+        table_of(Thing, *THING[:2])
+    assert table_of(Thing, *THING[:2], not_carried=["size"]).from_msgpack({"Name": "a"}, size=3) == Thing("a", None, 3)
+
+
+def test_a_field_that_the_record_lacks_is_refused() -> None:
+    with pytest.raises(TypeError, match="the table of Thing names owner"):
+        table_of(Thing, *THING, Field("Owner", "owner", TEXT))
+
+
+@pytest.mark.parametrize(
+    ("field", "message"),
+    [
+        (Field("Owner", "owner", TEXT), "Owner is sent in protobuf: give it its number, or NOT_IN_PROTOBUF"),
+        (Field("Owner", "owner", TEXT, 1), "Owner has the protobuf number of Name"),
+        (Field("Owner", "owner", ANY, 2), "Owner is sent in protobuf: give its Kind a to_protobuf"),
+    ],
+)
+def test_a_field_without_a_form_in_protobuf_is_refused(field: Field, message: str) -> None:
+    with pytest.raises(TypeError, match=message):
+        protobuf_message([Field("Name", "name", TEXT, 1), field])
+
+
+def test_protobuf_has_the_numbered_fields() -> None:
+    fields = [Field("A", "a", TEXT, 3), Field("B", "b", TEXT, NOT_IN_PROTOBUF), Field("C", "c", INTEGER, (2, 1))]
+    assert protobuf_message(fields)(1, {"A": "a", "B": "b", "C": 7}) == b"\x0a\x07\x12\x02\x08\x07\x1a\x01a"
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        {b"Name": b"a\xff", b"AllTags": [b"x"], b"Size": None, b"Later": 1},
+        {"Name": "a\udcff", "AllTags": ["x"], "Size": 0, "Later": 1},
+    ],
+    ids=["archive", "rpc"],
+)
+def test_msgpack_is_read_with_valid_text_and_without_unknown_fields(value: object) -> None:
+    assert table_of(Thing, *THING).from_msgpack(value) == Thing("a\ufffd", ["x"])
+    assert msgpack_to_json(THING)(value) == {"Name": "a\ufffd", "AllTags": ["x"]}
+
+
+def test_a_wrong_type_in_msgpack_names_the_field() -> None:
+    with pytest.raises(DecodeError, match=r"^Thing\.Size: "):
+        table_of(Thing, *THING).from_msgpack({b"Size": b"1"})

@@ -1,0 +1,261 @@
+"""Every stored record, with all its fields set, survives JSON, the snapshot archive, RPC and protobuf."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator
+from typing import Any
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from pyconsul.api.app import App
+from pyconsul.api.catalog.as_json import show_health
+from pyconsul.api.own_requests import response_of
+from pyconsul.codec.duration import HOUR
+from pyconsul.codec.field_table import NOT_IN_PROTOBUF
+from pyconsul.codec.fields import Field
+from pyconsul.gossip.member import ALIVE
+from pyconsul.model import catalog
+from pyconsul.model.catalog import Health, write_health
+from pyconsul.model.prepared_query import Failover, ForDns, Template
+from pyconsul.net.dial import Dialler
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import StreamedResponse
+from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state import store as parts
+from pyconsul.state.archive.state_reader import StateReader
+from pyconsul.state.archive.state_writer import write_state
+from pyconsul.state.store import Contents, Store
+from pyconsul.system.clock import seeded_random
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
+from tests.support.consul_port import served_port
+from tests.support.identity_provider import Issuer
+from tests.unit.model.filled_records import filled_records, variants
+
+SECRET = "11111111-2222-3333-4444-555555555555"
+INDEX = 100_000
+ISSUER = Issuer()
+RECORDS = filled_records()
+NODE, SERVICE, CHECK, TOKEN = (RECORDS[part] for part in (parts.NODES, parts.SERVICES, parts.CHECKS, parts.TOKENS))
+INDEXES = {"create_index", "modify_index"}
+NOT_OF_A_SERVICE = {"node", "is_sidecar"}
+"""The node stands beside it. Only its agent knows that it is a sidecar."""
+
+VIEWS: list[tuple[int, str, Collection[str]]] = [
+    (parts.NODES, "/v1/catalog/nodes", ()),
+    (parts.NODES, f"/v1/health/service/{SERVICE.service}", {"node"}),
+    (parts.NODES, f"/v1/catalog/service/{SERVICE.service}", {"node", "locality", *INDEXES}),
+    (parts.SERVICES, f"/v1/health/service/{SERVICE.service}", NOT_OF_A_SERVICE),
+    (parts.SERVICES, f"/v1/catalog/service/{SERVICE.service}", NOT_OF_A_SERVICE),
+    (parts.SERVICES, f"/v1/catalog/node/{NODE.node}", NOT_OF_A_SERVICE),
+    (parts.SERVICES, f"/v1/catalog/node-services/{NODE.node}", NOT_OF_A_SERVICE),
+    (parts.SERVICES, f"/v1/internal/ui/node/{NODE.node}", NOT_OF_A_SERVICE),
+    (parts.CHECKS, "/v1/health/state/any", ()),
+    (parts.CHECKS, f"/v1/health/service/{SERVICE.service}", ()),
+    (parts.COORDINATES, "/v1/coordinate/nodes", ()),
+    (parts.SESSIONS, "/v1/session/list", ()),
+    (parts.KEYS, "/v1/kv/?recurse", ()),
+    (parts.POLICIES, f"/v1/acl/policy/{RECORDS[parts.POLICIES].id}", {"id", "rules"}),
+    (parts.POLICIES, "/v1/acl/policies", {"rules"}),
+    (parts.ROLES, "/v1/acl/roles", ()),
+    (parts.TOKENS, "/v1/acl/tokens", {"management"}),
+    (parts.AUTH_METHODS, f"/v1/acl/auth-method/{RECORDS[parts.AUTH_METHODS].name}", {"name"}),
+    (parts.AUTH_METHODS, "/v1/acl/auth-methods", {"config"}),
+    (parts.BINDING_RULES, "/v1/acl/binding-rules", ()),
+    (parts.PREPARED_QUERIES, "/v1/query", ()),
+    (parts.AUTOPILOT, "/v1/operator/autopilot/configuration", ()),
+    (parts.AUTHORITY, "/v1/connect/ca/roots", {"config", "roots.private_key", "roots.retired", *INDEXES}),
+    (parts.AUTHORITY, "/v1/connect/ca/configuration", {"cluster_id", "roots"}),
+    (parts.CONFIG_ENTRIES, "/v1/config/service-defaults", {"kind"}),
+]
+"""The part of the store, a read, and the fields that its response does not have or that its path names."""
+
+
+def changed(record: Any, exempt: Collection[str]) -> list[tuple[str, Any]]:
+    """The ``variants`` but for those in the exempt fields."""
+    return [each for each in variants(record) if not any(f"{each[0]}.".startswith(f"{name}.") for name in exempt)]
+
+
+class Datacenters:
+    """dc2 has the records. Requests go to its HTTP API, or with ``?dc=`` to dc1, which calls it by RPC."""
+
+    def __init__(self, remote: App, local: App) -> None:
+        self.remote, self._local = remote, local
+        self.store = remote.api.consensus.store
+        self._builtin = {part: list(rows) for part, rows in self.store.freeze().rows.items()}
+
+    def load(self, records: dict[int, Any]) -> None:
+        rows = {part: [records[part]] if part in records else [] for part in self._builtin}
+        for part in (parts.POLICIES, parts.TOKENS):
+            rows[part] += self._builtin[part]
+        self.store.replace(Contents(self.store.applied_index, INDEX, rows, self.store.format))
+
+    async def send(self, method: str, target: str, body: Any = None, by_rpc: bool = False) -> Any:
+        if by_rpc:
+            target += f"{'&' if '?' in target else '?'}dc=dc2"
+        data = b"" if body is None else json.dumps(body).encode()
+        request = Request(method.encode(), target.encode(), {b"x-consul-token": SECRET.encode()}, data, len(data))
+        response = await response_of((self._local if by_rpc else self.remote).handle(request))
+        assert response.status == 200, response.body
+        if isinstance(response, StreamedResponse):
+            return [row async for piece in response.pieces if piece for row in json.loads(piece)]
+        return json.loads(response.body or "null")
+
+
+@pytest.fixture
+async def datacenters() -> AsyncIterator[Datacenters]:
+    backend = LocalBackend(datacenter="dc2", management_secret=SECRET)
+    remote = await local_server(agent_config(connect={"enabled": True}), backend)
+    local = await local_server(backend=LocalBackend(management_secret=SECRET))
+    async with served_port(backend, await tokens_of(backend, SECRET)) as port:
+        router = Neighbours("dc1", "server.{}.consul".format, Dialler(), seeded_random(1))
+        router.update([ServerInfo("s.dc2", "", "dc2", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)])
+        local.api.elsewhere = Elsewhere(router)
+        yield Datacenters(remote.app, local.app)
+        await router.stop()
+        local.api.consensus.close()
+
+
+def test_every_part_of_the_store_is_covered() -> None:
+    no_records = {parts.MARKS, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY}
+    assert RECORDS.keys() == {part for part, _, _ in VIEWS} == Store().parts.keys() - no_records
+
+
+@pytest.mark.parametrize("part", RECORDS, ids=lambda part: type(RECORDS[part]).__name__)
+def test_an_archive_has_every_field(part: int) -> None:
+    rows = {each: [RECORDS[each]] if each in RECORDS else [] for each in Store().parts}
+    reader = StateReader()
+    restored = [*reader.feed(b"".join(write_state(Contents(INDEX, INDEX, rows), INDEX))), *reader.end()]
+    assert [msgspec.to_builtins(row) for each, row in restored if each == part] == [msgspec.to_builtins(RECORDS[part])]
+
+
+@pytest.mark.parametrize(("part", "target", "exempt"), VIEWS)
+async def test_json_has_every_field(datacenters: Datacenters, part: int, target: str, exempt: Collection[str]) -> None:
+    datacenters.load(RECORDS)
+    whole = await datacenters.send("GET", target)
+    for path, record in changed(RECORDS[part], exempt):
+        datacenters.load({**RECORDS, part: record})
+        assert await datacenters.send("GET", target) != whole, f"{path} is not in the response"
+    datacenters.load(RECORDS)
+    assert await datacenters.send("GET", target) == whole
+
+
+@pytest.mark.parametrize("target", dict.fromkeys(target for _, target, _ in VIEWS))
+async def test_rpc_replies_have_every_field(datacenters: Datacenters, target: str) -> None:
+    datacenters.load(RECORDS)
+    direct, by_rpc = await datacenters.send("GET", target), await datacenters.send("GET", target, by_rpc=True)
+    assert by_rpc == direct
+    assert json.dumps(by_rpc) == json.dumps(direct), "the order differs"
+
+
+@pytest.mark.parametrize("target", ["/v1/agent/services", f"/v1/agent/service/{SERVICE.id}"])
+async def test_an_agent_has_every_field_of_its_services(datacenters: Datacenters, target: str) -> None:
+    services, service = datacenters.remote.api.local.state.services, replace(SERVICE, kind="connect-proxy")
+    services[service.id] = service
+    whole = await datacenters.send("GET", target)
+    for path, other in changed(service, NOT_OF_A_SERVICE | INDEXES):
+        services[service.id] = other
+        assert await datacenters.send("GET", target) != whole, f"{path} is not in the response"
+
+
+def not_in_protobuf(fields: Iterable[Field]) -> Iterator[str]:
+    """The paths of the fields that are declared so."""
+    for field in fields:
+        if field.number == NOT_IN_PROTOBUF:
+            yield field.attribute
+        yield from (f"{field.attribute}.{path}" for path in not_in_protobuf(field.kind.inner))
+
+
+def test_protobuf_has_every_field() -> None:
+    def message(health: Health) -> bytes:
+        return write_health(1, msgspec.to_builtins(show_health(health)))
+
+    health = Health(NODE, SERVICE, [CHECK])
+    others = [
+        (path, health._replace(**{name: [other] if name == "checks" else other}))
+        for name, record, table in (
+            ("node", NODE, catalog.NODE),
+            ("service", SERVICE, catalog.SERVICE),
+            ("checks", CHECK, catalog.CHECK),
+        )
+        for path, other in changed(record, {*not_in_protobuf(table), *(NOT_OF_A_SERVICE if name == "service" else ())})
+    ]
+    assert [path for path, other in others if message(other) == message(health)] == []
+
+
+# Writes: what was read from one server is written to another.
+
+
+def assert_stored(store: Store, part: int, wanted: Any, generated: Collection[str] = ()) -> None:
+    """``generated``: fields that the server sets."""
+    newest = max(store.parts[part].freeze(), key=lambda row: row.modify_index)
+    assert newest == replace(wanted, **{name: getattr(newest, name) for name in (*generated, *INDEXES)})
+
+
+@pytest.mark.parametrize("by_rpc", [False, True])
+async def test_a_registration_has_every_field(datacenters: Datacenters, by_rpc: bool) -> None:
+    datacenters.load(RECORDS)
+    [found] = await datacenters.send("GET", f"/v1/health/service/{SERVICE.service}")
+    node = {"NodeMeta" if name == "Meta" else name: item for name, item in found["Node"].items() if "Index" not in name}
+    datacenters.load({})
+    body = {**node, "Service": found["Service"], "Checks": found["Checks"]}
+    await datacenters.send("PUT", "/v1/catalog/register", body, by_rpc)
+    assert_stored(datacenters.store, parts.NODES, NODE)
+    assert_stored(datacenters.store, parts.SERVICES, SERVICE, ["is_sidecar"])
+    assert_stored(datacenters.store, parts.CHECKS, CHECK)
+
+
+def valid_records() -> dict[int, Any]:
+    """Without the values that the API refuses."""
+    query, session = RECORDS[parts.PREPARED_QUERIES], RECORDS[parts.SESSIONS]
+    checks = [CHECK.check_id]
+    jwt = {"ClaimMappings": {"sub": "name"}, "JWTValidationPubKeys": [ISSUER.public]}
+    valid: dict[int, dict[str, Any]] = {
+        parts.SESSIONS: {
+            "node_checks": checks,
+            "checks": checks,
+            "service_checks": [replace(session.service_checks[0], id=CHECK.check_id)],
+        },
+        parts.TOKENS: {"local": False, "auth_method": "", "expires_ns": time.time_ns() + HOUR},
+        parts.AUTH_METHODS: {"kind": "jwt", "locality": "global", "config": jwt},
+        parts.BINDING_RULES: {"selector": "value.name == a", "bind_type": "service"},
+        parts.PREPARED_QUERIES: {
+            "template": Template("name_prefix_match", "a", True),
+            "service": replace(query.service, failover=Failover(2, ["dc3"])),
+            "dns": ForDns("5s"),
+        },
+    }
+    return {part: replace(record, **valid.get(part, {})) for part, record in RECORDS.items()}
+
+
+@pytest.mark.parametrize("by_rpc", [False, True])
+@pytest.mark.parametrize(
+    ("part", "read", "write", "generated"),
+    [
+        (parts.SESSIONS, "/v1/session/info/{0.id}", "PUT /v1/session/create", ["id"]),
+        (parts.POLICIES, "/v1/acl/policy/{0.id}", "PUT /v1/acl/policy", ["id"]),
+        (parts.ROLES, "/v1/acl/role/{0.id}", "PUT /v1/acl/role", ["id"]),
+        (parts.TOKENS, "/v1/acl/token/{0.accessor}", "PUT /v1/acl/token", ["management", "created_ns"]),
+        (parts.AUTH_METHODS, "/v1/acl/auth-method/{0.name}", "PUT /v1/acl/auth-method", []),
+        (parts.BINDING_RULES, "/v1/acl/binding-rule/{0.id}", "PUT /v1/acl/binding-rule", ["id"]),
+        (parts.PREPARED_QUERIES, "/v1/query/{0.id}", "POST /v1/query", ["id"]),
+    ],
+)
+async def test_a_write_has_every_field(
+    datacenters: Datacenters, part: int, read: str, write: str, generated: list[str], by_rpc: bool
+) -> None:
+    records = valid_records()
+    datacenters.load(records)
+    record = records.pop(part)
+    found = await datacenters.send("GET", read.format(record))
+    body = {name: item for name, item in (found[0] if isinstance(found, list) else found).items() if name != "ID"}
+    datacenters.load(records)
+    method, target = write.split()
+    await datacenters.send(method, target, body, by_rpc)
+    assert_stored(datacenters.store, part, record, generated)
