@@ -110,6 +110,7 @@ async def test_rules_select_by_claims(issuer: Issuer) -> None:
         ({"exp": 1000, "iat": 900}, "token is expired"),
         ({"nbf": 9_000_000_000, "exp": 9_000_000_100}, "token is not valid yet"),
         ({"iat": None, "exp": None}, "no issue time"),
+        ({"exp": "never"}, "the claim exp is no time"),
         ({"team": {"a": 1}}, 'the claim "team" is no text'),
     ],
 )
@@ -118,6 +119,21 @@ async def test_tokens_that_are_not_accepted(issuer: Issuer, claims: dict[str, An
     await rule(site)
     refused = await login(site, issuer.token(**claims), 403)
     assert refused.startswith("Permission denied: ") and error in refused
+
+
+async def test_a_token_for_an_audience_needs_a_method_that_names_audiences(issuer: Issuer) -> None:
+    site = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public]})
+    await rule(site, BindName="web")
+    assert "no audiences are bound" in await login(site, issuer.token(), 403)
+    assert (await login(site, issuer.token(aud=None)))["ServiceIdentities"] == [{"ServiceName": "web"}]
+
+
+async def test_claims_are_found_by_json_pointers(issuer: Issuer) -> None:
+    claims = {"ClaimMappings": {"/ci.example~1job/protected": "protected"}}
+    site = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public], **claims})
+    await rule(site, BindName="deploy", Selector='value.protected == "true"')
+    for job, status in (({"protected": True}, 200), ({"protected": False}, 403), ("protected", 403)):
+        await login(site, issuer.token(aud=None, **{"ci.example/job": job}), status)
 
 
 async def test_a_token_that_another_key_signed(issuer: Issuer) -> None:

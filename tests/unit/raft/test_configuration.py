@@ -345,11 +345,14 @@ def test_a_lone_server_has_nobody_to_hand_over_to() -> None:
         bench.raft.transfer_leadership(None)
 
 
-def test_a_target_that_is_removed_ends_the_transfer() -> None:
+def test_the_target_of_a_transfer_is_a_voter_and_stays_one() -> None:
     bench = Bench().lead()
     bench.raft.propose_configuration(DemoteVoter("b"))
+    with pytest.raises(CallerError, match="not a voter"):
+        bench.raft.transfer_leadership("b")
     bench.raft.transfer_leadership("c")
-    assert bench.raft.transferring
+    with pytest.raises(RetryError, match="being transferred"):
+        bench.raft.propose_configuration(DemoteVoter("c"))
 
 
 # ---- settings

@@ -7,11 +7,14 @@ import itertools
 import pytest
 
 from pyconsul.errors import InvariantError, PeerError
+from pyconsul.raft.config import encode_configuration
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import (
+    CONFIG,
     AppendReply,
     AppendRequest,
     ChunkRequest,
+    Entry,
     HardState,
     SnapshotChunk,
     SnapshotMeta,
@@ -178,6 +181,16 @@ def test_5_3_a_log_that_continues_from_the_snapshot_is_kept() -> None:
     bench.drain()
     assert bench.raft.snapshot_installed(META) is True
     assert (bench.raft.last_index, bench.raft.applied_index) == (11, 9)
+
+
+def test_a_configuration_in_the_kept_log_overrides_that_of_the_snapshot() -> None:
+    grown = Entry(3, 10, CONFIG, encode_configuration(members("a", "b", "c", "d")))
+    bench = Bench(entries=[*log_of(1, 1, 1, 1, 1, 1, 1, 3), grown], state=HardState(3, "", 2)).drain()
+    bench.raft.step(chunk(0, b"abcdef"))
+    assert bench.drain().raft.snapshot_installed(META) is True
+    assert bench.raft.configuration == members("a", "b", "c", "d")
+    assert bench.append(4, (9, 3), entry(4, 10), sender="c").success
+    assert bench.raft.configuration == META.configuration
 
 
 def test_nothing_is_applied_between_the_last_chunk_and_the_installation() -> None:

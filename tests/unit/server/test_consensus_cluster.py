@@ -61,6 +61,8 @@ async def test_only_members_are_listened_to(cluster: Cluster) -> None:
     for stranger in ("stranger", server.core.id):
         server.receive([msgspec.msgpack.encode(VoteRequest(stranger, server.core.id, term + 5, term + 5, 10**6, True))])
         assert server.core.term == term
+    server.receive([msgspec.msgpack.encode(VoteRequest(member, "other", term + 5, term + 5, 10**6, True))])
+    assert server.core.term == term
     server.receive([msgspec.msgpack.encode(VoteRequest(member, server.core.id, term + 5, term + 5, 10**6, True))])
     assert server.core.term == term + 5
 

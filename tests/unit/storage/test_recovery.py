@@ -252,6 +252,7 @@ def test_a_log_that_ends_before_what_it_says_is_committed_is_refused() -> None:
     [
         (ENTRY, 7, 11, "entry 11 stands after entry 9"),
         (ENTRY, 6, 10, "entry 10 of term 6 after term 7"),
+        (ENTRY, 2**63, 10, "entry 10 has the impossible term"),
         (CONTINUE, 7, 8, "this segment continues entry 8 of term 7, but the log ends at 9"),
         (CONTINUE, 6, 9, "this segment continues entry 9 of term 6, but the log ends at 9"),
         (HARD_STATE, 6, 9, "term 6 stands after term 7"),

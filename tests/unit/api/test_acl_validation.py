@@ -1,0 +1,109 @@
+"""Writes of tokens, policies, roles and auth methods: what is refused changes nothing, and what identities permit.
+
+Statuses and messages are those of Consul 1.16.1.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyconsul.acl.builtin import MANAGEMENT_ID
+from pyconsul.acl.resolver import ANONYMOUS_ID
+from pyconsul.testing.local_api import LocalApi
+from pyconsul.testing.local_backend import tokens_of
+
+ADMIN = "11111111-2222-3333-4444-555555555555"
+ACCESSOR, SECRET, OTHER = (f"{letter * 8}-2222-3333-4444-555555555555" for letter in "abc")
+TOKEN, MANAGEMENT = f"token/{ACCESSOR}", f"policy/{MANAGEMENT_ID}"
+OTHER_RULES = {"Name": "global-management", "Rules": 'acl = "read"'}
+
+
+@pytest.fixture
+async def site() -> LocalApi:
+    """With the policy ``p``, the role ``r``, and a token that has neither."""
+    site = LocalApi()
+    site.api.resolver = await tokens_of(site.backend, ADMIN)
+    for path, body in (
+        ("policy", {"Name": "p"}),
+        ("role", {"Name": "r"}),
+        ("token", {"AccessorID": ACCESSOR, "SecretID": SECRET}),
+    ):
+        await site.ask("PUT", f"/v1/acl/{path}", body, token=ADMIN)
+    return site
+
+
+async def records(site: LocalApi) -> list[Any]:
+    return [
+        await site.ask("GET", f"/v1/acl/{kind}", token=ADMIN)
+        for kind in ("tokens", "policies", "roles", "auth-methods")
+    ]
+
+
+REFUSED = [
+    ("token", {"SecretID": SECRET}, 500, "SecretID is already in use"),
+    ("token", {"SecretID": ACCESSOR}, 500, "SecretID is already in use"),
+    ("token", {"AccessorID": SECRET}, 500, "AccessorID is already in use"),
+    ("token", {"SecretID": "password"}, 500, "SecretID - not a valid UUID"),
+    ("token", {"SecretID": "00000000-0000-0000-0000-000000000009"}, 500, "are reserved"),
+    ("token", {"AuthMethod": "ci"}, 500, "AuthMethod field is disallowed outside of login"),
+    ("token", {"ExpirationTTL": "-1h"}, 500, "should be > 0"),
+    ("token", {"ExpirationTTL": "10s"}, 500, "cannot be less than 1m0s in the future"),
+    ("token", {"ExpirationTime": "2001-01-01T00:00:00Z"}, 500, "cannot be before CreateTime"),
+    ("token", {"ExpirationTTL": "1h", "ExpirationTime": "2201-01-01T00:00:00Z"}, 500, "cannot both be set"),
+    ("token", {"Policies": [{"Name": "q"}]}, 500, 'No such ACL policy with name "q"'),
+    ("token", {"Roles": [{"ID": OTHER}]}, 500, "No such ACL role with ID"),
+    ("token", {"ServiceIdentities": [{}]}, 500, "missing the service name field on this token"),
+    ("token", {"ServiceIdentities": [{"ServiceName": 'a"'}]}, 500, "has an invalid name"),
+    ("token", {"Local": True, "ServiceIdentities": [{"ServiceName": "a", "Datacenters": ["dc2"]}]}, 500, "local token"),
+    ("role", {"Name": "s", "NodeIdentities": [{"Datacenter": "dc1"}]}, 500, "missing the node name field on this role"),
+    ("token", {"NodeIdentities": [{"NodeName": "n"}]}, 500, "missing the datacenter field"),
+    ("token", {"NodeIdentities": [{"NodeName": "*", "Datacenter": "dc1"}]}, 500, "has an invalid name"),
+    (TOKEN, {"AccessorID": OTHER}, 400, "in URL and payload do not match"),
+    (TOKEN, {"SecretID": OTHER}, 500, "Changing a token's SecretID is not permitted"),
+    (TOKEN, {"Local": True}, 500, "Cannot toggle local mode"),
+    (TOKEN, {"AuthMethod": "ci"}, 500, "Cannot change AuthMethod"),
+    (TOKEN, {"ExpirationTTL": "1h"}, 500, "Cannot change expiration time"),
+    ("policy", {"Name": "q", "ID": OTHER}, 400, "Cannot specify the ID"),
+    ("policy", {}, 500, "no Name is set"),
+    ("policy", {"Name": "q" * 129}, 500, "Length must be"),
+    ("policy", {"Name": "a b"}, 500, "Only alphanumeric characters"),
+    ("policy", {"Name": "P"}, 500, "already exists"),
+    (MANAGEMENT, {"ID": OTHER, "Name": "q"}, 400, "in URL and payload do not match"),
+    (MANAGEMENT, OTHER_RULES, 500, "Changing the Rules for the builtin"),
+    (MANAGEMENT, {**OTHER_RULES, "Datacenters": ["dc2"]}, 500, "Changing the Datacenters"),
+    ("role", {}, 500, "no Name is set"),
+    ("role", {"Name": "a b"}, 500, "Only alphanumeric characters"),
+    ("role", {"Name": "R"}, 500, "already exists"),
+    ("auth-method", {"Type": "jwt"}, 500, "no Name is set"),
+    ("auth-method", {"Name": "a b", "Type": "jwt"}, 500, "Only alphanumeric characters"),
+    ("auth-method/ci", {"Name": "other", "Type": "jwt"}, 400, "in URL and payload do not match"),
+]
+
+
+@pytest.mark.parametrize(("path", "body", "status", "error"), REFUSED)
+async def test_a_refused_write_changes_nothing(site: LocalApi, path: str, body: Any, status: int, error: str) -> None:
+    before = await records(site)
+    assert error in await site.ask("PUT", f"/v1/acl/{path}", body, status, token=ADMIN)
+    assert await records(site) == before
+
+
+async def test_operators_cannot_delete_what_lets_them_in(site: LocalApi) -> None:
+    before = await records(site)
+    own = await site.ask("GET", "/v1/acl/token/self", token=ADMIN)
+    for path in (MANAGEMENT, f"token/{ANONYMOUS_ID}", f"token/{own['AccessorID']}"):
+        assert "not permitted" in await site.ask("DELETE", f"/v1/acl/{path}", status=500, token=ADMIN)
+    assert await records(site) == before
+
+
+async def test_identities_permit_their_own_service_and_node_in_their_datacenters(site: LocalApi) -> None:
+    web, db = {"ServiceName": "web"}, {"ServiceName": "db", "Datacenters": ["dc2"]}
+    here, remote = {"NodeName": "n1", "Datacenter": "dc1"}, {"NodeName": "n2", "Datacenter": "dc2"}
+    identities = {"ServiceIdentities": [web, db, web], "NodeIdentities": [here, remote, here]}
+    token = await site.ask("PUT", f"/v1/acl/{TOKEN}", identities, token=ADMIN)
+    assert len(token["ServiceIdentities"]) == len(token["NodeIdentities"]) == 2
+    names = {"service": ("web", "web-sidecar-proxy", "web2", "db"), "node": ("n1", "n2")}
+    writes = [{"Resource": kind, "Segment": name, "Access": "write"} for kind in names for name in names[kind]]
+    decisions = await site.ask("POST", "/v1/internal/acl/authorize", writes, token=SECRET)
+    assert [each["Segment"] for each in decisions if each["Allow"]] == ["web", "web-sidecar-proxy", "n1"]
