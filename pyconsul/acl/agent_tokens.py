@@ -12,11 +12,11 @@ from pyconsul.model.acl import Rule
 
 
 class AgentTokens(msgspec.Struct, frozen=True):
-    """Secrets; empty where none is set.
+    """Secret IDs; empty where none is set.
 
-    - ``default`` stands in for requests that carry no token.
-    - ``agent``: for what the agent does itself, such as registering its node.
-    - ``agent_recovery`` is known to this agent only, and works when no server answers.
+    - ``default`` is used for requests that carry no token.
+    - ``agent``: for the agent's internal operations, such as registering its node.
+    - ``agent_recovery`` is known to this agent only, and works when no server is reachable.
     - ``config_file_service_registration``: for services and checks of configuration files.
     """
 
@@ -27,17 +27,17 @@ class AgentTokens(msgspec.Struct, frozen=True):
     config_file_service_registration: str = ""
 
     def __repr__(self) -> str:
-        """Tracebacks and logs may show it, so it tells no secrets."""
+        """Hides the secrets, because tracebacks and logs may print it."""
         return "AgentTokens(…)"
 
     @property
     def own(self) -> str:
-        """The token for what the agent does itself."""
+        """The token for the agent's internal operations."""
         return self.agent or self.default
 
 
 class AgentResolver:
-    """A ``Resolver`` that also knows the agent's recovery token. ``node``: the agent's."""
+    """A ``Resolver`` that also resolves the agent's recovery token. ``node``: the agent's node name."""
 
     def __init__(self, others: Resolver, node: str) -> None:
         self.others = others
@@ -46,7 +46,7 @@ class AgentResolver:
         self._recovery = Resolved(f"agent-recovery:{node}", Authorizer(rules, default=False))
 
     def take(self, tokens: AgentTokens) -> None:
-        """The agent's tokens have changed."""
+        """Call it when the agent's tokens have changed."""
         self._secret = tokens.agent_recovery.encode()
 
     def resolve(self, secret: str) -> Resolved:

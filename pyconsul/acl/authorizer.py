@@ -1,9 +1,7 @@
-"""Decides what a token may do, from all rules that it has through its policies, roles and identities.
+"""Authorizes a token's requests, by all rules of its policies, roles and identities.
 
-For a name, the rule with exactly this name counts, otherwise the one with the longest prefix. Where there is no rule,
-the default decides.
-
-A decision costs a few look-ups, however many rules there are.
+An exact-match rule wins, otherwise the rule with the longest prefix. Without a rule, the default policy applies. A
+decision costs a few lookups, however many rules there are.
 """
 
 from __future__ import annotations
@@ -24,27 +22,27 @@ _DENY, _READ, _LIST, _WRITE = range(4)
 _LEVELS = {"deny": _DENY, "read": _READ, "list": _LIST, "write": _WRITE}
 
 Range = tuple[bytes, bytes | None]
-"""Names from the first one up to, but without, the second. None: there is no end."""
+"""A half-open range of names. None: unbounded."""
 
 DECIDED_MAX = 256
-"""Decisions that are kept: servers keep thousands of authorizers."""
+"""The size of each authorizer's decision cache. Small, because servers cache thousands of authorizers."""
 KEPT_NAME_MAX = 512
-"""Anybody may ask for names of any length."""
+"""Decisions on longer names are not cached: clients choose the length."""
 
 _FALLBACK = {"mesh": "operator", "peering": "operator"}
-"""Kinds that follow the rule for another one if they have none."""
+"""Resources that fall back to another's rule if they have none."""
 
-_IN_ANY_CASE = frozenset(("intention", "node", "query", "service", "session"))
-"""Kinds whose names are the same to the state if only their case differs. Whoever may not write ``web`` could do so as
-``Web``: what a rule forbids is forbidden in any case."""
+_CASE_INSENSITIVE = frozenset(("intention", "node", "query", "service", "session"))
+"""Resources whose names are case-insensitive in the state store. A token that may not write ``web`` could otherwise
+write ``Web``, so a restriction applies to every spelling.
+"""
 
 _NEVER_BY_DEFAULT = "acl"
-"""What nobody may do without a rule, whatever the default is."""
+"""The resource that is denied without a rule, whatever the default policy is."""
 
 
 class _Rules:
-    """The rules for one kind of resource, each for another name. Names are bytes in UTF-8: a prefix may end within a
-    letter."""
+    """The rules for one resource, at most one per name. Names are UTF-8 bytes: a prefix may end within a character."""
 
     __slots__ = ("_exact", "_lengths", "_prefixes", "_weaker")
 
@@ -63,10 +61,12 @@ class _Rules:
         level = self._exact.get(name)
         return self.prefix_level(name) if level is None else level
 
-    def turns(self, prefix: bytes) -> list[bytes]:
-        """Sorted names from the prefix on. Between two of them, one level holds for all names."""
-        exact = (turn for name in self._exact if name.startswith(prefix) for turn in (name, name + b"\0"))
-        prefixes = (turn for name in self._prefixes if name.startswith(prefix) for turn in (name, _behind(name)))
+    def boundaries(self, prefix: bytes) -> list[bytes]:
+        """The sorted names, from the prefix on, at which the access level may change."""
+        exact = (boundary for name in self._exact if name.startswith(prefix) for boundary in (name, name + b"\0"))
+        prefixes = (
+            boundary for name in self._prefixes if name.startswith(prefix) for boundary in (name, _prefix_end(name))
+        )
         return sorted({prefix, *exact, *prefixes})
 
     def prefix_level(self, name: bytes) -> int | None:
@@ -80,8 +80,8 @@ class _Rules:
     def strongest(self) -> int:
         return max(*self._exact.values(), *self._prefixes.values(), _DENY)
 
-    def weaker_below(self, prefix: bytes, least: int) -> bool:
-        """Whether any rule for a name that begins with the prefix gives less than the level."""
+    def has_weaker_rule(self, prefix: bytes, least: int) -> bool:
+        """Whether any rule under the prefix grants less than the level."""
         names = self._weaker[least]
         at = bisect_left(names, prefix)
         return at < len(names) and names[at].startswith(prefix)
@@ -91,15 +91,15 @@ def _bytes(name: str | bytes) -> bytes:
     return name if isinstance(name, bytes) else name.encode("utf-8", "surrogatepass")
 
 
-def _small(name: str | bytes) -> str:
-    """The name in small letters."""
+def _lower(name: str | bytes) -> str:
+    """The name in lower case."""
     return (to_text(name) if isinstance(name, bytes) else name).lower()
 
 
-def _behind(prefix: bytes) -> bytes:
+def _prefix_end(prefix: bytes) -> bytes:
     """The least name that is greater than all that begin with the prefix."""
-    kept = prefix.rstrip(b"\xff")
-    return kept[:-1] + bytes([kept[-1] + 1]) if kept else b"\xff" * 1024
+    stripped = prefix.rstrip(b"\xff")
+    return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else b"\xff" * 1024
 
 
 def _by_kind(rules: Iterable[Rule]) -> dict[str, _Rules]:
@@ -110,7 +110,7 @@ def _by_kind(rules: Iterable[Rule]) -> dict[str, _Rules]:
 
 
 def _without_weak_levels(rules: list[Rule], default: bool) -> list[Rule]:
-    """For kinds without names, ``operator = "Read"`` gives nothing, but takes what ``"read"`` would take."""
+    """For resources without names, ``operator = "Read"`` grants nothing, but restricts as ``"read"`` would."""
     weak = [rule for rule in rules if rule.claim == WEAK and rule.kind in UNNAMED]
     if not weak:
         return rules
@@ -122,7 +122,7 @@ def _without_weak_levels(rules: list[Rule], default: bool) -> list[Rule]:
 
 
 def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
-    """What holds for each kind without names, by a rule or without one."""
+    """The effective level of each resource without names, by rule or by default."""
     ruled = {rule.kind: rule.level for rule in merged(rule for rule in rules if rule.kind in UNNAMED)}
     return {
         kind: ruled.get(kind)
@@ -133,44 +133,44 @@ def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
 
 
 class Authorizer:
-    """``default``: what holds without a rule."""
+    """``default``: the default policy; True allows what no rule covers."""
 
-    __slots__ = ("_decided", "_default", "_in_small", "_kinds", "rules")
+    __slots__ = ("_decisions", "_default", "_kinds", "_lowercase_kinds", "rules")
 
     def __init__(self, rules: Iterable[Rule], *, default: bool) -> None:
         self.rules = merged(_without_weak_levels(list(rules), default))
-        self._decided: dict[tuple[str, str | bytes], bool] = {}
-        """Clients ask for the same things again and again."""
+        self._decisions: dict[tuple[str, str | bytes], bool] = {}
+        """The decision cache: clients repeat the same requests."""
         self._default = default
         self._kinds = _by_kind(self.rules)
-        self._in_small = self._kinds
-        """The same rules with names in small letters."""
-        if any(rule.kind in _IN_ANY_CASE and rule.name != _small(rule.name) for rule in self.rules):
-            small = (replace(rule, name=_small(rule.name)) for rule in self.rules if rule.kind in _IN_ANY_CASE)
-            self._in_small = _by_kind(merged(small))
+        self._lowercase_kinds = self._kinds
+        """The same rules with names in lower case."""
+        if any(rule.kind in _CASE_INSENSITIVE and rule.name != _lower(rule.name) for rule in self.rules):
+            lowered = (replace(rule, name=_lower(rule.name)) for rule in self.rules if rule.kind in _CASE_INSENSITIVE)
+            self._lowercase_kinds = _by_kind(merged(lowered))
 
     def allows(self, right: str, name: str | bytes = "") -> bool:
-        """``right``: a kind of resource with ``read``, ``list`` or ``write``, for example ``key:read``.
+        """``right``: a permission, as a resource with ``read``, ``list`` or ``write``, for example ``key:read``.
 
         ``key_prefix:write``: all keys that begin with ``name``, whether they exist or not. Intentions for ``*`` concern
-        all services: writing them needs the right to each, reading them the right to any.
+        all services: writing them needs the permission on every service, reading them on any.
         """
-        decided = self._decided.get((right, name))
+        decided = self._decisions.get((right, name))
         if decided is None:
             decided = self._decide(right, name)
             if len(name) > KEPT_NAME_MAX:
                 return decided
-            if len(self._decided) >= DECIDED_MAX:
-                self._decided.clear()
-            self._decided[right, name] = decided
+            if len(self._decisions) >= DECIDED_MAX:
+                self._decisions.clear()
+            self._decisions[right, name] = decided
         return decided
 
     def readable(self, prefix: bytes) -> list[Range]:
-        """Which of the keys that begin with the prefix may be read. Takes a few steps for each rule."""
+        """The ranges of keys under the prefix that may be read. Takes a few steps for each rule."""
         rules = self._kinds.get("key")
-        turns = [prefix] if rules is None else rules.turns(prefix)
+        boundaries = [prefix] if rules is None else rules.boundaries(prefix)
         found: list[Range] = []
-        for first, end in zip_longest(turns, turns[1:]):
+        for first, end in zip_longest(boundaries, boundaries[1:]):
             if not self._decide("key:read", first):
                 continue
             if found and found[-1][1] == first:
@@ -179,7 +179,7 @@ class Authorizer:
         return found
 
     def as_written(self, right: str, name: str | bytes = "") -> bool:
-        """As ``allows``, but only by the rules for the name as it is written. So Consul decides."""
+        """Like ``allows``, but matches the name case-sensitively, as Consul does."""
         kind, _, access = right.partition(":")
         name = b"" if kind in UNNAMED else _bytes(name)
         least = _LEVELS[access]
@@ -189,17 +189,17 @@ class Authorizer:
             return self._allows_all(kind, b"", _WRITE) if access == "write" else self._allows_any(kind, _READ)
         if kind in _FALLBACK and kind not in self._kinds:
             kind = _FALLBACK[kind]
-        return self._reaches(self._kinds, kind, name, least)
+        return self._grants(self._kinds, kind, name, least)
 
     def _decide(self, right: str, name: str | bytes) -> bool:
         allowed = self.as_written(right, name)
         kind, _, access = right.partition(":")
-        if allowed and kind in _IN_ANY_CASE and name not in ("*", b"*"):
-            return self._reaches(self._in_small, kind, _bytes(_small(name)), _LEVELS[access])
+        if allowed and kind in _CASE_INSENSITIVE and name not in ("*", b"*"):
+            return self._grants(self._lowercase_kinds, kind, _bytes(_lower(name)), _LEVELS[access])
         return allowed
 
-    def _reaches(self, kinds: dict[str, _Rules], kind: str, name: bytes, least: int) -> bool:
-        """Whether the rule for the name gives the level, or the default where there is none."""
+    def _grants(self, kinds: dict[str, _Rules], kind: str, name: bytes, least: int) -> bool:
+        """Whether the name's rule grants the level; without a rule, the default policy decides."""
         rules = kinds.get(kind)
         level = None if rules is None else rules.level(name)
         return self._default and kind != _NEVER_BY_DEFAULT if level is None else level >= least
@@ -210,7 +210,7 @@ class Authorizer:
         if rules is None:
             return self._default
         level = rules.prefix_level(prefix)
-        return (self._default if level is None else level >= least) and not rules.weaker_below(prefix, least)
+        return (self._default if level is None else level >= least) and not rules.has_weaker_rule(prefix, least)
 
     def _allows_any(self, kind: str, least: int) -> bool:
         """Whether some name has this level."""
@@ -220,8 +220,8 @@ class Authorizer:
         return rules.strongest() >= least or (self._default and rules.prefix_level(b"") is None)
 
 
-class _Everything(Authorizer):
-    """May do all there is, access control included."""
+class _ManageAll(Authorizer):
+    """The management authorizer: allows everything, including ACL operations."""
 
     def __init__(self) -> None:
         super().__init__(MANAGEMENT.rules, default=True)
@@ -232,7 +232,7 @@ class _Everything(Authorizer):
     as_written = allows
 
 
-MANAGE_ALL: Authorizer = _Everything()
+MANAGE_ALL: Authorizer = _ManageAll()
 ALLOW_ALL = Authorizer((), default=True)
-"""Everything but access control itself."""
+"""Allows everything except ACL operations."""
 DENY_ALL = Authorizer((), default=False)

@@ -1,7 +1,8 @@
-"""What a login gets: binding rules, whose selectors and names refer to the facts that an auth method knows of a user.
+"""Evaluates binding rules at login. Their selectors and bind names refer to the identity attributes from an auth
+method.
 
-Facts are texts and lists of texts by dotted path, such as ``value.team`` and ``list.groups``. What is not known of a
-user is None.
+Attributes are strings and lists of strings by dotted path, such as ``value.team`` and ``list.groups``. A missing
+attribute is None.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ Facts = Mapping[str, Mapping[str, Any]]
 """By the two parts of their paths: ``{"value": {"team": "a"}, "list": {"groups": ["b"]}}``."""
 
 _MAPS = {"value": TEXT_MAP, "list": LISTS}
-"""Claims: ``"team" in value`` asks whether there is one. Other kinds of facts have a fixed set of names."""
+"""Claim mappings: ``"team" in value`` tests whether one is present. Other attributes have a fixed set of names."""
 
 SERVICE, ROLE, NODE = "service", "role", "node"
 BIND_TYPES = (SERVICE, ROLE, NODE)
@@ -31,7 +32,7 @@ _role_name = re.compile(r"[A-Za-z0-9_-]{1,256}")
 
 
 class Granted:
-    """What all matching rules give together. ``roles``: names."""
+    """The identities and roles of all matching rules. ``roles``: names."""
 
     def __init__(self) -> None:
         self.services: list[ServiceIdentity] = []
@@ -39,14 +40,17 @@ class Granted:
         self.roles: list[str] = []
 
 
-def granted(rules: Iterable[BindingRule], facts: Facts, datacenter: str) -> Granted:
-    """Raises CallerError (500) for a name that cannot be."""
+def granted(rules: Iterable[BindingRule], attributes: Facts, datacenter: str) -> Granted:
+    """Evaluates the rules. Raises CallerError (500) for an invalid bind name."""
     found = Granted()
-    known = {kind: {name: fact for name, fact in of.items() if fact is not None} for kind, of in facts.items()}
+    known = {
+        kind: {name: attribute for name, attribute in of.items() if attribute is not None}
+        for kind, of in attributes.items()
+    }
     for rule in rules:
-        if not selector(rule.selector, facts)(known):
+        if not selector(rule.selector, attributes)(known):
             continue
-        name = bound_name(rule.bind_name, facts)
+        name = bound_name(rule.bind_name, attributes)
         if not (_role_name if rule.bind_type == ROLE else _service_name).fullmatch(name):
             raise CallerError(
                 f"binding rule {rule.id} gives the {rule.bind_type} name {quote(name)}, which is invalid", 500
@@ -60,23 +64,23 @@ def granted(rules: Iterable[BindingRule], facts: Facts, datacenter: str) -> Gran
     return found
 
 
-def selector(text: str, facts: Facts) -> Callable[[Facts], bool]:
-    """The test that a selector stands for. Only these facts can be named. Raises DecodeError."""
+def selector(text: str, attributes: Facts) -> Callable[[Facts], bool]:
+    """Compiles a selector to a predicate. It may name only these attributes. Raises DecodeError."""
     if not text:
         return lambda found: True
     fields = (
         Field(kind, kind, _MAPS.get(kind) or nested(*(Field(name, name, TEXT) for name in of)))
-        for kind, of in facts.items()
+        for kind, of in attributes.items()
     )
     return Filters(fields).compile(text)
 
 
-def bound_name(template: str, facts: Facts) -> str:
-    """The name with each ``${value.team}`` replaced, in lower case. Raises DecodeError for one that is unknown."""
+def bound_name(template: str, attributes: Facts) -> str:
+    """Interpolates ``${value.team}``, in lower case. Raises DecodeError for an unknown variable."""
 
     def value(match: re.Match[str]) -> str:
         kind, _, name = match[1].strip().partition(".")
-        of = facts.get(kind, {})
+        of = attributes.get(kind, {})
         if kind == "list" or name not in of:
             raise DecodeError(f"unknown variable accessed: {match[1].strip()}")
         return (of[name] or "").lower()

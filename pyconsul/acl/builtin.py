@@ -1,4 +1,4 @@
-"""The policies that every cluster has."""
+"""The built-in policies of every cluster."""
 
 from __future__ import annotations
 

@@ -1,25 +1,25 @@
-"""Which rights config entries need, by their kind."""
+"""The permissions that config entries need, by kind."""
 
 from __future__ import annotations
 
 from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING
 
-_OF_SERVICES = ("service-defaults", "service-resolver", "service-router", "service-splitter")
-_SHOWN_WITH_SERVICE = (*_OF_SERVICES, INGRESS, TERMINATING)
-_SHOWN_TO_ALL = ("mesh", "proxy-defaults", "sameness-group")
+_SERVICE_KINDS = ("service-defaults", "service-resolver", "service-router", "service-splitter")
+_SERVICE_READ_KINDS = (*_SERVICE_KINDS, INGRESS, TERMINATING)
+_PUBLIC_KINDS = ("mesh", "proxy-defaults", "sameness-group")
 
 
 def right_to_read(kind: str) -> str:
-    """The right that reading an entry of a kind needs, on the entry's name; empty if everybody may."""
+    """The permission on the entry's name that reading it needs; empty if none is needed."""
     if kind == INTENTIONS:
         return "intention:read"
-    if kind in _SHOWN_TO_ALL:
+    if kind in _PUBLIC_KINDS:
         return ""
-    return "service:read" if kind in _SHOWN_WITH_SERVICE else "mesh:read"
+    return "service:read" if kind in _SERVICE_READ_KINDS else "mesh:read"
 
 
 def right_to_write(kind: str) -> str:
-    """The right that writing an entry of a kind needs, on the entry's name."""
+    """The permission on the entry's name that writing it needs."""
     if kind == INTENTIONS:
         return "intention:write"
-    return "service:write" if kind in _OF_SERVICES else "mesh:write"
+    return "service:write" if kind in _SERVICE_KINDS else "mesh:write"

@@ -1,7 +1,7 @@
-"""Tells what in the text of a policy does not do what its writer will expect.
+"""Lints ACL policies: warns about rules that do not do what their author will expect.
 
-Consul takes such texts without a word, and so does pyconsul: programs rely on it. But a ``deny`` under a mistyped
-resource forbids nothing, and whoever wrote it should know.
+Consul accepts such policies silently, and pyconsul accepts them too, because programs rely on it. But a ``deny`` under
+a mistyped resource denies nothing, and its author should know.
 """
 
 from __future__ import annotations
@@ -17,53 +17,53 @@ SHOWN_MAX = 8
 WORD_MAX = 64
 
 _RESOURCES = (*NAMED, *(f"{kind}_prefix" for kind in NAMED), *UNNAMED)
-_OF_ENTERPRISE = ("namespace", "partition", "sentinel")
-_WORDS = ("policy",)
-_WORDS_OF_SERVICES = ("policy", "intentions")
+_ENTERPRISE_ONLY = ("namespace", "partition", "sentinel")
+_RULE_KEYS = ("policy",)
+_SERVICE_RULE_KEYS = ("policy", "intentions")
 
 
-def doubts_in(document: Document, mistake: str) -> list[str]:
-    """Sentences, the first ones if there are many. For what ``parse_document`` gives and ``rules_in`` accepts."""
-    found = list(islice(_all(document, mistake), SHOWN_MAX + 1))
+def doubts_in(document: Document, syntax_error: str) -> list[str]:
+    """Returns the first warnings, for a result of ``parse_document`` that ``rules_in`` accepts."""
+    found = list(islice(_warnings(document, syntax_error), SHOWN_MAX + 1))
     return [*found[:SHOWN_MAX], "And so on"] if len(found) > SHOWN_MAX else found
 
 
-def _all(document: Document, mistake: str) -> Iterator[str]:
-    if mistake:
-        yield f"What follows has no effect: {' '.join(mistake.split())}"
+def _warnings(document: Document, syntax_error: str) -> Iterator[str]:
+    if syntax_error:
+        yield f"What follows has no effect: {' '.join(syntax_error.split())}"
     for word in document:
         if word.lower() not in _RESOURCES:
-            yield f"There is no resource {_shown(word)}, so its rules have no effect{_meant(word, _RESOURCES)}"
+            yield f"There is no resource {_quoted(word)}, so its rules have no effect{_suggestion(word, _RESOURCES)}"
     for resource, level in levels_in(document).items():
         if level not in LEVELS:
             effect = "has no effect" if level.lower() == "write" else "can only restrict, and Consul ignores it"
             yield f"{resource} = {quote(level)} {effect}: write {quote(level.lower())}"
     for block in blocks_in(document):
-        yield from _in_block(block)
+        yield from _block_warnings(block)
 
 
-def _in_block(block: Block) -> Iterator[str]:
+def _block_warnings(block: Block) -> Iterator[str]:
     resource, name, body, named = block
-    rule = f"{resource} {_shown(name)}"
+    rule = f"{resource} {_quoted(name)}"
     if not named:
         yield f"{resource} lacks a name, so this is the rule {rule} {{ … }}"
         return
-    known = _WORDS_OF_SERVICES if resource.startswith("service") else _WORDS
+    known = _SERVICE_RULE_KEYS if resource.startswith("service") else _RULE_KEYS
     for word, value in body.items():
         if word not in known:
-            yield f"In {rule}, {_shown(word)} has no effect{_meant(word, known)}"
+            yield f"In {rule}, {_quoted(word)} has no effect{_suggestion(word, known)}"
         elif value and value != value.lower():
             where = "in Consul " if value.lower() == "deny" else ""
             effect = f"gives way {where}to any other rule for this name"
             yield f"{rule} with {quote(value)} {effect}: write {quote(value.lower())}"
 
 
-def _shown(word: str) -> str:
+def _quoted(word: str) -> str:
     return quote(word if len(word) <= WORD_MAX else word[:WORD_MAX] + "…")
 
 
-def _meant(word: str, known: tuple[str, ...]) -> str:
-    if word.lower().removesuffix("_prefix") in _OF_ENTERPRISE:
+def _suggestion(word: str, known: tuple[str, ...]) -> str:
+    if word.lower().removesuffix("_prefix") in _ENTERPRISE_ONLY:
         return ": only Consul Enterprise has it"
     near = get_close_matches(word[:WORD_MAX].lower(), known, n=1, cutoff=0.66)
     return f". Did you mean {near[0]}?" if near else ""

@@ -1,4 +1,4 @@
-"""Service and node identities, as the policies that they stand for."""
+"""The synthetic policies of service and node identities."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The configuration of auth methods of type ``jwt``, and the claims of a token that it maps to facts."""
+"""Auth methods of type ``jwt``: their configuration, claim validation and claim mappings."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ _FIELDS = Reader(
 
 
 class JwtConfig(msgspec.Struct, frozen=True):
-    """One of ``keys`` (PEM), ``jwks_url`` and ``discovery_url`` says who signs. Leeways of 0 are the usual ones,
-    negative ones are none."""
+    """One of ``keys`` (PEM), ``jwks_url`` and ``discovery_url`` provides the signing keys.
+
+    A leeway of 0 means the default; a negative one disables it.
+    """
 
     keys: list[str] = []
     jwks_url: str = ""
@@ -50,8 +52,8 @@ class JwtConfig(msgspec.Struct, frozen=True):
     lists: dict[str, str] = {}
 
     def facts(self, claims: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-        """What binding rules can refer to; None: the token says nothing of it. Raises CallerError for a claim of the
-        wrong type.
+        """Maps claims to identity attributes; None for a missing claim. Raises CallerError for one of the wrong
+        type.
         """
         return {
             "value": {name: _text(path, _claim(claims, path)) for path, name in self.claims.items()},
@@ -59,7 +61,7 @@ class JwtConfig(msgspec.Struct, frozen=True):
         }
 
     def check_claims(self, claims: Mapping[str, Any], now: float) -> None:
-        """Issuer, audience and times. Raises CallerError (403)."""
+        """Validates issuer, audience and times. Raises CallerError (403)."""
         issuer = self.discovery_url or self.issuer
         if issuer and claims.get("iss") != issuer:
             raise _denied("invalid issuer (iss) claim")
@@ -105,8 +107,8 @@ def _denied(text: str) -> CallerError:
     return CallerError(f"Permission denied: {text}", 403)
 
 
-def _leeway(given_ns: int, usual: int) -> float:
-    return max(0.0, given_ns / SECOND) if given_ns else usual
+def _leeway(given_ns: int, default_s: int) -> float:
+    return max(0.0, given_ns / SECOND) if given_ns else default_s
 
 
 def _seconds(claims: Mapping[str, Any], name: str) -> float:
@@ -117,7 +119,7 @@ def _seconds(claims: Mapping[str, Any], name: str) -> float:
 
 
 def _claim(claims: Any, path: str) -> Any:
-    """A claim by name, or by a path such as ``/user/name``."""
+    """A claim by name, or by a JSON pointer such as ``/user/name``."""
     if not path.startswith("/"):
         return claims.get(path)
     for part in path[1:].split("/"):

@@ -1,4 +1,4 @@
-"""Auth methods of type ``kubernetes``: the bearer token is that of a service account of a pod."""
+"""Auth methods of type ``kubernetes``: the bearer token is that of a pod's service account."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _USER = "system:serviceaccount:"
 
 
 class KubernetesConfig(msgspec.Struct, frozen=True):
-    """``service_account_jwt``: with which pyconsul itself asks Kubernetes."""
+    """``service_account_jwt``: pyconsul's own credential for the Kubernetes API."""
 
     host: str = ""
     ca: str = ""
@@ -41,7 +41,7 @@ def read_kubernetes_config(config: Mapping[str, Any]) -> KubernetesConfig:
 
 
 def service_account(review: Mapping[str, Any]) -> Facts:
-    """The facts in Kubernetes' review of a token. Raises CallerError (403) if it does not know the token."""
+    """The identity attributes in a TokenReview. Raises CallerError (403) if the token is not authenticated."""
     status = review.get("status") or {}
     user = status.get("user") or {}
     name = str(user.get("username", ""))
@@ -51,14 +51,14 @@ def service_account(review: Mapping[str, Any]) -> Facts:
     return {"serviceaccount": {"namespace": namespace, "name": account, "uid": str(user.get("uid", ""))}}
 
 
-def account_path(facts: Facts) -> str:
-    """Where Kubernetes describes the account."""
-    account = facts["serviceaccount"]
+def account_path(attributes: Facts) -> str:
+    """The service account's path in the Kubernetes API."""
+    account = attributes["serviceaccount"]
     return f"/api/v1/namespaces/{quote(account['namespace'])}/serviceaccounts/{quote(account['name'])}"
 
 
-def service_name(facts: Facts, account: Mapping[str, Any]) -> Facts:
-    """An annotation of the account says that its service has another name, which counts as the account's."""
+def service_name(attributes: Facts, account: Mapping[str, Any]) -> Facts:
+    """Overrides the account's name with its service name annotation, if it has one."""
     annotations = (account.get("metadata") or {}).get("annotations") or {}
     name = annotations.get(SERVICE_NAME)
-    return {"serviceaccount": {**facts["serviceaccount"], "name": str(name)}} if name else facts
+    return {"serviceaccount": {**attributes["serviceaccount"], "name": str(name)}} if name else attributes

@@ -1,12 +1,12 @@
-"""Makes one rule of all that speak of the same name, as Consul combines them.
+"""Merges all rules for the same name into one, with Consul's precedence.
 
-The strictest counts: deny, then write, list, read. Two kinds of rules give way to any other:
+The order is deny, write, list, read. Two kinds of rules yield to any other:
 
-- one whose level is written with capital letters, such as ``"Write"``. Of several such rules the first one counts.
-  (For ``"Deny"``, ``rules_of`` adds a rule that counts fully.)
-- one for intentions that only follows from the right to the service. It follows from what that right is in the end.
+- one whose level has capital letters, such as ``"Write"``. Of several such rules the first wins. (For ``"Deny"``,
+``rules_of`` adds a rule with full precedence.)
+- an intention rule that is only implied by the service rule. It is derived from the merged service rule.
 
-A policy that cannot be read may forbid what others allow. So whoever has one may do nothing.
+A policy that cannot be parsed might deny what others allow. So a token with such a policy is denied everything.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Iterable
 
 from pyconsul.model.acl import FOLLOWS, UNREADABLE, Rule
 
-_STRENGTH = {"read": 1, "list": 2, "write": 3, "deny": 4}
+_PRECEDENCE = {"read": 1, "list": 2, "write": 3, "deny": 4}
 
 
 def merged(rules: Iterable[Rule]) -> list[Rule]:
@@ -25,7 +25,7 @@ def merged(rules: Iterable[Rule]) -> list[Rule]:
     for rule in [rule for rule in given if rule.claim == UNREADABLE] or given:
         named = (rule.kind, rule.name, rule.prefix)
         old = found.get(named)
-        if old is None or _strength(rule) > _strength(old):
+        if old is None or _precedence(rule) > _precedence(old):
             found[named] = rule
     for named, rule in found.items():
         if rule.claim == FOLLOWS:
@@ -34,10 +34,10 @@ def merged(rules: Iterable[Rule]) -> list[Rule]:
 
 
 def following(service: Rule) -> Rule:
-    """What the right to a service gives on its intentions, unless a rule says it."""
+    """The intention rule that a service rule implies, unless an explicit one exists."""
     level = "read" if not service.claim and service.level in ("read", "write") else "deny"
     return Rule("intention", service.name, service.prefix, level, FOLLOWS)
 
 
-def _strength(rule: Rule) -> int:
-    return 0 if rule.claim else _STRENGTH[rule.level]
+def _precedence(rule: Rule) -> int:
+    return 0 if rule.claim else _PRECEDENCE[rule.level]

@@ -1,4 +1,4 @@
-"""From the secret that a request carries to what it may do."""
+"""Token resolution: from the secret ID of a request to its authorizer."""
 
 from __future__ import annotations
 
@@ -11,21 +11,22 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
 
 ANONYMOUS_ID = "00000000-0000-0000-0000-000000000002"
-"""The accessor ID of the token that stands in where a request has none."""
+"""The accessor ID of the anonymous token, which is used for requests without a token."""
 ANONYMOUS_SECRET = "anonymous"
 
 Learn = Callable[[str], Callable[[Callable[[Any], None]], None] | None]
-"""Takes a secret. What has to be waited for before it can be judged: it calls its argument then, with an error if it
-never will be. None: nothing."""
+"""Prefetches the token for a secret. Returns None if it can be resolved at once. Otherwise it returns a function that
+takes a callback, and calls that when the token is available, or with an error if it never will be.
+"""
 
 PERMISSION_DENIED = "Permission denied"
-"""All that some refusals say."""
+"""The whole message of some denials."""
 
 NOT_BOOTSTRAPPED = "ACL system must be bootstrapped before making any requests that require authorization"
 
 
 class UnknownTokenError(CallerError):
-    """No token has this secret, or it has expired. ``bootstrapped``: whether there has been any token."""
+    """No token has this secret, or it has expired. ``bootstrapped``: whether ACLs were ever bootstrapped."""
 
     def __init__(self, bootstrapped: bool = True) -> None:
         before = "" if bootstrapped else f"{NOT_BOOTSTRAPPED}: "
@@ -33,15 +34,17 @@ class UnknownTokenError(CallerError):
 
 
 class LocalTokenError(CallerError):
-    """The token holds in that other datacenter only."""
+    """The token is local to another datacenter."""
 
     def __init__(self, datacenter: str) -> None:
         super().__init__(f"{PERMISSION_DENIED}: This is a local token in datacenter {quote(datacenter)}", 403)
 
 
 class Resolved:
-    """Who asks. ``accessor_id`` names the token without telling its secret; ``name`` is its description. ``expires``:
-    in seconds since 1970; 0: never. ``local``: it holds in this datacenter only; known at servers."""
+    """A resolved token. ``accessor_id`` identifies it without revealing its secret; ``name`` is its description.
+
+    ``expires``: in seconds since 1970; 0: never. ``local``: valid in this datacenter only; set on servers only.
+    """
 
     __slots__ = ("accessor_id", "allows", "authorizer", "expires", "local", "name")
 
@@ -56,12 +59,12 @@ class Resolved:
         self.allows = authorizer.allows
 
     def require(self, right: str, name: str | bytes = "") -> None:
-        """Raises CallerError (403) if the token lacks the right."""
+        """Raises CallerError (403) if the token lacks the permission."""
         if not self.allows(right, name):
             raise CallerError(self.refusal(right, name), 403)
 
     def refusal(self, right: str, name: str | bytes = "") -> str:
-        """Why the request is refused, in Consul's words."""
+        """Consul's "Permission denied" message for this permission."""
         kind, _, access = right.partition(":")
         lacks = f"lacks permission '{kind.removesuffix('_prefix')}:{access}'"
         if kind not in UNNAMED:
@@ -77,12 +80,12 @@ class Resolved:
 class Resolver(Protocol):
     @property
     def learn(self) -> Learn | None:
-        """None: it can judge every secret at once."""
+        """None if every secret can be resolved at once."""
 
     def resolve(self, secret: str) -> Resolved:
-        """Who acts with this secret; the anonymous token if it is empty.
+        """Resolves a secret; an empty one to the anonymous token.
 
-        Raises UnknownTokenError, or CallerError for a local token of another datacenter and for the words that Consul
-        reserves. Call it after ``learn`` for every request, also one that a cache answers, and again when a waiting one
-        wakes. Other rights come with another ``authorizer``: caches are keyed by it.
+        Raises UnknownTokenError, or CallerError for a local token of another datacenter and for the secrets that Consul
+        reserves. Call it after ``prefetch`` for every request, also on a cache hit, and again when a blocking query
+        wakes. Changed permissions yield a new ``authorizer``: caches are keyed by it.
         """

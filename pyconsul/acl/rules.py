@@ -1,13 +1,12 @@
-"""Makes rules of the text of a policy, in HCL or JSON: ``key_prefix "app/" { policy = "write" }``.
+"""Parses the rules of a policy, in HCL or JSON: ``key_prefix "app/" { policy = "write" }``.
 
 They mean what they mean in Consul, also where that is odd:
 
-- Unknown kinds of resources are accepted and ignored.
-- ``acl = "Write"`` gives nothing: for kinds without names, levels with capital letters give no rights.
+- Unknown resources are accepted and ignored.
+- ``acl = "Write"`` grants nothing: for resources without names, levels with capital letters grant no permissions.
 - ``node { policy = "read" }`` is a rule for the node that is called ``policy``.
 
-But what a level with capital letters forbids is forbidden (``rules_of``).
-``pyconsul.acl.doubts`` tells the writer of such a text.
+But a level with capital letters still restricts (``rules_of``). ``policy_lint`` warns the author of such a policy.
 """
 
 from __future__ import annotations
@@ -38,8 +37,10 @@ Document = Mapping[str, Any]
 
 
 class Block(NamedTuple):
-    """A rule as it is written: ``resource "name" { … }``. ``body``: what stands in the braces, by words in small
-    letters. ``named`` False: a word of the body had to be the name."""
+    """A rule as it is written: ``resource "name" { … }``. ``body``: the items in the braces, with keys in lower case.
+
+    ``named`` False: the name was missing, so a key of the body was taken for it.
+    """
 
     resource: str
     name: str
@@ -51,10 +52,10 @@ NOTHING = [
     *(Rule(kind, "", False, "deny", UNREADABLE) for kind in UNNAMED),
     *(Rule(kind, "", True, "deny", UNREADABLE) for kind in (*NAMED, "intention")),
 ]
-"""The rules that stand for a policy whose text cannot be read."""
+"""The deny-all rules that replace a policy that cannot be parsed."""
 
-_NOTHING_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in NOTHING]
-"""The same as older servers keep it (``DISPENSABLE`` in state/fsm/since.py)."""
+_DENY_ALL_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in NOTHING]
+"""The same as older servers store it (``DISPENSABLE`` in state/fsm/since.py)."""
 
 _CAPITALS = re.compile(
     r"""\\ | "(?!deny"|read"|list"|write") (?i:deny|read|list|write)"
@@ -64,7 +65,7 @@ _CAPITALS = re.compile(
 
 
 class RulesError(CallerError):
-    """The text of a policy is wrong; the message names the place or the rule."""
+    """A policy's rules are invalid; the message names the position or the rule."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text, 500)
@@ -77,16 +78,16 @@ def parse_rules(text: str) -> list[Rule]:
 
 
 def rules_of(policy: Policy) -> list[Rule]:
-    """What a stored policy gives: what its text meant when it was written.
+    """The effective rules of a stored policy: normally those that were parsed when it was written.
 
-    But pyconsul once gave all rights for ``acl = "Write"``, and this version may be able to read what another could
-    not. Such texts are read again. What they forbade stays forbidden.
+    But an earlier version granted everything for ``acl = "Write"``, and this version may parse what another could not.
+    Such policies are parsed again. What they denied stays denied.
     """
-    unread = policy.rules in (NOTHING, _NOTHING_WITHOUT_CLAIMS)
+    unread = policy.rules in (NOTHING, _DENY_ALL_WITHOUT_CLAIMS)
     if not _has_capitals(policy.text):
         return readable_rules(policy.text) if unread else policy.rules
     denials = [] if unread else [rule for rule in policy.rules if rule.level == "deny" and not rule.claim]
-    return [*readable_rules(policy.text), *_limits(policy.text), *denials]
+    return [*readable_rules(policy.text), *_restrictions(policy.text), *denials]
 
 
 def has_capital_levels(policy: Policy) -> bool:
@@ -95,23 +96,23 @@ def has_capital_levels(policy: Policy) -> bool:
 
 
 @lru_cache(256)
-def _limits(text: str) -> list[Rule]:
-    """The rules by which levels with capital letters restrict, and which Consul does not have."""
+def _restrictions(text: str) -> list[Rule]:
+    """The extra rules that make levels with capital letters restrict. Consul does not have them."""
     rules = readable_rules(text)
     if rules is NOTHING:
         return []
     levels = levels_in(parse_document(text)[0])
     found = [Rule(kind, "", False, level.lower(), WEAK) for kind, level in levels.items() if level not in LEVELS]
-    for rule, behind in zip_longest(rules, rules[1:]):
+    for rule, next_rule in zip_longest(rules, rules[1:]):
         if rule.claim == WEAK and rule.level == "deny":
             found.append(replace(rule, claim=""))
-            if behind is not None and behind.claim == FOLLOWS:
-                found.append(replace(behind, claim=""))
+            if next_rule is not None and next_rule.claim == FOLLOWS:
+                found.append(replace(next_rule, claim=""))
     return found
 
 
 def why_unreadable(policy: Policy) -> str:
-    """What to tell of a stored policy that cannot be read; empty if it can."""
+    """The warning for a stored policy that cannot be parsed; empty if it can."""
     if policy.rules != NOTHING:
         return ""
     try:
@@ -122,13 +123,13 @@ def why_unreadable(policy: Policy) -> str:
 
 
 def _has_capitals(text: str) -> bool:
-    """Whether a level, or a kind without names, may be written with capital letters."""
+    """Whether a level, or a resource without names, may be written with capital letters."""
     return (text != text.lower() or "\\" in text) and _CAPITALS.search(text) is not None
 
 
 @lru_cache(256)
 def readable_rules(text: str) -> list[Rule]:
-    """``NOTHING`` for a text that cannot be read. Nobody may change the result."""
+    """Returns ``DENY_ALL_RULES`` if the text cannot be parsed. The result is cached: do not modify it."""
     try:
         return parse_rules(text)
     except RulesError:
@@ -142,7 +143,7 @@ def policy_from_msgpack(value: Any) -> Policy:
 
 
 def parse_document(text: str) -> tuple[Document, str]:
-    """Also tells what is wrong in JSON behind which Consul reads no further; empty: nothing. Raises RulesError."""
+    """Also returns the JSON syntax error at which Consul stops reading; empty if there is none. Raises RulesError."""
     try:
         return parse_hcl(text), ""
     except ConfigError as error:
@@ -164,13 +165,13 @@ def rules_in(document: Document) -> list[Rule]:
 
 
 def levels_in(document: Document) -> dict[str, Any]:
-    """The levels of kinds without names, as written. The last one counts; an empty one is as if it were not there."""
+    """The levels of resources without names, as written. The last one wins; an empty one is ignored."""
     levels = {word.lower(): value for word, value in document.items() if word.lower() in UNNAMED}
     return {resource: value for resource, value in levels.items() if value not in ("", None)}
 
 
 def blocks_in(document: Document) -> Iterator[Block]:
-    """The rules of kinds with names. Raises RulesError."""
+    """The rules of resources with names. Raises RulesError."""
     for word, value in document.items():
         resource = word.lower()
         if resource.removesuffix("_prefix") not in NAMED:
@@ -206,7 +207,7 @@ def _rule(kind: str, name: str, prefix: bool, given: Any, level: str) -> Rule:
 
 
 def _level(resource: str, value: object, levels: tuple[str, ...], shown: object) -> str:
-    """The level in small letters."""
+    """Validates a level and returns it in lower case."""
     level = value.lower() if isinstance(value, str) else ""
     if level not in levels:
         raise RulesError(f"Invalid {resource} policy: {json.encode(shown).decode()}")

@@ -1,4 +1,4 @@
-"""Which names DNS can say. Everybody may use others, but nobody finds them over DNS."""
+"""Checks whether a name is a valid DNS label. Other names are allowed, but cannot be discovered over DNS."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _has_invalid = re.compile(r"[^A-Za-z0-9-]").search
 
 
 def undiscoverable(what: str, name: str) -> str:
-    """A warning, as Consul has it; empty for a name that DNS can say. ``what``: the name's kind."""
+    """Consul's warning for the name; empty for a valid label. ``what``: the kind of name."""
     if _has_invalid(name):
         why = "invalid characters. Valid characters include all alpha-numerics and dashes."
     elif not 0 < len(name) <= LABEL_BYTES_MAX:

@@ -1,4 +1,4 @@
-"""Go-style durations: ``1m30s`` and nanoseconds, both ways. HTTP reference, "Durations"."""
+"""Converts between Go-style durations (``1m30s``) and nanoseconds. HTTP reference, "Durations"."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HOUR = 60 * MINUTE
 
 
 def parse_duration(text: str) -> int:
-    """Nanoseconds. Raises DecodeError with the text that Go would give."""
+    """Returns nanoseconds. Raises DecodeError with Go's message."""
     try:
         return go_numbers.parse_duration(text)
     except ValueError as error:

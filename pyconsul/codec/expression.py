@@ -49,7 +49,7 @@ class Match(NamedTuple):
 
 
 class Group(NamedTuple):
-    """Several expressions of which all must be true, or one."""
+    """A conjunction (``all``) or a disjunction."""
 
     all: bool
     parts: tuple[Expression, ...]
@@ -63,12 +63,12 @@ Expression = Union[Match, Group, Not]  # noqa: UP007
 
 
 def parse(text: str) -> Expression:
-    """Raises DecodeError, which tells the position."""
+    """Raises DecodeError, with the position."""
     if len(text) > EXPRESSION_MAX:
         raise OverBudgetError(f"the expression has {len(text)} characters, at most {EXPRESSION_MAX} are allowed")
     parser = _Parser(text)
     parser.skip_space()
-    found = parser.either(0)
+    found = parser.disjunction(0)
     parser.skip_space()
     if parser.at < len(text):
         raise parser.error("no match found, expected: and, or, or the end")
@@ -76,7 +76,7 @@ def parse(text: str) -> Expression:
 
 
 class _Parser:
-    """``at``: the position of what is read next."""
+    """A recursive-descent parser. ``at``: the current position."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -98,13 +98,13 @@ class _Parser:
             self.at = found.end()
         return found
 
-    def either(self, depth: int) -> Expression:
-        parts = [self._both(depth)]
+    def disjunction(self, depth: int) -> Expression:
+        parts = [self._conjunction(depth)]
         while self._take(_or):
-            parts.append(self._both(depth))
+            parts.append(self._conjunction(depth))
         return parts[0] if len(parts) == 1 else Group(False, tuple(parts))
 
-    def _both(self, depth: int) -> Expression:
+    def _conjunction(self, depth: int) -> Expression:
         parts = [self._negated(depth)]
         while self._take(_and):
             parts.append(self._negated(depth))
@@ -122,7 +122,7 @@ class _Parser:
             raise OverBudgetError(f"more than {DEPTH_MAX} parentheses inside of each other")
         self.at += 1
         self.skip_space()
-        found = self.either(depth + 1)
+        found = self.disjunction(depth + 1)
         self.skip_space()
         if not self._text.startswith(")", self.at):
             raise self.error("Unmatched parentheses", "grouping")
@@ -213,7 +213,7 @@ class _Parser:
 
 
 def _unescaped(found: re.Match[bytes]) -> bytes:
-    """The bytes that an escape of Go stands for. Raises ValueError if it is none."""
+    """The bytes that a Go escape sequence stands for. Raises ValueError if it is invalid."""
     byte, short, long, octal, letter = found.groups()
     if byte or octal:
         return bytes([int(byte, 16) if byte else int(octal, 8)])

@@ -1,4 +1,4 @@
-"""Makes functions of filter expressions. Loaded with the first filter (filters.py)."""
+"""Compiles filter expressions to predicates. Imported lazily, with the first filter (filters.py)."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError, OverBudgetError
 
 PROGRAMS_MAX = 10_000
-"""Instructions of all regular expressions in one filter."""
+"""The most instructions of all regular expressions in one filter."""
 SEARCH_MAX = 2_000_000
-"""Instructions of a regular expression times characters of the text: up to 16 ms."""
+"""The limit on a regular expression's instructions times the text's characters: up to 16 ms."""
 
 TEXT, NUMBER, FLAG = "string", "integer", "boolean"
 
@@ -36,10 +36,10 @@ class _Compiler:
             return self._in_object(expression, 0, self._fields)
         if isinstance(expression, Not):
             return _negated(self.test(expression.part))
-        return _several(tuple(self.test(part) for part in expression.parts), expression.all)
+        return _combined(tuple(self.test(part) for part in expression.parts), expression.all)
 
     def _in_object(self, match: Match, at: int, fields: tuple[Field, ...]) -> Test:
-        """The test of an object, whose field is the part ``at`` of the path."""
+        """The predicate for an object, selecting its field ``match.path[at]``."""
         for field in fields:
             if field.name == match.path[at]:
                 if _can_be_selected(field):
@@ -48,7 +48,7 @@ class _Compiler:
         raise _not_valid(match, at)
 
     def _in_value(self, match: Match, at: int, schema: Schema, inner: tuple[Field, ...]) -> Test:
-        """The test of a value, of which the path up to ``at`` was walked."""
+        """The predicate for a value that the first ``at`` parts of the path have selected."""
         if at == len(match.path):
             return self._comparison(match, schema)
         if schema["type"] == "array" and inner:
@@ -68,9 +68,9 @@ class _Compiler:
     def _positive(self, match: Match, schema: Schema) -> Test:
         kind, operator, value = schema["type"], match.operator, match.value
         if operator == EQUAL and kind in (TEXT, NUMBER, FLAG):
-            wanted = _converted(match, kind)
-            nothing = type(wanted)()
-            return lambda found: (found or nothing) == wanted
+            wanted = _coerced(match, kind)
+            zero = type(wanted)()
+            return lambda found: (found or zero) == wanted
         if operator == MATCHES and kind == TEXT:
             return _search(self._pattern(value))
         is_map = "additionalProperties" in schema
@@ -104,7 +104,7 @@ def _search(pattern: Pattern) -> Test:
 
 
 def _can_be_selected(field: Field) -> bool:
-    """Not indexes, what is not shown, or objects about whose fields nothing is known."""
+    """Excludes Raft indexes, fields that are not serialized, and objects without a schema."""
     schema = field.kind.schema
     known = schema.get("type") != "object" or field.kind.inner or "additionalProperties" in schema
     return bool(known and field.in_responses and not field.name.endswith("Index"))
@@ -114,8 +114,8 @@ def _not_valid(match: Match, at: int) -> DecodeError:
     return DecodeError(f"Selector {quote('.'.join(match.path[: at + 1]))} is not valid")
 
 
-def _converted(match: Match, kind: str) -> str | int | bool:
-    """The value in the type of the field. Raises DecodeError."""
+def _coerced(match: Match, kind: str) -> str | int | bool:
+    """Coerces the value to the field's type. Raises DecodeError."""
     try:
         if kind == NUMBER:
             return parse_int_literal(match.value, signed=True)
@@ -152,7 +152,7 @@ def _negated(test: Test) -> Test:
     return lambda record: not test(record)
 
 
-def _several(parts: tuple[Test, ...], all_of_them: bool) -> Test:
+def _combined(parts: tuple[Test, ...], all_of_them: bool) -> Test:
     def test(record: Any) -> bool:
         for part in parts:
             if part(record) is not all_of_them:

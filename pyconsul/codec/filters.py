@@ -1,6 +1,6 @@
 """Filter expressions for records. HTTP reference, "Filters".
 
-What can be selected, and with which operators, follows from the table of the record's fields.
+The selectors and their operators are derived from the record's field table.
 """
 
 from __future__ import annotations
@@ -13,19 +13,19 @@ from pyconsul.codec.fields import Field
 
 Test = Callable[[Any], bool]
 
-KEPT_MAX = 32
+CACHED_MAX = 32
 
 
 class Filters:
-    """The filters of one kind of record. ``compile`` keeps the last ones."""
+    """The filters of one kind of record. ``compile`` has an LRU cache."""
 
     def __init__(self, fields: Iterable[Field]) -> None:
         self._fields = tuple(fields)
-        self._kept = lru_cache(KEPT_MAX)(self._compiled)
+        self._cached = lru_cache(CACHED_MAX)(self._compiled)
 
     def compile(self, text: str) -> Test:
-        """The function that tells whether a record fits. Raises DecodeError."""
-        return self._kept(text)
+        """Returns the expression's predicate. Raises DecodeError."""
+        return self._cached(text)
 
     def _compiled(self, text: str) -> Test:
         from pyconsul.codec.filter_tests import compiled

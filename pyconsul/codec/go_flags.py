@@ -1,10 +1,10 @@
-"""Command-line flags by the rules of Go's ``flag`` package, from declarations that help texts are made of too.
+"""Parses command-line flags as Go's ``flag`` package does. Help texts are generated from the same declarations.
 
-``-name``, ``--name``, ``-name=value`` and ``-name value`` are equal; a truth value takes its value only after ``=``;
-parsing ends at the first word without a dash, at a lone ``-`` (an argument) and after ``--``. A repeated flag: the last
-value counts, lists and maps collect. Error texts are Go's, as scripts see them.
+``-name``, ``--name``, ``-name=value`` and ``-name value`` are equivalent; a boolean takes its value only after ``=``;
+parsing ends at the first word without a dash, at a lone ``-`` (an argument) and after ``--``. For a repeated flag the
+last value wins; lists and maps accumulate. Error messages are Go's, because scripts see them.
 
-Cheap to import on purpose (no ``re``, ``typing``, ``dataclasses``): every command starts through here.
+Cheap to import on purpose (no ``re``, ``typing``, ``dataclasses``): every command imports it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PAIRS = "map"
 
 
 class FlagError(ConfigError):
-    """A flag is unknown, lacks its value or has a wrong one. The text is the first line that Go prints."""
+    """A flag is unknown, lacks its value or has an invalid one. The message is the first line that Go prints."""
 
 
 class HelpRequested(FlagError):
@@ -47,9 +47,9 @@ class HelpRequested(FlagError):
 class Flag:
     """The declaration of one flag.
 
-    ``default``: None for ``optional`` flags, which tell "not given" from any value and whose errors are those of Go's
-    converters rather than ``parse error``. ``separator``: between key and value of a PAIRS flag.
-    ``into``: the flag (of the same type) whose value this one sets, so that two names share one value or list.
+    ``default``: None for ``optional`` flags, which distinguish "not given" from any value, and whose errors are those
+    of Go's ``strconv`` rather than ``parse error``. ``separator``: between key and value of a PAIRS flag. ``into``:
+    makes this flag an alias of another of the same type, so that both share one value or list.
     """
 
     __slots__ = ("default", "help", "into", "name", "optional", "separator", "type", "value_name")
@@ -101,9 +101,9 @@ _ZERO: dict[str, FlagValue] = {STRING: "", BOOL: False, INT: 0, UINT: 0, DURATIO
 
 
 class ParsedFlags:
-    """What a command line says: values by flag name (defaults filled in), which were given, and the arguments.
+    """A parsed command line: values by flag name (defaults filled in), which flags were given, and the arguments.
 
-    ``names``: the flags as they were written; ``given`` has those ``into`` which their values went.
+    ``names``: the flags as they were written; ``given``: the same with aliases resolved.
     """
 
     __slots__ = ("args", "given", "names", "values")

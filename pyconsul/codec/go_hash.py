@@ -1,7 +1,7 @@
-"""The numbers by which Consul tells whether a structure has changed: FNV-1 over its parts, as the Go library
-``hashstructure`` combines them. Order counts in lists, and neither in maps nor among the fields of a structure.
+"""The content hash that Consul uses to detect changes: FNV-1, combined as the Go library ``hashstructure`` does.
 
-A structure is described by functions that hash its parts; what is not there counts as zero or empty.
+Order matters in lists, but not in maps or among the fields of a struct. A struct is described by one hasher per field;
+a missing value hashes as the zero value.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def fnv(data: bytes) -> int:
     return found
 
 
-def _both(first: int, second: int) -> int:
+def _combine(first: int, second: int) -> int:
     return fnv(struct.pack("<QQ", first, second))
 
 
@@ -40,7 +40,7 @@ def flag(value: bool | None) -> int:
 
 
 def anything(value: Any) -> int:
-    """What Go's decoder makes of JSON: all numbers have a point."""
+    """Hashes a JSON value as Go decodes it into ``interface{}``: all numbers are floats."""
     if isinstance(value, dict):
         return map_of(anything)(value)
     if isinstance(value, list):
@@ -56,7 +56,7 @@ def list_of(item: Hasher) -> Hasher:
     def hashed(value: list[Any] | None) -> int:
         found = 0
         for each in value or ():
-            found = _both(found, item(each))
+            found = _combine(found, item(each))
         return found
 
     return hashed
@@ -66,7 +66,7 @@ def map_of(item: Hasher) -> Hasher:
     def hashed(value: dict[str, Any] | None) -> int:
         found = 0
         for name, each in (value or {}).items():
-            found ^= _both(text(name), item(each))
+            found ^= _combine(text(name), item(each))
         return found
 
     return hashed
@@ -79,12 +79,12 @@ def structure(type_name: str, **fields: Hasher) -> Hasher:
     def hashed(value: dict[str, Any] | None) -> int:
         found, given = beginning, value or {}
         for name, item in fields.items():
-            found ^= _both(names[name], item(given.get(name)))
+            found ^= _combine(names[name], item(given.get(name)))
         return found
 
     return hashed
 
 
 def pointer(target: Hasher) -> Hasher:
-    """Hashes a pointer to something that may be missing."""
+    """Hashes a pointer, which may be nil."""
     return lambda value: integer(0) if value is None else target(value)

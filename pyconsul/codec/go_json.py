@@ -28,25 +28,25 @@ _hex_digits = re.compile(r"[0-9a-fA-F]{0,4}")
 
 
 def explain(error: JSONDecodeError) -> str:
-    """The mistake that made ``json`` raise the error; END when the text is cut off."""
-    return _mistake(error)[0]
+    """Go's message for the error that ``json`` raised; END if the text is truncated."""
+    return _locate_error(error)[0]
 
 
 def explain_with_place(error: JSONDecodeError) -> str:
-    """The same for people: a second line names the place in their text."""
-    return pointed(*_mistake(error), error.doc)
+    """The same, with the line and column on a second line."""
+    return pointed(*_locate_error(error), error.doc)
 
 
-def pointed(mistake: str, at: int, text: str) -> str:
-    """A mistake, and on a second line its place and remedy: the first one is the whole of Go's message."""
+def pointed(message: str, at: int, text: str) -> str:
+    """Adds the position and a hint on a second line, so that the first line is exactly Go's message."""
     line, column = place(text, at).split(":")
-    remedy = _remedy(mistake, text, at)
-    return f"{mistake}\n\tat line {line}, column {column}{remedy and f': {remedy}'}"
+    hint = _hint(message, text, at)
+    return f"{message}\n\tat line {line}, column {column}{hint and f': {hint}'}"
 
 
-def _remedy(mistake: str, text: str, at: int) -> str:
+def _hint(message: str, text: str, at: int) -> str:
     char = text[at : at + 1]
-    if mistake.endswith(("key:value pair", "array element")) and char in ('"', "{", "["):
+    if message.endswith(("key:value pair", "array element")) and char in ('"', "{", "["):
         return "a comma is missing before it"
     if char in ("}", "]") and text[:at].rstrip().endswith(","):
         return "take away the comma before it"
@@ -59,25 +59,25 @@ def _remedy(mistake: str, text: str, at: int) -> str:
     return describe(char) if char and char not in "\n\t" and not " " <= char <= "~" else ""
 
 
-def _mistake(error: JSONDecodeError) -> tuple[str, int]:
-    """Its description and position."""
+def _locate_error(error: JSONDecodeError) -> tuple[str, int]:
+    """Go's message and the offset."""
     text, at, what = error.doc, error.pos, error.msg
     if what.startswith("Unterminated string"):
         return END, len(text)
     if what.startswith("Invalid control character"):
-        return _wrong(text, at, "in string literal")
+        return _error_at(text, at, "in string literal")
     if what.startswith("Invalid \\escape"):
-        return _wrong(text, at + 1, "in string escape code")
+        return _error_at(text, at + 1, "in string escape code")
     if what.startswith("Invalid \\uXXXX"):
         begin = text.index("u", at - 1) + 1
-        return _wrong(text, after(_hex_digits, text, begin), "in \\u hexadecimal character escape")
+        return _error_at(text, after(_hex_digits, text, begin), "in \\u hexadecimal character escape")
     if what.startswith("Illegal trailing comma"):  # Python 3.13 points at the comma
         at = after(_blanks, text, at + 1)
         what = "Expecting property name" if what.endswith("object") else "Expecting value"
     if what.startswith("Expecting property name"):
-        return _wrong(text, at, "looking for beginning of object key string")
+        return _error_at(text, at, "looking for beginning of object key string")
     if what.startswith("Expecting ':'"):
-        return _wrong(text, at, "after object key")
+        return _error_at(text, at, "after object key")
     if what.startswith(("Expecting value", "Unexpected UTF-8 BOM")):
         return _no_value(text, at)
     return _after_value(text, at, "after top-level value" if what.startswith("Extra data") else "")
@@ -86,24 +86,24 @@ def _mistake(error: JSONDecodeError) -> tuple[str, int]:
 def _no_value(text: str, at: int) -> tuple[str, int]:
     begin = text[at : at + 1]
     if begin == "-":
-        return _wrong(text, at + 1, "in numeric literal")
+        return _error_at(text, at + 1, "in numeric literal")
     word = _WORDS.get(begin, "")
     for letter in word:
         if text[at : at + 1] != letter:
-            return _wrong(text, at, f"in literal {word} (expecting '{letter}')")
+            return _error_at(text, at, f"in literal {word} (expecting '{letter}')")
         at += 1
-    return _wrong(text, at, "looking for beginning of value")
+    return _error_at(text, at, "looking for beginning of value")
 
 
 def _after_value(text: str, at: int, where: str) -> tuple[str, int]:
-    """Python takes a number as far as it is one, Go wants to see its end."""
+    """Python stops at the longest valid number; Go reports the invalid character within it."""
     number = _number_before(text, at)
     if number is not None and text[at : at + 1] == "." and not (number[1] or number[2]):
-        return _wrong(text, at + 1, "after decimal point in numeric literal")
+        return _error_at(text, at + 1, "after decimal point in numeric literal")
     if number is not None and text[at : at + 1] in ("e", "E") and not number[2]:
         at += 2 if text[at + 1 : at + 2] in ("+", "-") else 1
-        return _wrong(text, at, "in exponent of numeric literal")
-    return _wrong(text, at, where or f"after {_innermost(text, at)}")
+        return _error_at(text, at, "in exponent of numeric literal")
+    return _error_at(text, at, where or f"after {_innermost(text, at)}")
 
 
 def _number_before(text: str, at: int) -> re.Match[str] | None:
@@ -114,7 +114,7 @@ def _number_before(text: str, at: int) -> re.Match[str] | None:
 
 
 def _innermost(text: str, at: int) -> str:
-    """What a comma could have followed: the item of the innermost object or list that is open."""
+    """Go's term for an item of the innermost open object or array."""
     opened: list[str] = []
     for found in _bracket.finditer(text, 0, at):
         if found[1]:
@@ -125,19 +125,19 @@ def _innermost(text: str, at: int) -> str:
 
 
 def after(pattern: re.Pattern[str], text: str, at: int) -> int:
-    """Where a match ends that may be empty."""
+    """The end of the pattern's match at ``at``; ``at`` if there is none."""
     found = pattern.match(text, at)
     return at if found is None else found.end()
 
 
-def _wrong(text: str, at: int, where: str) -> tuple[str, int]:
+def _error_at(text: str, at: int, where: str) -> tuple[str, int]:
     if at >= len(text):
         return END, len(text)
     return unexpected(text[at], where), at
 
 
 def unexpected(char: str, where: str) -> str:
-    """What Go says of a character that must not stand there."""
+    """Go's message for an unexpected character."""
     # Go looks at bytes and shows the first one of a character.
     letter = chr(char.encode("utf-8", "surrogateescape")[0])
     shown = {"'": "\\'", '"': '"'}.get(letter) or quote(letter)[1:-1]
@@ -145,22 +145,22 @@ def unexpected(char: str, where: str) -> str:
 
 
 def constant_with_place(name: str, text: str) -> str:
-    """The same, and where the first one stands."""
+    """The message of ``constant``, with the position of the first occurrence."""
     at = next(found.start(1) for found in _constant.finditer(text) if found[1] == name)
     return pointed(constant(name), at, text)
 
 
 def constant(name: str) -> str:
-    """The mistake in ``NaN``, ``Infinity`` and ``-Infinity``, which Python takes for numbers."""
+    """Go's message for ``NaN``, ``Infinity`` and ``-Infinity``, which Python accepts as numbers."""
     return f"invalid character '{name.lstrip('-')[0]}' " + (
         "in numeric literal" if name.startswith("-") else "looking for beginning of value"
     )
 
 
 def without_strings(text: str, strings_max: int = -1) -> str:
-    """What is left: brackets, commas, colons, numbers and words. Linear, and a few passes, whatever the text.
+    """Strips all strings, leaving brackets, commas, colons, numbers and literals. Linear for any text.
 
-    ``strings_max``: what follows so many strings is left as it is.
+    ``strings_max``: the text after this many strings is left as it is.
     """
     return "".join(text.replace(r"\\", "").replace(r"\"", "").split('"', 2 * strings_max)[::2])
 

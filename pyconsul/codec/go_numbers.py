@@ -1,8 +1,7 @@
-"""Go's texts for numbers, truth values and durations, with Go's words for what is wrong.
+"""Parses numbers, booleans and durations as Go does, with Go's error messages.
 
-Clients and scripts see these words (``strconv.Atoi: parsing "two": invalid syntax``), so they are kept to the letter.
-Every function raises ValueError; its text is what Go's converter says. Imports next to nothing: every command starts
-here.
+Clients and scripts see these messages (``strconv.Atoi: parsing "two": invalid syntax``), so they match exactly. Every
+function raises ValueError. Imports next to nothing, because every command imports it.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from pyconsul.codec.quote import quote
 INT64_MAX = (1 << 63) - 1
 UINT64_MAX = (1 << 64) - 1
 WHOLE_MAX = 2**53
-"""All whole numbers up to here are exact as floats."""
+"""All integers up to this one are exact as floats."""
 
 TRUE_WORDS = frozenset(("1", "t", "T", "TRUE", "true", "True"))
 FALSE_WORDS = frozenset(("0", "f", "F", "FALSE", "false", "False"))
@@ -33,7 +32,7 @@ UNITS_NS = {
 
 
 class RangeError(ValueError):
-    """The text is a number, but one that does not fit."""
+    """The text is a number, but out of range."""
 
 
 def parse_bool(text: str) -> bool:
@@ -133,7 +132,7 @@ def _invalid(text: str) -> str:
 
 
 def _quote_time(text: str) -> str:
-    """The quotes of Go's time package: what is not plain ASCII is written as ``\\x`` and its UTF-8 bytes."""
+    """Quotes as Go's time package does: anything but printable ASCII is written as ``\\x`` and its UTF-8 bytes."""
     parts = []
     for letter in text:
         if letter in '"\\':

@@ -1,4 +1,4 @@
-"""A parser for HCL 1: configuration files and access rules.
+"""A parser for HCL 1: configuration files and ACL rules.
 
 Consul's files use version 1, not 2: objects may have several items on one line without commas (``{ type = "key" key =
 "a" }``), ``=`` before a block is optional, and strings are not templates. Error messages are Consul's: ``At 2:1:
@@ -24,13 +24,13 @@ from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import ConfigError
 
 DEPTH_MAX = 100
-"""Objects and lists inside one another; configuration needs six."""
+"""The deepest nesting of objects and lists; configuration needs six."""
 
 _PUNCTUATION = {"{": "LBRACE", "}": "RBRACE", "[": "LBRACK", "]": "RBRACK", ",": "COMMA", "=": "ASSIGN"}
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"'}
 _HEX_ESCAPES = {"x": 2, "u": 4, "U": 8}
 _IN_QUOTES = "\n\ttexts stand in double quotes"
-_REMEDIES = {"'": _IN_QUOTES, ":": "\n\twrite '=' between a key and its value"}
+_HINTS = {"'": _IN_QUOTES, ":": "\n\twrite '=' between a key and its value"}
 _VALUES = frozenset(("NUMBER", "FLOAT", "BOOL", "STRING", "HEREDOC"))
 
 
@@ -49,8 +49,8 @@ class _Token(msgspec.Struct, frozen=True):
 def parse_hcl(text: str, *, drops: bool = False) -> dict[str, object]:
     """Parses HCL, or JSON if the text starts with ``{``. Raises ConfigError with the parser's message.
 
-    ``drops`` is for texts that Consul has accepted and somebody relies on: in JSON, what stands behind a missing comma
-    is dropped then, as it was there (``hcl_json``).
+    ``drops`` is for texts that Consul has already accepted: in JSON, whatever follows a missing comma is silently
+    dropped, as in Consul (``hcl_json``).
     """
     text = text.removeprefix(MARK).replace("\r\n", "\n")
     if text.lstrip()[:1] == "{":
@@ -59,10 +59,10 @@ def parse_hcl(text: str, *, drops: bool = False) -> dict[str, object]:
 
 
 def mend_comments(text: str) -> str:
-    """For ``text_of``: a comment may be in any encoding. What is no UTF-8 in it becomes U+FFFD."""
+    """For ``decode_text``: replaces invalid UTF-8 in comments with U+FFFD, so that they may be in any encoding."""
     parts: list[str] = []
     done = 0
-    with suppress(ConfigError):  # the rest stays as it is, for the reader or the parser to refuse
+    with suppress(ConfigError):  # the rest stays as it is, for the decoder or the parser to reject
         for begin, end in _Scanner(text).gaps():
             parts += text[done:begin], valid_text(text[begin:end])
             done = end
@@ -117,7 +117,7 @@ class _Scanner:
         if char in "-0123456789" or (char == "." and text[start + 1 : start + 2].isdecimal()):
             return self._number(line, column)
         named = "" if " " < char <= "~" else f" {describe(char)}"
-        return _fail(line, column, f"illegal char{named}{_REMEDIES.get(char, '')}")
+        return _fail(line, column, f"illegal char{named}{_HINTS.get(char, '')}")
 
     def _newline(self, at: int) -> None:
         self._line += 1
@@ -304,9 +304,9 @@ class _Parser:
                 _fail(token.line, token.column, "no object keys found!")
             elif not keys:
                 others = "" if token.kind == "LBRACE" else " | ASSIGN | LBRACE"
-                is_json = token.kind == "LBRACE" and not self._depth  # behind a comment
-                remedy = "\n\tJSON has no comments: the text must begin with '{'" if is_json else ""
-                _fail(token.line, token.column, f"expected: IDENT | STRING{others} got: {token.kind}{remedy}")
+                is_json = token.kind == "LBRACE" and not self._depth  # JSON after a comment
+                hint = "\n\tJSON has no comments: the text must begin with '{'" if is_json else ""
+                _fail(token.line, token.column, f"expected: IDENT | STRING{others} got: {token.kind}{hint}")
             elif token.kind == "ASSIGN":
                 if len(keys) > 1:
                     _fail(token.line, token.column, "nested object expected: LBRACE got: ASSIGN")
@@ -328,9 +328,9 @@ class _Parser:
         if token.kind == "EOF":
             raise ConfigError("EOF token found")
         if token.kind not in ("LBRACE", "LBRACK"):
-            remedy = _IN_QUOTES if token.kind == "IDENT" else ""
+            hint = _IN_QUOTES if token.kind == "IDENT" else ""
             text = HIDDEN if token.kind == "IDENT" and self._is_secret() else token.text
-            _fail(token.line, token.column, f"Unknown token: {token.position} {token.kind} {text}{remedy}")
+            _fail(token.line, token.column, f"Unknown token: {token.position} {token.kind} {text}{hint}")
         self._depth += 1
         if self._depth > DEPTH_MAX:
             _fail(token.line, token.column, f"more than {DEPTH_MAX} objects and lists inside one another")
@@ -349,7 +349,7 @@ class _Parser:
         """Parses values until the closing bracket, which stays current."""
         values: list[object] = []
         while self._token.kind != "RBRACK":
-            if self._token.kind == "COMMA":  # one too many
+            if self._token.kind == "COMMA":  # a stray comma
                 self._advance()
                 continue
             values.append(self._value(in_list=True))

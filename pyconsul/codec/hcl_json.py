@@ -1,10 +1,10 @@
-"""A parser for JSON where HCL may stand, too. Like Consul's it takes more than JSON allows, and gives what HCL gives.
+"""The JSON syntax of HCL 1. Like Consul's parser it is more lenient than JSON, and returns the same types as HCL.
 
 Lists and objects may end with a comma, lists need none, strings may hold tabs and HCL's escapes (``"\\x41"``), and
-numbers may begin or end with their point.
+numbers may begin or end with their decimal point.
 
-Consul's parser also ends an object where a comma is missing or the text ends, and drops the rest without a word. That
-is an error here, unless the caller wants to know what Consul has made of such a text.
+Consul's parser also ends an object at a missing comma or at the end of the text, and silently drops the rest. That is
+an error here, unless the caller passes ``drops`` to get Consul's result.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _surrogates = re.compile("[\ud800-\udfff]")
 _ESCAPED = dict(zip('abfnrtv"/\\', '\a\b\f\n\r\t\v"/\\', strict=True))
 _WORDS = {"true": True, "false": False, "null": None}
 _STRING, _OTHER, _END = '"', "0", ""
-"""Kinds of tokens, beside those that are one character. ``_OTHER``: numbers and words."""
+"""Token kinds, besides punctuation. ``_OTHER``: numbers, booleans and null."""
 
 _KEY = "looking for beginning of object key string"
 _COLON = "after object key"
@@ -38,7 +38,7 @@ _PAIR = "after object key:value pair"
 
 
 def parse_hcl_json(text: str, *, drops: bool = False) -> dict[str, object]:
-    """Parses an object. Raises ConfigError with the place of the mistake. ``drops``: what Consul drops is dropped."""
+    """Parses an object. Raises ConfigError with the position. ``drops``: silently drop what Consul drops."""
     parser = _Parser(text, drops)
     if parser.next(_VALUE) != "{":
         parser.fail(_VALUE)
@@ -49,29 +49,29 @@ def parse_hcl_json(text: str, *, drops: bool = False) -> dict[str, object]:
 
 
 class _Closed(Exception):
-    """A brace in a wrong place: Consul drops the item around it and takes it for the end of the object."""
+    """A misplaced closing brace: Consul drops the current item and ends the object."""
 
 
 class _Parser:
     def __init__(self, text: str, drops: bool) -> None:
         self._text = text
         self._drops = drops
-        self._begin = 0  # of the token
-        self._at = 0  # behind it
+        self._begin = 0  # start of the current token
+        self._at = 0  # end of the current token
         self._value: Any = None
         self._depth = 0
 
     def fail(self, where: str, at: int = -1) -> NoReturn:
-        """Raises ConfigError for a character, or the token."""
+        """Raises ConfigError for the character at ``at``, by default the start of the current token."""
         at = self._begin if at < 0 else at
         char = self._text[at : at + 1]
         if self._drops and char == "}" and at == self._begin:
             raise _Closed
-        mistake = go_json.unexpected(char, where) if char else go_json.END
-        raise ConfigError(go_json.pointed(mistake, at, self._text))
+        message = go_json.unexpected(char, where) if char else go_json.END
+        raise ConfigError(go_json.pointed(message, at, self._text))
 
     def next(self, where: str) -> str:
-        """The kind of the next token. ``where`` it stands, if it is none."""
+        """Scans the next token and returns its kind. ``where``: the context for the error message."""
         text = self._text
         self._begin = begin = go_json.after(_blanks, text, self._at)
         char = text[begin : begin + 1]
@@ -113,7 +113,7 @@ class _Parser:
             self._value = self._value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
     def items(self) -> dict[str, object]:
-        """What stands in an object, whose brace was read."""
+        """Parses the items of an object, after its opening brace."""
         items: dict[str, object] = {}
         with suppress(_Closed):
             self._fill(items)

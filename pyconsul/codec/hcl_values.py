@@ -1,4 +1,4 @@
-"""What HCL is read into, where a JSON value does not tell enough."""
+"""The types of parsed HCL that plain JSON values cannot express."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ class Blocks(list[dict[str, object]]):
 
 
 class Repeated(list[object]):
-    """The values of a name that stands several times in a JSON object."""
+    """The values of a duplicate key in a JSON object."""
 
 
 def put_item(items: dict[str, object], name: str, value: object) -> None:
-    """Lists and objects that are given several times for one name are added up; of other values the last counts."""
+    """Adds an item. Lists and blocks of a duplicate key are concatenated; of other values the last wins."""
     earlier = items.get(name)
     if isinstance(value, list) and isinstance(earlier, list):
         earlier.extend(value)
@@ -21,7 +21,7 @@ def put_item(items: dict[str, object], name: str, value: object) -> None:
 
 
 def opened(value: object) -> object:
-    """Some JSON is made of HCL by a program: all of its objects are lists of one. Here they are objects again."""
+    """Unwraps the one-element lists that HCL-to-JSON converters put around every object."""
     if isinstance(value, list) and len(value) == 1 and isinstance(value[0], dict):
         return {name: opened(item) for name, item in value[0].items()}
     return value

@@ -1,4 +1,4 @@
-"""Texts with ``${…}``, as templates of prepared queries have them. HTTP reference, "Templates"."""
+"""Interpolates ``${…}`` in prepared query templates. HTTP reference, "Templates"."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ _match = re.compile(r"match\(\s*([0-9]{1,9})\s*\)").fullmatch
 
 
 def interpolate(text: str, variables: Mapping[str, str], groups: Sequence[str], where: str) -> str:
-    """Puts values in place of ``${name}`` and ``${match(1)}``. ``$${`` stands for ``${``.
+    """Substitutes ``${name}`` and ``${match(1)}``. ``$${`` is an escaped ``${``.
 
-    Raises DecodeError, which names ``where`` the text stands.
+    Raises DecodeError. ``where``: the field's name, for the message.
     """
 
     def value(found: re.Match[str]) -> str:

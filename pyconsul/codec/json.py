@@ -1,8 +1,8 @@
-"""JSON as Consul writes and reads it.
+"""JSON as Consul encodes and decodes it.
 
-Written: compact UTF-8 in which ``<``, ``>``, ``&``, U+2028 and U+2029 are escaped, so that a browser never takes an
-answer for markup, or indented by four spaces with a final line feed. Read: the first value of a body counts, what
-follows is ignored, field names match in any case, and bytes that are not UTF-8 count as U+FFFD.
+Encoding: compact UTF-8 in which ``<``, ``>``, ``&``, U+2028 and U+2029 are escaped, so that a browser never takes a
+response for markup; or indented by four spaces with a final line feed. Decoding: only the first value of a body is
+read, field names are case-insensitive, and invalid UTF-8 becomes U+FFFD.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from pyconsul.codec.utf8 import to_text, valid_text
 from pyconsul.errors import DecodeError
 
 VALUES_MAX = 20_000
-"""A body with more of them is refused: as objects they take a hundred times its bytes, and as long to make."""
+"""A body with more values is rejected: as Python objects they cost a hundred times its size, in memory and time."""
 STRINGS_MAX = 2 * VALUES_MAX + 2
-"""So many names and strings belong to more values than that."""
+"""A body with this many keys and strings has more than ``VALUES_MAX`` values."""
 
 LESS, GREATER, AMPERSAND = b"<>&"
-"""Numbers are found in bytes ten times as fast as bytes are (codec/percent.py)."""
+"""Searching bytes for an int is ten times as fast as searching for bytes (codec/percent.py)."""
 
 _MARKUP = (
     (b"<", b"\\u003c"),
@@ -38,7 +38,7 @@ _encode = msgspec.json.Encoder().encode
 
 
 def encode(value: object) -> bytes:
-    """Compact JSON of dicts, lists, texts, numbers, None; fields in the order of the dict."""
+    """Compact JSON of dicts, lists, strings, numbers and None; fields in the order of the dict."""
     data = _encode(value)
     if LESS in data or GREATER in data or AMPERSAND in data or 0xE2 in data:
         for letter, escaped in _MARKUP:
@@ -52,20 +52,20 @@ def pretty(data: bytes) -> bytes:
 
 
 def encode_keys(names: Iterable[bytes]) -> bytes:
-    """A list of names of keys."""
+    """Encodes a list of KV key names."""
     return encode(list(map(to_text, names)))
 
 
-class _Refused(ValueError):
-    """A number that JSON does not have."""
+class _InvalidNumber(ValueError):
+    """A number that JSON does not allow."""
 
 
 def _no_constant(name: str) -> Any:
-    raise _Refused(go_json.constant(name))
+    raise _InvalidNumber(go_json.constant(name))
 
 
-def _last_counts(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """The last of equal names counts and stands last, so that it also counts among names in other cases."""
+def _last_wins(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Of duplicate keys the last wins. It moves to the end, so that it also wins over keys in another case."""
     found: dict[str, Any] = {}
     for name, value in pairs:
         found.pop(name, None)
@@ -76,41 +76,41 @@ def _last_counts(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 def _finite(text: str) -> float:
     value = float(text)
     if value in (float("inf"), float("-inf")):
-        raise _Refused(f"the number {text[:40]} is out of range")
+        raise _InvalidNumber(f"the number {text[:40]} is out of range")
     return value
 
 
-def _whole(text: str) -> float:
-    """What is too large for 64 bits, and so for what is stored, is a float, as in Go."""
+def _parse_int(text: str) -> float:
+    """An integer beyond 64 bits, which could not be stored, becomes a float, as in Go."""
     value = int(text)
     return value if -(2**63) <= value <= UINT64_MAX else _finite(text)
 
 
 _decoder = _json.JSONDecoder(
-    object_pairs_hook=_last_counts, parse_constant=_no_constant, parse_float=_finite, parse_int=_whole
+    object_pairs_hook=_last_wins, parse_constant=_no_constant, parse_float=_finite, parse_int=_parse_int
 )
 _not_space = re.compile(r"[^ \t\n\r]").search
 
 
 def decode(data: bytes) -> Any:
-    """The first JSON value in the data.
+    """Decodes the first JSON value in the data.
 
-    Raises DecodeError: ``EOF`` when there is nothing, ``unexpected EOF`` when it is cut off, else the first mistake in
-    Go's words.
+    Raises DecodeError: ``EOF`` for empty input, ``unexpected EOF`` if it is truncated, else Go's message for the first
+    error.
     """
     text = to_text(data)
     begin = _not_space(text)
     if begin is None:
         raise DecodeError("EOF")
-    if _count_values(text) > go_json.DEPTH_MAX:  # those inside of strings count here
-        _check_extent(go_json.without_strings(text, STRINGS_MAX))
+    if _count_values(text) > go_json.DEPTH_MAX:  # an upper bound: includes the contents of strings
+        _check_limits(go_json.without_strings(text, STRINGS_MAX))
     try:
         value, _ = _decoder.raw_decode(text, begin.start())
     except _json.JSONDecodeError as error:
-        error.doc = data.decode("utf-8", "surrogateescape")  # what is wrong may be a byte that is no letter
-        mistake = go_json.explain(error)
-        raise DecodeError("unexpected EOF" if mistake == go_json.END else mistake) from error
-    except _Refused as error:
+        error.doc = data.decode("utf-8", "surrogateescape")  # the offending byte may be invalid UTF-8
+        message = go_json.explain(error)
+        raise DecodeError("unexpected EOF" if message == go_json.END else message) from error
+    except _InvalidNumber as error:
         raise DecodeError(str(error)) from error
     except ValueError as error:  # a number with more digits than Python converts
         raise DecodeError(f"invalid JSON: {error}") from error
@@ -119,10 +119,10 @@ def decode(data: bytes) -> Any:
     return value
 
 
-def _check_extent(bare: str) -> None:
-    """Raises DecodeError for too many levels or values, before any of them is made. ``bare``: without strings."""
+def _check_limits(bare: str) -> None:
+    """Raises DecodeError for too deep nesting or too many values, before decoding. ``bare``: without strings."""
     too_many = _count_values(bare) > VALUES_MAX
-    if go_json.is_too_deep(bare[:VALUES_MAX] if too_many else bare):  # all of too many would take long
+    if go_json.is_too_deep(bare[:VALUES_MAX] if too_many else bare):  # a full scan would take long
         raise DecodeError(go_json.TOO_DEEP)
     if too_many:
         raise DecodeError(f"json: more than {VALUES_MAX} values")

@@ -1,6 +1,6 @@
-"""Parses JSON files that people write, with the error messages of Go's decoder and the place of the mistake.
+"""Parses hand-written JSON files, with the error messages of Go's decoder and the position of the error.
 
-Comments and trailing commas are refused (``hcl_json`` takes more, where HCL may stand, too).
+Comments and trailing commas are rejected. ``hcl_json`` is the lenient parser, for input that may also be HCL.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from pyconsul.errors import ConfigError
 def parse_json_object(text: str) -> dict[str, Any]:
     """Parses the object of a configuration file. Raises ConfigError.
 
-    The value of a name that stands several times is ``Repeated``. All numbers are floats.
+    The value of a duplicate key is ``Repeated``. All numbers are floats.
     """
-    return the_object(_parse(text, _all_values, parse_int=float))
+    return the_object(_parse(text, _collect_duplicates, parse_int=float))
 
 
 def the_object(value: Any) -> dict[str, Any]:
@@ -33,11 +33,11 @@ def the_object(value: Any) -> dict[str, Any]:
 
 
 def parse_json(text: str) -> Any:
-    """Parses any value. Raises ConfigError, also for a name that stands twice with different values."""
-    return _parse(text, _once)
+    """Parses any value. Raises ConfigError, also for a duplicate key with different values."""
+    return _parse(text, _reject_duplicates)
 
 
-def _parse(text: str, made_of: Any, **options: Any) -> Any:
+def _parse(text: str, pairs_hook: Any, **options: Any) -> Any:
     if go_json.is_too_deep(text):
         raise ConfigError(go_json.TOO_DEEP)
 
@@ -45,14 +45,14 @@ def _parse(text: str, made_of: Any, **options: Any) -> Any:
         raise ConfigError(go_json.constant_with_place(name, text))
 
     try:
-        return json.loads(text, parse_constant=refuse, object_pairs_hook=made_of, **options)
+        return json.loads(text, parse_constant=refuse, object_pairs_hook=pairs_hook, **options)
     except json.JSONDecodeError as error:
         raise ConfigError(go_json.explain_with_place(error)) from error
     except ValueError as error:  # a number with more digits than Python converts
         raise ConfigError(f"invalid JSON: {error}") from error
 
 
-def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     for name, value in pairs if len(found) < len(pairs) else ():
         if value != found[name]:
@@ -60,7 +60,7 @@ def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def _all_values(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _collect_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
         values: dict[str, Repeated] = {}

@@ -1,4 +1,4 @@
-"""Numbers and truth values in requests, as Go's strconv reads them: what is wrong is the caller's fault."""
+"""Parses numbers and booleans in requests as Go's strconv does. Invalid input raises DecodeError, a client error."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Regular expressions in Go's syntax, with Go's words for errors, in time proportional to text times program (RE2).
+"""Regular expressions with Go's syntax and error messages, matched by RE2 in time linear in the text.
 
-Whatever comes from a client or a peer is matched with this: Python's own ``re`` may take hours for a short text.
+Use this for every pattern from a client or a peer: Python's ``re`` backtracks, and may take hours for a short text.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     import re2
 
 EXPRESSION_MAX = 1024
-CATEGORIES_MAX = 8  # of Unicode, like \pL: reading one costs as much as reading a whole ordinary expression
-MEMORY_MAX = 64 * 1024  # bytes of one compiled program; a longer text is searched without the tables that do not fit
+CATEGORIES_MAX = 8  # Unicode classes like \pL: compiling one costs as much as a whole ordinary expression
+MEMORY_MAX = 64 * 1024  # bytes per compiled program; if the DFA does not fit, RE2 searches without it
 
-_WORDS = {
+_GO_MESSAGES = {
     "bad repetition operator": "invalid nested repetition operator",
     "invalid named capture group": "invalid named capture",
     "invalid perl operator": "invalid or unsupported Perl syntax",
@@ -26,7 +26,7 @@ _WORDS = {
     "missing ]": "missing closing ]",
     "no argument for repetition operator": "missing argument to repetition operator",
 }
-"""Go's for those of RE2 that differ."""
+"""Go's messages, where RE2's differ."""
 
 
 @cache
@@ -51,14 +51,14 @@ class Pattern:
         if len(expression) > EXPRESSION_MAX or expression.lower().count(r"\p") > CATEGORIES_MAX:
             raise OverBudgetError("expression too large")
         try:
-            import re2  # when there is an expression, which most agents never see
+            import re2  # lazily: most agents never see a regular expression
         except ImportError:
             raise DecodeError("regular expressions need the Python package google-re2 on this agent") from None
 
         try:
             program = re2.compile(expression.encode("utf-8", "surrogatepass"), _options(captures=captures))
         except re2.error as error:
-            raise _in_words_of_go(error.args[0].decode("utf-8", "replace")) from None
+            raise _go_error(error.args[0].decode("utf-8", "replace")) from None
         self.size: int = program.programsize
         self._search = program.search
 
@@ -67,17 +67,17 @@ class Pattern:
         return self._search(text.encode("utf-8", "replace")) is not None
 
     def groups(self, text: str) -> list[str]:
-        """What matched first, then the part of each group, "" for one that took no part. Empty without a match."""
+        """The first match, then each group, "" for one that did not participate. Empty without a match."""
         found = self._search(text.encode("utf-8", "replace"))
         return (
             [] if found is None else [(part or b"").decode("utf-8", "replace") for part in (found[0], *found.groups())]
         )
 
 
-def _in_words_of_go(text: str) -> DecodeError:
+def _go_error(text: str) -> DecodeError:
     if text.startswith("pattern too large"):
         return OverBudgetError("expression too large")
     if text.startswith("trailing \\"):
         return DecodeError("trailing backslash at end of expression: ``")
     what, _, where = text.partition(": ")
-    return DecodeError(f"{_WORDS.get(what, what)}: `{where}`")
+    return DecodeError(f"{_GO_MESSAGES.get(what, what)}: `{where}`")

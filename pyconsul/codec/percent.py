@@ -6,7 +6,7 @@ import re
 from binascii import a2b_qp
 
 PERCENT = 0x25
-"""``PERCENT in data`` takes a tenth of the time of ``b"%" in data``, which first raises an error inside."""
+"""``PERCENT in data`` takes a tenth of the time of ``b"%" in data``, which raises and catches an error internally."""
 
 _is_bad_escape = re.compile(rb"%(?![0-9A-Fa-f]{2})").search
 
@@ -15,7 +15,7 @@ def unescape(data: bytes) -> bytes:
     """Decoded once. The escapes must be well-formed; all else stays as it is."""
     if PERCENT not in data:
         return data
-    # Quoted-printable is the same with another sign, and decoded at the speed of a copy, whatever the text.
+    # Quoted-printable is the same with "=" for "%", and decodes at the speed of a copy for any input.
     return a2b_qp(data.replace(b"=", b"=3D").replace(b"%", b"="))
 
 
@@ -25,6 +25,6 @@ def is_malformed(data: bytes) -> bool:
 
 
 def escape_beyond_ascii(data: bytes) -> bytes:
-    """The same with an escape for each byte that is not ASCII (and for backslashes, whose escapes do the work)."""
+    """Percent-encodes all non-ASCII bytes. Backslashes too, because the implementation uses backslash escapes."""
     escaped = data.replace(b"\\", b"%5C").decode("latin-1").encode("ascii", "backslashreplace")
     return escaped.replace(b"\\x", b"%")

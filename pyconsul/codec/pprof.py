@@ -1,4 +1,4 @@
-"""Profiles in the format of ``go tool pprof``: a gzip of the message Profile in protobuf."""
+"""Encodes profiles for ``go tool pprof``: the protobuf message Profile, gzipped."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.codec.protobuf import integer, sized, varint
 
 
 class Frame(NamedTuple):
-    """One call of a stack, or whatever else a sample counts for."""
+    """A stack frame, or any other label that samples are attributed to."""
 
     function: str
     file: str = ""
@@ -22,13 +22,13 @@ Stack = tuple[Frame, ...]
 
 
 def encode_profile(kinds: Sequence[tuple[str, str]], samples: Mapping[Stack, Sequence[int]], time_ns: int = 0) -> bytes:
-    """``kinds``: name and unit of each value of a sample. ``time_ns``: when it was begun."""
-    texts: dict[str, int] = {"": 0}
+    """``kinds``: name and unit of each value of a sample. ``time_ns``: when profiling started."""
+    strings: dict[str, int] = {"": 0}
     functions: dict[tuple[str, str], int] = {}
-    places: dict[Frame, int] = {}
+    locations: dict[Frame, int] = {}
 
     def text(value: str) -> int:
-        return texts.setdefault(value, len(texts))
+        return strings.setdefault(value, len(strings))
 
     def packed(number: int, values: Iterable[int]) -> bytes:
         return sized(number, b"".join(map(varint, values)))
@@ -37,13 +37,13 @@ def encode_profile(kinds: Sequence[tuple[str, str]], samples: Mapping[Stack, Seq
     for name, unit in kinds:
         body += sized(1, integer(1, text(name)) + integer(2, text(unit)))
     for stack, values in samples.items():
-        numbers = [places.setdefault(frame, len(places) + 1) for frame in stack]
+        numbers = [locations.setdefault(frame, len(locations) + 1) for frame in stack]
         body += sized(2, packed(1, numbers) + packed(2, values))
-    for frame, number in places.items():
+    for frame, number in locations.items():
         function = functions.setdefault((frame.function, frame.file), len(functions) + 1)
         body += sized(4, integer(1, number) + sized(4, integer(1, function) + integer(2, frame.line)))
     for (name, file), number in functions.items():
         body += sized(5, integer(1, number) + integer(2, text(name)) + integer(4, text(file)))
-    for each in texts:
+    for each in strings:
         body += sized(6, each.encode(errors="replace"))
     return gzip.compress(bytes(body), compresslevel=1, mtime=0)

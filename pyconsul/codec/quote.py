@@ -1,4 +1,4 @@
-"""Texts and names inside of error texts, quoted as Go's ``%q`` does it. Imports nothing: every command starts here."""
+"""Quotes strings for error messages, like Go's ``%q``. Imports nothing, because every command imports it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def quote(text: str | bytes) -> str:
 
 
 def visible(text: str) -> str:
-    """A name as it is, unless something in it would be overlooked: then quoted."""
+    """The name as it is, or quoted if it is empty or has unprintable characters or surrounding whitespace."""
     plain = text.isprintable() and text == text.strip() and text
     return text if plain else quote(text)
 

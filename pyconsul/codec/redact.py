@@ -1,4 +1,4 @@
-"""Hides the secrets of a configuration wherever it is repeated: in errors, in the log, in ``agent/self``."""
+"""Redacts the secrets of a configuration wherever it is echoed: in errors, in the log, in ``agent/self``."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ _SECRET_FLAG = re.compile(r"--?(?:encrypt|hcl|[\w-]*(?:token|secret|password))",
 
 _WORDS = "key|token|secret|passw"
 _SECRET_NAME = re.compile(rf"{_WORDS}|^(?:encrypt|headers?|body)$", re.I)
-"""Names of secrets, and what requests have them in."""
+"""Field names that hold secrets, including the headers and bodies of HTTP requests."""
 _AFTER_NAME = re.compile(rf"((?:{_WORDS})[^\s=:]*(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*\"|\S)*", re.I)
-"""As ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for sentences."""
+"""Matches ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for messages."""
 
-# Users' texts come here through the log: all repetitions that may fail are bounded, to keep the time linear.
+# User input gets here through the log: all repetitions that may backtrack are bounded, to keep the time linear.
 _NAME = r"(?:(?:token|secret|passw|[_-]key|apikey)[\w.-]{0,40}(?<!file)|\bencrypt|(?<=[?&])key)=(?!<hidden>|true|false)"
 _QUOTED = r"""\\".{0,500}?(?<!\\)\\"|"(?:\\.|[^"\\]){0,500}"|'[^']{0,500}'"""
 _IN_TEXTS = tuple(
     re.compile(pattern, re.I | re.S)
     for pattern in (
         r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----).*?(?=-----END|\Z)",
-        r"(://)(?:[^\s/@:]{0,100}:(?!\d+(?:/|\s))[^\s]{0,200}|[^\s/]{1,500})(?=@)",  # the login of a URL
+        r"(://)(?:[^\s/@:]{0,100}:(?!\d+(?:/|\s))[^\s]{0,200}|[^\s/]{1,500})(?=@)",  # a URL's userinfo
         r"(\w:)[^\s/@:]{1,200}(?=@\w)",  # the same without a scheme
         rf"([?&][\w.-]{{0,40}}?{_NAME})[^\s&\"']+",  # in a query
         rf"({_NAME})(?!{HIDDEN}&)(?:{_QUOTED}|\S+?(?=[\"':,\])]{{0,4}}(?:\s|\Z)))",  # as in a join string
@@ -37,7 +37,7 @@ _IN_TEXTS = tuple(
 
 
 def redact(text: str) -> str:
-    """The text with "hidden" for logins in URLs, private keys, gossip keys and values as in ``api_token=…``."""
+    """Replaces credentials in URLs, private keys, gossip keys and values as in ``api_token=…`` with "hidden"."""
     if "=" in text or "@" in text or "-----" in text:
         for pattern in _IN_TEXTS:
             text = pattern.sub(rf"\1{HIDDEN}", text)
@@ -45,7 +45,7 @@ def redact(text: str) -> str:
 
 
 def redact_all(value: Any) -> Any:
-    """The same for all texts in a value. A list may be a command line: what follows ``-token`` is hidden, too."""
+    """Redacts all strings in a value. A list may be a command line: what follows ``-token`` is hidden, too."""
     if isinstance(value, Mapping):
         return {name: redact_all(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
@@ -60,7 +60,7 @@ def _follows_flag(words: Sequence[object], at: int) -> bool:
 
 @contextmanager
 def redacted_errors() -> Iterator[None]:
-    """Takes the secrets out of the text of a ConfigError on its way out."""
+    """Redacts the message of a ConfigError as it propagates."""
     try:
         yield
     except ConfigError as error:
@@ -69,12 +69,12 @@ def redacted_errors() -> Iterator[None]:
 
 
 def is_secret(path: str) -> bool:
-    """Whether a configuration holds a secret at such a place as ``acl.tokens.agent``."""
+    """Whether a configuration key, such as ``acl.tokens.agent``, holds a secret."""
     return _SECRET_PATH.search(path) is not None
 
 
 def without_secrets(value: Any, name: str = "") -> Any:
-    """For free-form values, where too much is better than too little: hides all below a name that tells of secrets."""
+    """Redacts a free-form value conservatively: hides everything below a key whose name suggests a secret."""
     is_below = _SECRET_NAME.search(name)
     if isinstance(value, Mapping):
         return {each: without_secrets(item, name if is_below else each) for each, item in value.items()}

@@ -1,14 +1,14 @@
-"""Reads the texts that people write: configuration, rules, tokens, lists, certificates.
+"""Decodes hand-written text: configuration, ACL rules, tokens, lists, certificates.
 
-Editors, PowerShell and other systems save the same text in many ways. ``text_of`` makes one of them, or refuses the
-text with the place of the mistake. It is the only way from such bytes to ``str``, wherever they come from:
+Editors, PowerShell and other systems save the same text in many encodings. ``decode_text`` normalizes them, or rejects
+the text with the position of the error. All such input goes through it:
 
 - a file: ``pyconsul.system.text_files.read_text(path)``, which also names the file in its errors;
-- what a command line takes as text, ``@file`` or ``-``: ``pyconsul_cli.inputs.read_text(context, argument, prefix)``;
-- bytes that somebody else has read, for example through ``storage.files``: ``text_of(data)``.
+- a command-line argument, ``@file`` or ``-``: ``pyconsul_cli.inputs.read_text(context, argument, prefix)``;
+- bytes that were read elsewhere, for example through ``storage.files``: ``decode_text(data)``.
 
-Values of keys are no texts: ``kv put @file`` stores the bytes of the file. It imports nothing slow, because every
-command that reads a token file comes here.
+KV values are not text: ``kv put @file`` stores the bytes of the file. This module imports nothing slow, because every
+command that reads a token file imports it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MARK = "\ufeff"
-"""The byte order mark. Files that were joined have it in their middle, too."""
+"""The byte order mark. Concatenated files have it in the middle, too."""
 _ENCODINGS = (
     (b"\xef\xbb\xbf", "utf-8"),
     (b"\xff\xfe\0\0", "utf-32-le"),
@@ -39,19 +39,21 @@ def text_of(data: bytes, mend: Callable[[str], str] | None = None) -> str:
     """
     encoding = _encoding(data)
     try:
-        text = _plain(data.decode(encoding))
+        text = _normalized(data.decode(encoding))
     except UnicodeDecodeError as error:
         if mend is not None and encoding == "utf-8":
-            return text_of(mend(_plain(data.decode(encoding, "surrogateescape"))).encode(encoding, "surrogateescape"))
-        before = _plain(data[: error.start].decode(encoding))
+            return text_of(
+                mend(_normalized(data.decode(encoding, "surrogateescape"))).encode(encoding, "surrogateescape")
+            )
+        before = _normalized(data[: error.start].decode(encoding))
         name = encoding[:6].rstrip("-").upper()
         bad = f"illegal {name} encoding (byte 0x{data[error.start]:02x})"
         raise ConfigError(f"At {place(before, len(before))}: {bad}; save the text as UTF-8") from error
-    nothing = text.find("\0")
-    if nothing >= 0:
+    null_at = text.find("\0")
+    if null_at >= 0:
         # PowerShell's >> appends UTF-16 to any file.
         what = "unexpected null character (0x00)"
-        raise ConfigError(f"At {place(text, nothing)}: {what}; is a part of the text UTF-16? Save all of it as UTF-8")
+        raise ConfigError(f"At {place(text, null_at)}: {what}; is a part of the text UTF-16? Save all of it as UTF-8")
     return text
 
 
@@ -59,16 +61,16 @@ def _encoding(data: bytes) -> str:
     for mark, encoding in _ENCODINGS:
         if data.startswith(mark):
             return encoding
-    # Without a mark: texts for programs begin with a letter that UTF-16 fills up with a null byte.
+    # Without a BOM: such texts begin with an ASCII character, which UTF-16 pads with a null byte.
     if data and len(data) % 2 == 0 and (not data[0]) != (not data[1]):
         return "utf-16-le" if data[0] else "utf-16-be"
     return "utf-8"
 
 
-def _plain(text: str) -> str:
-    text = text.removesuffix("\x1a")  # which joining files on Windows adds
+def _normalized(text: str) -> str:
+    text = text.removesuffix("\x1a")  # added by concatenating files on Windows
     if "\r" in text:
-        # What was converted twice has several \r before its \n.
+        # Text that was converted twice has several CRs before each LF.
         *lines, last = text.split("\n")
         text = "\n".join([*(line.rstrip("\r") for line in lines), last]).replace("\r", "\n")
     if MARK in text:
@@ -83,7 +85,7 @@ def place(text: str, at: int) -> str:
 
 
 def describe(char: str) -> str:
-    """A character in an error text; those that cannot be told from others by sight with their number and name."""
+    """Describes a character for an error message; one that is not printable ASCII with its code point and name."""
     if " " < char <= "~":
         return f"'{char}'"
     from unicodedata import name

@@ -1,4 +1,4 @@
-"""Times in JSON, as RFC 3339 has them: ``2023-08-01T12:00:00.5Z``, and packed, as Consul's archives have them.
+"""Timestamps in RFC 3339 (``2023-08-01T12:00:00.5Z``) for JSON, and in Go's binary form for Consul's archives.
 
 In memory they are nanoseconds since 1970.
 """
@@ -43,7 +43,7 @@ def parse_time(text: str) -> int:
 
 
 def unpack_time(data: bytes | None) -> int:
-    """0 for a time that is not there. Raises DecodeError."""
+    """Returns 0 for a missing time. Raises DecodeError."""
     if not data:
         return 0
     if len(data) != _PACKED_BYTES or data[0] != 1:

@@ -1,4 +1,4 @@
-"""Command lines in systemd's unit files, which look like a shell's and are read in another way: systemd.service(5)."""
+"""Quotes command lines for systemd unit files, whose rules differ from a shell's: systemd.service(5)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _PLAIN = re.compile(r"[\w@+=:,./-]+").fullmatch
 
 
 def command_line(words: Sequence[str]) -> str:
-    """What runs a program with exactly these words."""
+    """The command line that runs exactly this argument list."""
     return " ".join(map(_word, words))
 
 

@@ -1,6 +1,6 @@
-"""Bytes from outside become text here. As in Go's JSON, each byte that is not UTF-8 becomes one U+FFFD.
+"""Decodes untrusted bytes. As in Go's JSON, each byte of invalid UTF-8 becomes one U+FFFD.
 
-Libraries and MessagePack hand such bytes over as surrogates in a ``str``, which nothing can store or send as JSON.
+Libraries and MessagePack return such bytes as surrogates in a ``str``, which cannot be stored or encoded as JSON.
 """
 
 from __future__ import annotations

@@ -1,1 +1,5 @@
-"""Finds damage in the networks that Docker stores here, and computes repairs. No IO."""
+"""Checks the network records that Docker's libnetwork stores in KV for inconsistencies, and computes repairs. No IO.
+
+The interface: ``scan.Scan`` holds the keys at one moment, and ``rules.find_damages`` compares two scans and returns
+each ``damage.Damage`` with its repair.
+"""

@@ -1,4 +1,4 @@
-"""A damage in Docker's keys: a description for users, and the changes that repair it."""
+"""An inconsistency in Docker's keys: a description for users, and the changes that repair it."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from pyconsul.model.kv import KVEntry
 
 
 class Change(msgspec.Struct, frozen=True, rename="pascal"):
-    """One key that gets another value, or is deleted (``after`` is None), if it still is as it was looked at.
+    """A check-and-set write of one key, or its delete (``after`` is None).
 
-    ``index`` 0 and ``before`` None: if it still does not exist.
+    ``index`` 0 and ``before`` None: the key must not exist.
     """
 
     key: str
@@ -31,8 +31,10 @@ class Change(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class Damage(msgspec.Struct, frozen=True, rename="pascal"):
-    """``what`` is wrong, in a few words, and what ``harm`` it does. ``network``: the id of the one that it concerns, or
-    "". The changes are one transaction."""
+    """``what`` is wrong, in a few words, and what ``harm`` it does. ``network``: the affected network's ID, or "".
+
+    The changes are one transaction.
+    """
 
     what: str
     harm: str

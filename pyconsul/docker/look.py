@@ -1,4 +1,4 @@
-"""All of Docker's network keys at one moment, sorted by type."""
+"""A scan of all of Docker's network keys at one moment, grouped by type."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
 
 NETWORK_KEYS = "network/v1.0/"
-"""Behind ``docker/`` and whatever the engines were told to put before that."""
+"""Follows ``docker/`` and the prefix that the engines are configured with."""
 
 
 class _Entry(msgspec.Struct, rename="pascal"):
@@ -25,7 +25,7 @@ class _Entry(msgspec.Struct, rename="pascal"):
 
 
 def decode_entries(body: bytes) -> list[KVEntry]:
-    """The answer of ``/v1/kv/``. Raises DecodeError."""
+    """Decodes a response of ``/v1/kv/``. Raises DecodeError."""
     found: list[_Entry] = decode(body, list[_Entry])
     return [
         KVEntry(e.key.encode(), e.value or b"", e.flags, e.create_index, e.modify_index, e.lock_index, e.session)
@@ -34,10 +34,10 @@ def decode_entries(body: bytes) -> list[KVEntry]:
 
 
 class Look:
-    """``root`` ends with NETWORK_KEYS; keys that are not below it do not count.
+    """``root`` ends with NETWORK_KEYS; keys outside it are ignored.
 
-    By a network's id: its key, how many endpoints Docker counts, what the overlay driver keeps, the endpoints.
-    By a pool's id: which of its addresses are taken.
+    By network ID: the network's key, Docker's endpoint count, the overlay driver's record, the endpoints. By pool ID:
+    its allocated addresses.
     """
 
     def __init__(self, root: str, entries: Iterable[KVEntry]) -> None:
@@ -49,13 +49,13 @@ class Look:
         self.addresses: dict[str, KVEntry] = {}
         self.pools_entry: KVEntry | None = None
         self.vxlan_ids: KVEntry | None = None
-        self._read: dict[str, Network | None] = {}
+        self._decoded: dict[str, Network | None] = {}
         start = root.encode()
         for entry in entries:
             if entry.key.startswith(start):
-                self._sort_in(entry, entry.key[len(start) :].decode("utf-8", "replace").split("/"))
+                self._classify(entry, entry.key[len(start) :].decode("utf-8", "replace").split("/"))
 
-    def _sort_in(self, entry: KVEntry, path: list[str]) -> None:
+    def _classify(self, entry: KVEntry, path: list[str]) -> None:
         match path:
             case ["network", network, ""] if network:
                 self.networks[network] = entry
@@ -73,21 +73,21 @@ class Look:
                 self.vxlan_ids = entry
 
     def keys_of(self, network: str) -> list[KVEntry]:
-        """All that is stored of this network alone."""
+        """All keys that belong to this network alone."""
         own = [keys[network] for keys in (self.networks, self.counts, self.overlays) if network in keys]
         return own + self.endpoints.get(network, [])
 
     def network(self, network: str) -> Network | None:
-        """None when its value is not what engines write."""
-        if network not in self._read:
+        """None if its value cannot be decoded."""
+        if network not in self._decoded:
             try:
-                self._read[network] = decode(self.networks[network].value, Network)
+                self._decoded[network] = decode(self.networks[network].value, Network)
             except DecodeError:
-                self._read[network] = None
-        return self._read[network]
+                self._decoded[network] = None
+        return self._decoded[network]
 
     def count(self, network: str) -> int | None:
-        """How many endpoints Docker counts; None when it does not."""
+        """Docker's endpoint count; None if it is missing or cannot be decoded."""
         if network not in self.counts:
             return None
         try:

@@ -1,4 +1,4 @@
-"""Docker's format for the sets of used addresses and VXLAN IDs.
+"""Docker's run-length encoded bitmap (libnetwork's ``bitseq``) of allocated addresses and VXLAN IDs.
 
 It has the size and the number of free entries, 8 bytes each, and then runs of equal blocks. A run is a block of 4 bytes
 for 32 numbers, the highest bit for the lowest number, and 8 bytes for how often the block is repeated.
@@ -19,7 +19,7 @@ _RUN = struct.Struct(">IQ")
 
 
 class NumberSet(msgspec.Struct, frozen=True):
-    """``runs``: (block, how many of it)."""
+    """``runs``: (block, repeat count)."""
 
     size: int
     free: int
@@ -37,7 +37,7 @@ class NumberSet(msgspec.Struct, frozen=True):
         return _HEAD.pack(self.size, self.free) + b"".join(_RUN.pack(*run) for run in self.runs)
 
     def __iter__(self) -> Iterator[int]:
-        """The numbers that are taken, in order. There may be millions: take only as many as are needed."""
+        """The allocated numbers, in order. There may be millions: take only as many as are needed."""
         first = 0
         for block, count in self.runs:
             bits = [bit for bit in range(BLOCK) if block >> (BLOCK - 1 - bit) & 1]
@@ -47,27 +47,27 @@ class NumberSet(msgspec.Struct, frozen=True):
             first += BLOCK * count
 
     def without(self, numbers: Iterable[int]) -> NumberSet:
-        """The set after these numbers, all of them taken now, were given back."""
-        given_back: dict[int, int] = {}
+        """The set with these numbers released. All of them must be allocated."""
+        released: dict[int, int] = {}
         for number in numbers:
             at, bit = divmod(number, BLOCK)
-            given_back[at] = given_back.get(at, 0) | 1 << (BLOCK - 1 - bit)
+            released[at] = released.get(at, 0) | 1 << (BLOCK - 1 - bit)
         runs: list[tuple[int, int]] = []
         first = 0
         for block, count in self.runs:
             after = first + count
-            for at in sorted(at for at in given_back if first <= at < after):
+            for at in sorted(at for at in released if first <= at < after):
                 _append(runs, block, at - first)
-                _append(runs, block & ~given_back[at], 1)
+                _append(runs, block & ~released[at], 1)
                 first = at + 1
             _append(runs, block, after - first)
             first = after
-        freed = sum(mask.bit_count() for mask in given_back.values())
+        freed = sum(mask.bit_count() for mask in released.values())
         return NumberSet(self.size, self.free + freed, tuple(runs))
 
 
 def _append(runs: list[tuple[int, int]], block: int, count: int) -> None:
-    """Equal neighbours are one run, as engines write them."""
+    """Merges equal adjacent blocks into one run, as engines do."""
     if not count:
         return
     if runs and runs[-1][0] == block:

@@ -1,7 +1,7 @@
-"""Finds damage in Docker's keys, and computes the repairs.
+"""Finds inconsistencies in Docker's keys, and computes the repairs.
 
 Engines write many keys one after the other, so nearly every rule is broken for some milliseconds during normal work.
-Only what is unchanged between two looks, some seconds apart, counts as damage. The repairs match the second look.
+Only what is unchanged between two scans, some seconds apart, counts as damage. The repairs match the second scan.
 
 Data that an engine still needs is not damage: the endpoints of a host that is down stay until it is back. If a value
 cannot be read, nothing that may depend on it is considered unused.
@@ -22,25 +22,25 @@ from pyconsul.docker.shapes import Count, Numbers, Pools, decode, vxlan_ids, who
 from pyconsul.errors import DecodeError
 
 LASTS_S = 5.0
-"""How far apart the two looks are. Making a network or starting a container takes engines about a second."""
+"""The interval between the two scans. Creating a network or starting a container takes engines about a second."""
 
 CHANGES_MAX = 64
-"""One transaction takes so many changes. What a cure has no room for is found again after it."""
+"""The most operations in one transaction. The next scan finds what did not fit into a repair."""
 
 FIRST_VXLAN_ID = 256
 VXLAN_IDS_MAX = 1000
-"""One cure frees up to so many VXLAN IDs."""
+"""The most VXLAN IDs that one repair releases."""
 
 Subject = TypeVar("Subject", str, int)
 
 
 def find_damages(before: Look, now: Look) -> list[Damage]:
-    """What was wrong and still is."""
+    """The inconsistencies that are in both scans."""
     return [damage for rule in RULES for damage in rule(before, now)]
 
 
-def _lasting(find: Callable[[Look], dict[Subject, Hashable]], before: Look, now: Look) -> list[Subject]:
-    """The subjects that both looks have in the same state, in order."""
+def _persistent(find: Callable[[Look], dict[Subject, Hashable]], before: Look, now: Look) -> list[Subject]:
+    """The subjects that both scans have in the same state, sorted."""
     found = find(now).items()
     return sorted(subject for subject, _ in (found if now is before else found & find(before).items()))
 
@@ -48,7 +48,7 @@ def _lasting(find: Callable[[Look], dict[Subject, Hashable]], before: Look, now:
 def half_removed(before: Look, now: Look) -> list[Damage]:
     """A network whose removal stopped in the middle."""
     damages = []
-    for network in _lasting(_in_removal, before, now):
+    for network in _persistent(_in_removal, before, now):
         if network in now.counts:
             harm = "Docker does not list it any more, but removes the rest only when an engine starts again."
         else:
@@ -58,18 +58,18 @@ def half_removed(before: Look, now: Look) -> list[Damage]:
     return damages
 
 
-def _in_removal(look: Look) -> dict[str, Hashable]:
+def _in_removal(scan: Look) -> dict[str, Hashable]:
     return {
         network: entry.modify_index
-        for network, entry in look.networks.items()
-        if (value := look.network(network)) and value.in_delete
+        for network, entry in scan.networks.items()
+        if (value := scan.network(network)) and value.in_delete
     }
 
 
 def miscounted(before: Look, now: Look) -> list[Damage]:
-    """A network whose endpoints are not as many as Docker counts."""
+    """A network whose endpoint count does not match its endpoints."""
     damages = []
-    for network in _lasting(_differently_counted, before, now):
+    for network in _persistent(_differently_counted, before, now):
         stored, counted = len(now.endpoints.get(network, ())), now.count(network)
         right = msgspec.json.encode(Count(stored))
         if network in now.counts:
@@ -89,20 +89,20 @@ def miscounted(before: Look, now: Look) -> list[Damage]:
     return damages
 
 
-def _differently_counted(look: Look) -> dict[str, Hashable]:
+def _differently_counted(scan: Look) -> dict[str, Hashable]:
     found: dict[str, Hashable] = {}
-    for network in look.networks:
-        value = look.network(network)
+    for network in scan.networks:
+        value = scan.network(network)
         if value is None or value.in_delete or value.config_only:
             continue
-        if look.count(network) != len(look.endpoints.get(network, ())):
-            found[network] = look.counts[network].modify_index if network in look.counts else 0
+        if scan.count(network) != len(scan.endpoints.get(network, ())):
+            found[network] = scan.counts[network].modify_index if network in scan.counts else 0
     return found
 
 
-def left_behind(before: Look, now: Look) -> list[Damage]:
-    """Keys of networks that are gone."""
-    entries = [entry for network in _lasting(_gone, before, now) for entry in now.keys_of(network)]
+def orphaned_keys(before: Look, now: Look) -> list[Damage]:
+    """Orphaned keys of deleted networks."""
+    entries = [entry for network in _persistent(_orphaned, before, now) for entry in now.keys_of(network)]
     harm = "Engines neither need nor remove them."
     return [
         Damage(f"{_plural(len(some), 'key')} without a network", harm, "", list(map(deletion, some)))
@@ -110,14 +110,14 @@ def left_behind(before: Look, now: Look) -> list[Damage]:
     ]
 
 
-def _gone(look: Look) -> dict[str, Hashable]:
-    networks = (look.counts.keys() | look.overlays.keys() | look.endpoints.keys()) - look.networks.keys()
-    return {network: max(entry.modify_index for entry in look.keys_of(network)) for network in networks}
+def _orphaned(scan: Look) -> dict[str, Hashable]:
+    networks = (scan.counts.keys() | scan.overlays.keys() | scan.endpoints.keys()) - scan.networks.keys()
+    return {network: max(entry.modify_index for entry in scan.keys_of(network)) for network in networks}
 
 
 def unused_pools(before: Look, now: Look) -> list[Damage]:
     """Address pools without a network."""
-    unused = _lasting(_pools_without_network, before, now)[: CHANGES_MAX - 1]
+    unused = _persistent(_pools_without_network, before, now)[: CHANGES_MAX - 1]
     if not unused:
         return []
     changes = [deletion(now.addresses[pool]) for pool in unused if pool in now.addresses]
@@ -141,24 +141,24 @@ def _without(pools: Pools, unused: list[str]) -> Pools:
     return pools
 
 
-def _pools_without_network(look: Look) -> dict[str, Hashable]:
-    """The state is that of the pool's addresses; parts of pools have none of their own, so it is that of all pools."""
+def _pools_without_network(scan: Look) -> dict[str, Hashable]:
+    """A pool's state is the index of its address bitmap; sub-pools have none, so theirs is that of the pool list."""
     used: set[str] = set()
     try:
-        known = look.pools().subnets.keys() | look.addresses.keys()
-        for network in look.networks:
-            value = look.network(network)
+        known = scan.pools().subnets.keys() | scan.addresses.keys()
+        for network in scan.networks:
+            value = scan.network(network)
             if value is None:
                 return {}
             used |= value.pools()
     except DecodeError:
         return {}
-    return {pool: entry.modify_index for pool in known - used if (entry := look.addresses.get(pool, look.pools_entry))}
+    return {pool: entry.modify_index for pool in known - used if (entry := scan.addresses.get(pool, scan.pools_entry))}
 
 
 def unused_vxlan_ids(before: Look, now: Look) -> list[Damage]:
-    """Numbers that are taken, but not by a network."""
-    unused = _lasting(_vxlan_ids_without_network, before, now)
+    """VXLAN IDs that are allocated, but not used by any network."""
+    unused = _persistent(_vxlan_ids_without_network, before, now)
     if not unused or now.vxlan_ids is None:
         return []
     value: Numbers = decode(now.vxlan_ids.value, Numbers)
@@ -168,24 +168,24 @@ def unused_vxlan_ids(before: Look, now: Look) -> list[Damage]:
     return [Damage(what, harm, "", [new_value(now.vxlan_ids, msgspec.json.encode(value))])]
 
 
-def _vxlan_ids_without_network(look: Look) -> dict[int, Hashable]:
-    """The state is that of all networks: each gets its number after the number was taken."""
-    if look.vxlan_ids is None:
+def _vxlan_ids_without_network(scan: Look) -> dict[int, Hashable]:
+    """The state covers all networks, because an ID is allocated before it is stored in its network."""
+    if scan.vxlan_ids is None:
         return {}
     used: set[int] = set()
     try:
-        for network in look.networks.keys() & look.overlays.keys():
-            used |= vxlan_ids(look.overlays[network].value)
-        taken = NumberSet.decode(decode(look.vxlan_ids.value, Numbers).sequence)
+        for network in scan.networks.keys() & scan.overlays.keys():
+            used |= vxlan_ids(scan.overlays[network].value)
+        taken = NumberSet.decode(decode(scan.vxlan_ids.value, Numbers).sequence)
     except DecodeError:
         return {}
-    state = frozenset(entry.modify_index for entry in (look.vxlan_ids, *look.overlays.values()))
+    state = frozenset(entry.modify_index for entry in (scan.vxlan_ids, *scan.overlays.values()))
     unused = (number + FIRST_VXLAN_ID for number in taken if number + FIRST_VXLAN_ID not in used)
     return dict.fromkeys(islice(unused, VXLAN_IDS_MAX), state)
 
 
-def _name(look: Look, network: str) -> str:
-    value = look.network(network)
+def _name(scan: Look, network: str) -> str:
+    value = scan.network(network)
     return value.name if value is not None and value.name else network[:12]
 
 
@@ -197,4 +197,4 @@ def _few(names: list[str]) -> str:
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
-RULES = (half_removed, miscounted, left_behind, unused_pools, unused_vxlan_ids)
+RULES = (half_removed, miscounted, orphaned_keys, unused_pools, unused_vxlan_ids)

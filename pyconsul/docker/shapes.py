@@ -1,4 +1,4 @@
-"""The JSON that engines store, as far as it matters here; fields that are not named are skipped."""
+"""The JSON records that Docker engines store, as far as they matter here; other fields are skipped."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.errors import DecodeError
 
 
 class Lease(msgspec.Struct, rename={"pool": "PoolID"}):
-    """A network's claim on a pool: ``SPACE/SUBNET``, or ``SPACE/SUBNET/PART`` for a part of it."""
+    """A network's claim on a pool: ``SPACE/SUBNET``, or ``SPACE/SUBNET/PART`` for a sub-pool."""
 
     pool: str = ""
 
@@ -25,7 +25,7 @@ class Network(msgspec.Struct, rename="camel"):
     ipam_v6_info: str = ""
 
     def pools(self) -> set[str]:
-        """Its pools, and those that they are a part of. Raises DecodeError."""
+        """Its pools, and their parent pools. Raises DecodeError."""
         texts = [text for text in (self.ipam_v4_info, self.ipam_v6_info) if text]
         leases = [lease for text in texts for lease in decode(text.encode(), list[Lease] | None) or []]
         return {lease.pool for lease in leases} | {whole_pool(lease.pool) for lease in leases}
@@ -36,7 +36,7 @@ class Pool(msgspec.Struct, rename="pascal", kw_only=True):
     pool: str | msgspec.UnsetType = msgspec.UNSET
     range: msgspec.Raw | msgspec.UnsetType = msgspec.UNSET
     ref_count: int
-    """1 for the pool itself, and 1 for each part of it."""
+    """1 for the pool itself, and 1 for each sub-pool."""
 
 
 class Pools(msgspec.Struct, rename="pascal"):
@@ -64,12 +64,12 @@ class Numbers(msgspec.Struct):
 
 
 def whole_pool(pool: str) -> str:
-    """The pool that a part was taken from; a whole one is its own."""
+    """The parent of a sub-pool; any other pool itself."""
     return "/".join(pool.split("/")[:3])
 
 
 def vxlan_ids(value: bytes) -> set[int]:
-    """Those of a network, as the overlay driver stores them; 0 is none yet. Raises DecodeError."""
+    """A network's VXLAN IDs, from the overlay driver's record; 0 means unassigned. Raises DecodeError."""
     found = decode(value, Overlay | list[Subnet])  # old engines store only the list
     return {subnet.vni for subnet in (found.subnets if isinstance(found, Overlay) else found)}
 

@@ -1,4 +1,4 @@
-"""Who may be a member: checks of what others say about nodes."""
+"""Admission checks for nodes that peers announce: memberlist's alive and merge delegates."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MergeCheck = Callable[[Sequence[Member]], str | None]
 
 
 def member_of(node: Node | NodeState, status: int) -> Member:
-    """Raises DecodeError when its tags are bad."""
+    """Raises DecodeError if the node's tags are invalid."""
     return Member(node.name, node.address, node.port, decode_tags(node.meta), status, node.versions)
 
 
@@ -28,7 +28,7 @@ def reason_to_refuse_name(name: str) -> str | None:
 
 
 def reason_to_refuse(nodes: Sequence[NodeState], check: MergeCheck | None) -> str | None:
-    """The first reason not to take these nodes for members; None if there is none."""
+    """The first reason to reject these nodes as members; None if there is none."""
     members: list[Member] = []
     for node in nodes:
         if len(node.address) not in (4, 16):

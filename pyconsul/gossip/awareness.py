@@ -1,4 +1,4 @@
-"""This member's own health: a member that misses answers suspects itself and probes more slowly (Lifeguard)."""
+"""Lifeguard's local health awareness: a member that misses acks suspects itself, and probes more slowly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AES-GCM with one key. A module of its own, because its library takes long to load and many clusters need none."""
+"""AES-GCM with one key. A separate module, because its library is slow to import and many clusters do not encrypt."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class Cipher:
         self.encrypt = self._aes.encrypt
 
     def decrypt(self, nonce: bytes, sealed: bytes, associated: bytes | None) -> bytes | None:
-        """None if another key sealed it, or if it was changed."""
+        """None if authentication fails: another key encrypted it, or it was modified."""
         try:
             return self._aes.decrypt(nonce, sealed, associated)
         except InvalidTag:

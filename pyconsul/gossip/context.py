@@ -43,7 +43,7 @@ class Log(msgspec.Struct, frozen=True):
 
 
 class Record(msgspec.Struct, frozen=True):
-    """Append lines to the file of known members. ``sync``: they must survive a power cut. ``rewrite``: replace the
+    """Append lines to Serf's snapshot, the file of known members. ``sync``: fsync them. ``rewrite``: replace the
     file.
     """
 
@@ -62,7 +62,7 @@ class GossipEvent(msgspec.Struct, frozen=True):
     """An event for the application.
 
     ``kind``: member-join, member-leave, member-failed, member-update, member-reap (with ``members``), or user (with
-    ``name``, ``payload``, ``ltime``). ``flaps``: who joins had failed only a moment ago.
+    ``name``, ``payload``, ``ltime``). ``flaps``: the joining member had failed only a moment ago.
     """
 
     kind: str
@@ -142,7 +142,7 @@ class Context:
         return effects
 
     def token(self) -> int:
-        """A number never given before, for streams and broadcasts."""
+        """A unique ID for a stream or broadcast."""
         self._tokens += 1
         return self._tokens
 

@@ -79,7 +79,7 @@ def distance(a: Coordinate, b: Coordinate) -> float:
 
 
 class CoordinateClient:
-    """Our own coordinate. ``resets``: how often it became useless and was started afresh."""
+    """This member's own coordinate. ``resets``: how often it became invalid and was reset."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -92,7 +92,7 @@ class CoordinateClient:
         self._latencies.pop(node, None)
 
     def update(self, node: str, other: Coordinate, seconds: float) -> None:
-        """One observation of a round trip to a node at ``other``. Raises DecodeError when it cannot be true."""
+        """Records a round trip to a node at ``other``. Raises DecodeError for implausible values."""
         if not other.valid:
             raise DecodeError("bad coordinate")
         if not (0 <= seconds <= ROUND_TRIP_MAX):
@@ -100,7 +100,7 @@ class CoordinateClient:
         seconds = self._median(node, seconds)
         self._vivaldi(other, seconds)
         self._adjust(other, seconds)
-        self._pull_to_origin()
+        self._apply_gravity()
         if not self.coordinate.valid:
             self.coordinate = Coordinate()
             self._samples = deque([0.0] * ADJUSTMENT_WINDOW, ADJUSTMENT_WINDOW)
@@ -113,16 +113,16 @@ class CoordinateClient:
 
     def _vivaldi(self, other: Coordinate, seconds: float) -> None:
         mine = self.coordinate
-        far = distance(mine, other)
+        estimate = distance(mine, other)
         seconds = max(seconds, ZERO)
-        wrong = abs(far - seconds) / seconds
+        relative_error = abs(estimate - seconds) / seconds
         weight = mine.error / max(mine.error + other.error, ZERO)
-        error = min(ERROR_MAX, ERROR_WEIGHT * weight * wrong + mine.error * (1 - ERROR_WEIGHT * weight))
-        force = FORCE_WEIGHT * weight * (seconds - far)
-        self.coordinate = self._pushed(msgspec.structs.replace(mine, error=error), force, other)
+        error = min(ERROR_MAX, ERROR_WEIGHT * weight * relative_error + mine.error * (1 - ERROR_WEIGHT * weight))
+        force = FORCE_WEIGHT * weight * (seconds - estimate)
+        self.coordinate = self._apply_force(msgspec.structs.replace(mine, error=error), force, other)
 
-    def _pushed(self, mine: Coordinate, force: float, other: Coordinate) -> Coordinate:
-        """``mine`` after a push away from ``other``; a negative force pulls."""
+    def _apply_force(self, mine: Coordinate, force: float, other: Coordinate) -> Coordinate:
+        """Applies a force to ``mine``, away from ``other``; a negative force pulls."""
         unit, length = self._direction(mine.vector, other.vector)
         vector = tuple(value + part * force for value, part in zip(mine.vector, unit, strict=True))
         height = mine.height
@@ -147,10 +147,10 @@ class CoordinateClient:
         adjustment = sum(self._samples) / (2.0 * ADJUSTMENT_WINDOW)
         self.coordinate = msgspec.structs.replace(self.coordinate, adjustment=adjustment)
 
-    def _pull_to_origin(self) -> None:
-        """Keeps the whole cluster from drifting away together."""
+    def _apply_gravity(self) -> None:
+        """Gravity: keeps the whole cluster from drifting away together."""
         origin = Coordinate()
-        far = distance(origin, self.coordinate)
-        pull = far / GRAVITY_RHO
-        # Not as a power, which raises an error where a product is infinite.
-        self.coordinate = self._pushed(self.coordinate, -pull * pull, origin)
+        estimate = distance(origin, self.coordinate)
+        pull = estimate / GRAVITY_RHO
+        # Multiplied, because a power raises OverflowError where a product just becomes infinite.
+        self.coordinate = self._apply_force(self.coordinate, -pull * pull, origin)

@@ -1,11 +1,11 @@
-"""The network coordinates that this member knows: its own, and those of members that answered a probe."""
+"""The coordinate cache: this member's network coordinate, and those of members that acked a probe."""
 
 from __future__ import annotations
 
 from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coordinate
 from pyconsul.system.clock import Random
 
-REMEMBERED_MAX = 65536
+CACHED_MAX = 65536
 
 
 class Coordinates:
@@ -19,16 +19,16 @@ class Coordinates:
 
     @property
     def resets(self) -> int:
-        """How often our own coordinate had to start anew."""
+        """How often this member's coordinate was reset."""
         return self._client.resets
 
     def learn(self, name: str, payload: bytes, seconds: float, is_member: bool) -> None:
-        """``payload``: what the node answered to a probe after so many seconds. Raises DecodeError."""
+        """Records a probe's ack: its ``payload`` and round-trip time. Raises DecodeError."""
         other = decode_coordinate(payload)
         if other is None:
             return
         self._client.update(name, other, seconds)
-        if is_member and len(self.others) < REMEMBERED_MAX:
+        if is_member and len(self.others) < CACHED_MAX:
             self.others[name] = other
 
     def forget(self, name: str) -> None:

@@ -36,7 +36,7 @@ from pyconsul.system.clock import Random
 
 
 class Counters(msgspec.Struct):
-    """What was refused, and what went through."""
+    """Counts of received and rejected traffic."""
 
     packets: int = 0
     bad_packets: int = 0
@@ -45,10 +45,10 @@ class Counters(msgspec.Struct):
 
 
 class GossipCore:
-    """``snapshot_lines``: what was recorded before a restart; None: nothing is recorded.
+    """``snapshot_lines``: the content of Serf's snapshot from before a restart; None: no snapshot is written.
 
-    ``restored_nodes`` are the members to try first after a restart: name to ``ip:port``, without ourselves;
-    ``restored_any``: whether anybody, ourselves included, was remembered.
+    ``restored_nodes`` are the members to try first after a restart: name to ``ip:port``, without this member;
+    ``restored_any``: whether the snapshot had any member, this one included.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class GossipCore:
         self.prober = Prober(self.swim)
         self._push_pulls: dict[int, tuple[bool, bool]] = {}
 
-    # --- doors -------------------------------------------------------------------------------------------------
+    # --- entry points ------------------------------------------------------------------------------------------
 
     def start(self, now: float) -> None:
         """Announces this member and starts the timers. Raises ConfigError if the tags are too large."""
@@ -88,7 +88,7 @@ class GossipCore:
         context.every(timings.gossip_interval, self.swim.gossip)
         context.every(timings.reap_interval, self.serf.reap)
         context.every(timings.reconnect_interval, self._reconnect)
-        context.after(timings.reconnect_timeout, self.serf.give_up_unmet)
+        context.after(timings.reconnect_timeout, self.serf.reap_missing)
         context.every(timings.queue_check_interval, self.serf.check_queues)
         if self.serf.recorder is not None:
             context.every(timings.snapshot_interval, self.serf.poll_clock)
@@ -147,7 +147,7 @@ class GossipCore:
     def open_join(
         self, now: float, address: bytes, port: int, ignore_old_events: bool, is_known: bool = False
     ) -> OpenStream:
-        """Starts an exchange of states with another member, to join its cluster. ``is_known``: it was met before."""
+        """Starts a push/pull with another member, to join its cluster. ``is_known``: it was a member before."""
         self.context.enter(now)
         return self._open_push_pull(address, port, True, ignore_old_events, is_known)
 
@@ -192,14 +192,14 @@ class GossipCore:
             self.serf.user_message(message.payload)
             return None
         if isinstance(message, PushPull):
-            answer = self.swim.state(message.join).encode()
+            reply = self.swim.state(message.join).encode()
             try:
                 self.merger.merge(message, message.join, False)
             except PeerError as error:
-                # A refusal is not part of the protocol: the other side decides by itself.
+                # The protocol has no rejection message: the other side decides by itself.
                 self.context.log(LOGGER, logging.ERROR, f"memberlist: Failed push/pull merge: {error}")
                 return self.swim.state(message.join, to_stranger=True).encode()
-            return answer
+            return reply
         raise DecodeError(f"unexpected {type(message).__name__} as first message of a stream")
 
     # --- timers ------------------------------------------------------------------------------------------------

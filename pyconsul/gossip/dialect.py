@@ -1,4 +1,4 @@
-"""MessagePack as other gossip agents write it: the old format, with the same type for text and bytes.
+"""MessagePack as memberlist and Serf encode it: the old format, with one raw type for text and bytes.
 
 Writes no ``bin`` type, and reads every format. Strings are returned as ``bytes``. Text is UTF-8 and not validated;
 invalid bytes are preserved as surrogate escapes. Source: docs/design/gossip.md, "Codec".
@@ -17,7 +17,7 @@ from pyconsul.errors import DecodeError
 LIST_LENGTH_MAX = 1024
 RECORD_MAX = 16 * 1024
 _LENGTH_SIZES = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
-"""How many bytes of length follow each type of string."""
+"""The size of the length field, by string type."""
 
 _BAD_INPUT = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 _packer = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape", autoreset=True)
@@ -55,9 +55,9 @@ def unpack_map(data: bytes) -> dict[Any, Any]:
 
 
 def raw_at(data: bytes | bytearray, position: int) -> tuple[int, int] | None:
-    """Where the string that begins here has its bytes: first, and behind the last. None: its length is not there yet.
+    """The start and end offsets of the string at ``position``; None if its length has not arrived yet.
 
-    Raises DecodeError when something else begins here.
+    Raises DecodeError if the value is not a string.
     """
     if len(data) <= position:
         return None
@@ -71,10 +71,10 @@ def raw_at(data: bytes | bytearray, position: int) -> tuple[int, int] | None:
 
 
 class Incremental:
-    """Maps and bytes out of data that arrives in pieces, ``size_max`` bytes in all.
+    """A streaming decoder for maps and raw bytes, up to ``size_max`` bytes in total.
 
-    A map may have 16 KiB: its decoder makes an object of each byte, if that is what a peer sends, and nobody else works
-    meanwhile. Methods raise DecodeError on bad bytes; they return None while more is needed.
+    A map is limited to 16 KiB: a peer can make the decoder build an object per byte, which blocks all other threads.
+    Methods raise DecodeError on invalid bytes; they return None while more input is needed.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -117,18 +117,17 @@ class Incremental:
         return value
 
     def read_bytes(self, count: int) -> bytes | None:
-        """The bytes behind the last map; nothing can be read after them."""
+        """The bytes after the last map; nothing can be read after them."""
         end = self._map_begin + count
         return bytes(self._data[self._map_begin : end]) if len(self._data) >= end else None
 
     def everything(self) -> bytearray:
-        """What has come so far."""
+        """All bytes received so far."""
         return self._data
 
 
 class Cursor:
-    """Reads a complete buffer piece by piece, each only as what it must be: lists and maps are never built, so
-    long ones cost only what they really hold."""
+    """A pull parser over a complete buffer. Lists and maps are never built, so a claimed length allocates nothing."""
 
     def __init__(self, data: bytes) -> None:
         self._unpacker = msgpack.Unpacker(

@@ -1,4 +1,4 @@
-"""Intents about nodes that are not known yet: they can arrive before the news that the node has joined."""
+"""Serf's recent intents: join and leave intents that arrive before the alive message of their node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ INTENTS_MAX = 16384
 
 
 class EarlyIntent(msgspec.Struct):
-    """The newest intent about a node. ``time``: monotonic seconds when it came."""
+    """The newest intent about a node. ``time``: when it arrived, in monotonic seconds."""
 
     leaving: bool
     ltime: int
@@ -23,19 +23,19 @@ class EarlyIntents:
     def __init__(self) -> None:
         self._by_name: dict[str, EarlyIntent] = {}
 
-    def add(self, name: str, intent: EarlyIntent, own_word: bool = False) -> bool:
-        """Returns whether it is news. ``own_word``: it is the node's message, not what another believes of it."""
+    def add(self, name: str, intent: EarlyIntent, first_hand: bool = False) -> bool:
+        """Returns whether the intent is new. ``first_hand``: it is the node's own message, not from a push/pull."""
         known = self._by_name.get(name)
         if known is None:
             if len(self._by_name) >= INTENTS_MAX or len(name) > NAME_MAX:
                 return False
-        elif intent.ltime <= known.ltime and not (own_word and known.leaving and intent.ltime == known.ltime):
+        elif intent.ltime <= known.ltime and not (first_hand and known.leaving and intent.ltime == known.ltime):
             return False
         self._by_name[name] = intent
         return True
 
     def take(self, name: str) -> EarlyIntent | None:
-        """Removes and returns the one about a node that has joined."""
+        """Removes and returns the intent of a node that has joined."""
         return self._by_name.pop(name, None)
 
     def forget_before(self, time: float) -> None:

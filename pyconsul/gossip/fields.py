@@ -15,7 +15,7 @@ from pyconsul.gossip.dialect import pack, unpack_map
 
 
 class Kind(NamedTuple):
-    """How a field is read from msgpack, and shown to it. Both functions raise DecodeError for a wrong type or range."""
+    """How a field is decoded from msgpack, and encoded. Both functions raise DecodeError for a wrong type or range."""
 
     load: Callable[[Any], Any]
     dump: Callable[[Any], Any]

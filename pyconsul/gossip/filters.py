@@ -12,8 +12,10 @@ from pyconsul.gossip.fields import load_list, load_text
 NAMES = b"\0"
 TAG = b"\1"
 COST_MAX = 2048
-"""Bytes of all filters of a query and instructions of their patterns. Queries have 1,024 bytes, an ordinary pattern 10
-instructions, one with a category of Unicode 1,200."""
+"""The budget of a query's filters: their bytes plus their patterns' instructions.
+
+A query has up to 1,024 bytes, an ordinary pattern 10 instructions, one with a Unicode class 1,200.
+"""
 
 
 def node_filter(names: Sequence[str]) -> bytes:
@@ -27,12 +29,12 @@ def tag_filter(tag: str, expression: str) -> bytes:
 
 
 def matches(filters: Sequence[bytes], name: str, tags: dict[str, str]) -> bool:
-    """Whether all filters let a member with this name and these tags pass.
+    """Whether a member with this name and these tags passes all filters.
 
-    Raises DecodeError; OverBudgetError, the same for all members, when nobody should look at it.
+    Raises DecodeError; OverBudgetError, the same on all members, if the query is too expensive and must be dropped.
     """
     left = COST_MAX - sum(map(len, filters))
-    asked: list[tuple[Pattern, str]] = []
+    tag_patterns: list[tuple[Pattern, str]] = []
     named = True
     for item in filters if left >= 0 else ():
         if item[:1] == NAMES:
@@ -40,12 +42,12 @@ def matches(filters: Sequence[bytes], name: str, tags: dict[str, str]) -> bool:
             named = named and name in {load_text(entry) for entry in load_list(value)}
         elif item[:1] == TAG:
             body = unpack_map(item[1:])
-            asked.append((Pattern(load_text(body.get(b"Expr"))), load_text(body.get(b"Tag"))))
-            left -= asked[-1][0].size
+            tag_patterns.append((Pattern(load_text(body.get(b"Expr"))), load_text(body.get(b"Tag"))))
+            left -= tag_patterns[-1][0].size
             if left < 0:
                 break
         else:
             raise DecodeError(f"unknown query filter {item[:1].hex()}")
     if left < 0:
         raise OverBudgetError("query with filters that are too expensive")
-    return named and all(pattern.search(tags.get(tag, "")) for pattern, tag in asked)
+    return named and all(pattern.search(tags.get(tag, "")) for pattern, tag in tag_patterns)

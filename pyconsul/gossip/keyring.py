@@ -39,9 +39,9 @@ def format_key(key: bytes) -> str:
 
 
 class Keyring:
-    """An ordered list of keys, the first is the primary. Operations raise CallerError with Serf's texts.
+    """An ordered list of keys; the first is the primary. Operations raise CallerError with Serf's messages.
 
-    Each operation makes a new dictionary, so that long streams can be encrypted in another thread meanwhile.
+    The dictionary is copy-on-write, so that long streams can be encrypted in another thread meanwhile.
     """
 
     def __init__(self, keys: Iterable[bytes]) -> None:
@@ -90,7 +90,7 @@ class Keyring:
         return bytes((version,)) + fresh + sealed
 
     def decrypt(self, body: bytes, associated: bytes) -> bytes:
-        """Raises DecodeError when no key opens it."""
+        """Raises DecodeError if no key decrypts it."""
         if not body or body[0] not in OVERHEAD:
             raise DecodeError("unsupported encryption version")
         version = body[0]

@@ -1,4 +1,4 @@
-"""The lines in the file of known members, which help an agent to rejoin after a restart.
+"""The format of Serf's snapshot: a log of the known members and clocks, which lets an agent rejoin after a restart.
 
 The file itself is handled by pyconsul/gossip/pool/known_members_file.py.
 """
@@ -44,8 +44,10 @@ def parse_endpoint(text: str) -> tuple[bytes, int] | None:
 
 
 def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
-    """Folds the lines. Lines that mean nothing are skipped: comments, a torn last one, what a power cut left of lines
-    that were not synced (taken for a host name, it would be looked up before anybody is asked)."""
+    """Replays the lines. Invalid ones are skipped: comments, a torn last line, and garbage from a power loss.
+
+    Garbage must not be taken for a host name: its lookup would delay the rejoin.
+    """
     state = Restored({})
     for line in lines:
         kind, _, rest = line.partition(": ")
@@ -70,9 +72,10 @@ def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
 
 
 class Recorder:
-    """Decides what is written when; emits Record effects.
+    """Decides what is written to the snapshot and when; emits Record effects.
 
-    Who is there is synced: after a power cut nobody else may know it. Clocks are learned from the first that answers.
+    Membership is synced, because after a power loss there may be no other record of it. Clocks are not: they are
+    learned from the first peer that responds.
     """
 
     def __init__(self, context: Context, restored: Restored, size: int) -> None:
@@ -92,14 +95,14 @@ class Recorder:
             self._write(f"alive: {name} {endpoint}", sync=True)
 
     def failed(self, name: str, endpoint: str) -> None:
-        """It may come back. The first line is for readers that do not know the second one, Serf's among them."""
+        """It may come back. The first line is for readers that do not know the second one, such as Serf."""
         if not self._left and "\n" not in name:
             self._nodes.pop(name, None)
             self._failed[name] = endpoint
             self._write(f"not-alive: {name}", f"failed: {name} {endpoint}", sync=True)
 
     def gone(self, name: str) -> None:
-        """It left, or was forgotten."""
+        """It left, or was reaped."""
         if not self._left and (name in self._nodes or name in self._failed):
             self._nodes.pop(name, None)
             self._failed.pop(name, None)
@@ -122,7 +125,7 @@ class Recorder:
             self._write(f"query-clock: {ltime}")
 
     def leave(self) -> None:
-        """Notes a leave. After this only clocks are written."""
+        """Records a graceful leave. After this only clocks are written."""
         self._left = True
         self._context.emit(Record(("leave",), sync=True))
 

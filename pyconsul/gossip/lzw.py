@@ -1,7 +1,7 @@
-"""LZW as GIF has it: codes packed from the lowest bit, 8 bit literals, codes of 9 to 12 bits, 256 clears, 257 ends.
+"""LZW as in GIF: codes packed from the lowest bit, 8 bit literals, codes of 9 to 12 bits, 256 clears, 257 ends.
 
-The encoder writes the codes that Go's compress/lzw writes, so packets equal those of real agents byte for byte. Both
-take as many steps as there are codes. ``rest`` is called about every thousand: a thread then lets others work.
+The encoder writes the codes that Go's compress/lzw writes, so packets equal those of Consul's agents byte for byte.
+Both directions are linear in the number of codes. ``pause`` is called about every thousand, to let other threads run.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from pyconsul.errors import DecodeError, OverBudgetError
 CLEAR = 256
 END = 257
 WIDTH_MAX = 12
-STRETCH = 2048
-"""Bytes of compressed data, or of plain ones, between two rests."""
+PAUSE_EVERY_BYTES = 2048
+"""Bytes of input between two pauses."""
 _LITERALS = [bytes((value,)) for value in range(256)]
 
 
@@ -22,10 +22,10 @@ Rest = Callable[[], None]
 
 
 def no_rest() -> None:
-    """No pause, for what is short."""
+    """For short inputs, which need no pause."""
 
 
-def compress(data: bytes, rest: Rest = no_rest) -> bytes:
+def compress(data: bytes, pause: Rest = no_rest) -> bytes:
     output = bytearray()
     bits = 0
     count = 0
@@ -59,8 +59,8 @@ def compress(data: bytes, rest: Rest = no_rest) -> bytes:
     emit(CLEAR)
     if data:
         current = data[0]
-        for begin in range(1, len(data), STRETCH):
-            for byte in data[begin : begin + STRETCH]:
+        for begin in range(1, len(data), PAUSE_EVERY_BYTES):
+            for byte in data[begin : begin + PAUSE_EVERY_BYTES]:
                 key = current << 8 | byte
                 known = table.get(key)
                 if known is not None:
@@ -70,7 +70,7 @@ def compress(data: bytes, rest: Rest = no_rest) -> bytes:
                 current = byte
                 if not advance():
                     table[key] = high
-            rest()
+            pause()
         emit(current)
         advance()
     emit(END)
@@ -79,7 +79,7 @@ def compress(data: bytes, rest: Rest = no_rest) -> bytes:
     return bytes(output)
 
 
-def decompress(data: bytes, size_max: int, rest: Rest = no_rest) -> bytes:
+def decompress(data: bytes, size_max: int, pause: Rest = no_rest) -> bytes:
     """Raises DecodeError on bad codes or a missing end code, OverBudgetError beyond ``size_max`` bytes of output."""
     pieces: list[bytes] = []
     size = 0
@@ -98,8 +98,8 @@ def decompress(data: bytes, size_max: int, rest: Rest = no_rest) -> bytes:
             if count < width:
                 raise DecodeError("compressed data cut short")
             position += 4
-            if not position % STRETCH:
-                rest()
+            if not position % PAUSE_EVERY_BYTES:
+                pause()
         code = bits & ((1 << width) - 1)
         bits >>= width
         count -= width

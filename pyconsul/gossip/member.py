@@ -1,4 +1,4 @@
-"""A member as SWIM knows it (``Node``, changes in place) and as Serf shows it (``Member``, a value)."""
+"""A member as SWIM tracks it (``Node``, mutable) and as Serf exposes it (``Member``, immutable)."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ STATUS_NAMES = ("none", "alive", "leaving", "left", "failed")
 
 NAME_MAX = 256
 VERSIONS = bytes((1, 5, 2, 2, 5, 4))
-"""What we speak: memberlist protocol min, max, current, then Serf protocol min, max, current."""
+"""Supported versions: memberlist protocol min, max, current, then Serf protocol min, max, current."""
 
 _MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
 
 def normal_address(address: bytes) -> bytes:
-    """4 bytes where the address is an IPv4 one in IPv6 dress. For dialling and showing only: peers compare bytes."""
+    """Unmaps an IPv4-mapped IPv6 address to 4 bytes. For dialling and display only: peers compare the raw bytes."""
     return address[12:] if len(address) == 16 and address.startswith(_MAPPED_PREFIX) else address
 
 
 def address_text(address: bytes) -> str:
-    """The address as people write it; bytes of a wrong length are shown in hex."""
+    """The address in its usual notation; bytes of an invalid length in hex."""
     address = normal_address(address)
     if len(address) in (4, 16):
         return str(ipaddress.ip_address(address))
@@ -99,5 +99,5 @@ class Member(msgspec.Struct, frozen=True):
 
     @property
     def all_versions(self) -> tuple[int, ...]:
-        """The lowest, highest and current one of the protocol, and the same of the delegate's; 0: not told."""
+        """Protocol min, max and current, then the same for the delegate; 0 if unknown."""
         return tuple(self.versions[:6].ljust(6, b"\0"))

@@ -34,5 +34,5 @@ class Members(dict[str, Member]):
             del self._by_role[role]
 
     def of_role(self, role: str) -> Collection[Member]:
-        """Those whose tag ``role`` is this, in the order in which they got it."""
+        """The members with this ``role`` tag, in the order in which they got it."""
         return self._by_role.get(role, {}).values()

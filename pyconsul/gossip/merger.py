@@ -16,30 +16,30 @@ from pyconsul.gossip.messages import STATE_ALIVE, STATE_LEFT, Alive, Dead, NodeS
 from pyconsul.gossip.swim import LOGGER, Swim
 
 AT_ONCE = 64
-"""Records that are looked at before others may work."""
+"""Node records that are merged before yielding to other work."""
 PAUSE = 0.005
 WAITING_MAX = 128 * 1024
-"""Records in states that are being taken over."""
+"""The most node records in all pending merges."""
 
 
 class Merger:
     def __init__(self, swim: Swim, context: Context) -> None:
         self._swim = swim
         self._context = context
-        self._unfinished: deque[tuple[Iterator[None], int]] = deque()
-        self._waiting = 0
+        self._pending: deque[tuple[Iterator[None], int]] = deque()
+        self._pending_nodes = 0
 
     @property
     def busy(self) -> bool:
-        return bool(self._unfinished)
+        return bool(self._pending)
 
     def merge(self, remote: PushPull, join: bool, ignore_old_events: bool) -> None:
-        """Takes over what another member knows: at once, if that is little. ``join``: one of the two joins the other.
+        """Merges a push/pull: at once if it is small, else in steps. ``join``: one of the two joins the other.
 
-        Raises PeerError when versions do not fit, the merge is vetoed, or too many are under way: then nothing was
-        taken over. Raises DecodeError when the user state is bad.
+        Raises PeerError if versions are incompatible, the merge is vetoed, or too many are pending: then nothing was
+        merged. Raises DecodeError if the user state is invalid.
         """
-        if self._unfinished and self._waiting + len(remote.nodes) > WAITING_MAX:
+        if self._pending and self._pending_nodes + len(remote.nodes) > WAITING_MAX:
             raise PeerError("too many member states are waiting")
         self._check_versions(remote.nodes)
         if join:
@@ -49,46 +49,46 @@ class Merger:
         steps = self._steps(remote, ignore_old_events)
         if next(steps, steps) is steps:
             return
-        self._unfinished.append((steps, len(remote.nodes)))
-        self._waiting += len(remote.nodes)
-        if len(self._unfinished) == 1:
-            self._context.after(PAUSE, self._go_on)
+        self._pending.append((steps, len(remote.nodes)))
+        self._pending_nodes += len(remote.nodes)
+        if len(self._pending) == 1:
+            self._context.after(PAUSE, self._resume)
 
-    def _go_on(self) -> None:
-        """One step of the one that waits longest."""
-        steps, size = self._unfinished.popleft()
+    def _resume(self) -> None:
+        """Runs one step of the merge that has waited longest."""
+        steps, size = self._pending.popleft()
         try:
             finished = next(steps, steps) is steps
         except PeerError as error:
             self._context.warn(LOGGER, f"memberlist: Failed push/pull merge: {error}")
             finished = True
         if finished:
-            self._waiting -= size
+            self._pending_nodes -= size
         else:
-            self._unfinished.append((steps, size))
-        if self._unfinished:
-            self._context.after(PAUSE, self._go_on)
+            self._pending.append((steps, size))
+        if self._pending:
+            self._context.after(PAUSE, self._resume)
 
     def _steps(self, remote: PushPull, ignore_old_events: bool) -> Iterator[None]:
         for count, node in enumerate(remote.nodes):
             if count and not count % AT_ONCE:
                 yield
-            self._take(node)
+            self._merge_node(node)
         if remote.user_state:
             yield from self._swim.delegate.merge_state(remote.user_state, ignore_old_events)
 
-    def _take(self, node: NodeState) -> None:
+    def _merge_node(self, node: NodeState) -> None:
         swim = self._swim
         if node.state == STATE_ALIVE:
             swim.alive(Alive(node.incarnation, node.name, node.address, node.port, node.meta, node.versions))
         elif node.state == STATE_LEFT:
             swim.dead(Dead(node.incarnation, node.name, node.name))
         else:
-            # Another's word that somebody is dead is only a suspicion: we do not know how it came to it.
+            # A peer's dead state counts only as a suspicion: we do not know what it is based on.
             swim.suspect(Suspect(node.incarnation, node.name, swim.me))
 
     def _check_versions(self, remote: Sequence[NodeState]) -> None:
-        # There are many members and few different versions, so these are looked at and not each member.
+        # There are many members and few distinct versions, so the versions are checked instead of each member.
         everybody: list[NodeState | Node] = [*remote, *self._swim.order]
         versions = {node.versions for node in everybody}
         alive = {node.versions for node in everybody if node.state == STATE_ALIVE}

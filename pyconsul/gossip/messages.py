@@ -31,7 +31,7 @@ class Message(Mapped, frozen=True):
 
 
 class Ping(Message, frozen=True):
-    """``node``: whom it is for. The source fields say where the ack goes; old peers leave them out."""
+    """``node``: the target's name. The source fields say where the ack goes; old peers leave them out."""
 
     TYPE = PING
     FIELDS = (
@@ -101,7 +101,7 @@ class Suspect(Message, frozen=True):
 
 
 class Dead(Message, frozen=True):
-    """``node == sender`` means that the node left of its own will."""
+    """``node == sender`` means that the node left gracefully."""
 
     TYPE = DEAD
     FIELDS = (Field("From", "sender", TEXT), Field("Incarnation", "incarnation", U32), Field("Node", "node", TEXT))

@@ -21,15 +21,15 @@ PACKET_BUDGET = 1400  # bytes of an outgoing datagram
 COMPOUND_HEADER = 2
 COMPOUND_ENTRY = 2
 COMPOUND_PARTS_MAX = 255
-RECEIVED_MAX = 16 * 1024  # bytes of an incoming one, also unfolded; the longest message of Serf has 9 KiB
+RECEIVED_MAX = 16 * 1024  # bytes of an incoming one, also decompressed; Serf's longest message has 9 KiB
 COMPRESS_HEAD = pack({"Algo": 0, "Buf": b""})[:-1]
 COMPRESS_SIZE_MIN = 64  # smaller messages never get shorter: the wrapper alone takes 16 bytes
 
 
 class Security(msgspec.Struct):
-    """What is configured about encryption and the label. ``ring`` may change its keys at any time.
+    """The settings for encryption and the label. ``ring`` may change its keys at any time.
 
-    ``nonce(n)`` returns n unpredictable bytes. ``version``: of the encryption that is sent; both are understood.
+    ``nonce(n)`` returns n unpredictable bytes. ``version``: the encryption version for sending; both are accepted.
     """
 
     nonce: Callable[[int], bytes]
@@ -81,23 +81,23 @@ def strip_crc(data: bytes) -> bytes:
     return data
 
 
-def add_compression(data: bytes, rest: Rest = no_rest) -> bytes:
-    return bytes((COMPRESS,)) + pack({"Algo": 0, "Buf": compress(data, rest)})
+def add_compression(data: bytes, pause: Rest = no_rest) -> bytes:
+    return bytes((COMPRESS,)) + pack({"Algo": 0, "Buf": compress(data, pause)})
 
 
 def compressed_part(body: bytes | bytearray) -> bytes | None:
-    """The compressed bytes of a compress message, given without its type byte; None: not all there yet.
+    """The compressed bytes of a compress message, given without its type byte; None if it is incomplete.
 
-    Raises DecodeError. The map is always written in this way; reading others would let a peer put anything into it.
+    Raises DecodeError. Only the canonical encoding of the map is accepted, so that a peer cannot add anything to it.
     """
     if not COMPRESS_HEAD.startswith(body[: len(COMPRESS_HEAD)]):
         raise DecodeError("unknown compression algorithm")
-    place = raw_at(body, len(COMPRESS_HEAD))
-    return bytes(body[slice(*place)]) if place is not None and len(body) >= place[1] else None
+    span = raw_at(body, len(COMPRESS_HEAD))
+    return bytes(body[slice(*span)]) if span is not None and len(body) >= span[1] else None
 
 
 def unfold(body: bytes, size_max: int) -> bytes:
-    """The message inside a compress message without its type byte. Raises DecodeError."""
+    """Decompresses a compress message, given without its type byte. Raises DecodeError."""
     part = compressed_part(body)
     if part is None:
         raise DecodeError("compressed message cut short")
@@ -133,7 +133,7 @@ class Packet(msgspec.Struct, frozen=True):
 
 
 def open_packet(data: bytes, security: Security) -> bytes:
-    """Label, encryption and CRC off. Raises DecodeError."""
+    """Removes label, encryption and CRC. Raises DecodeError."""
     data = strip_label(data, security.label)
     if security.ring is not None and security.enabled:
         try:

@@ -1,4 +1,4 @@
-"""Failure detection: pings one member at a time, then tries other members and TCP, then suspects it.
+"""Failure detection: pings one member at a time, then tries indirect pings and TCP, then suspects it.
 
 Source: SWIM section 3.1, Lifeguard's nacks, and docs/design/gossip.md, "Probing".
 """
@@ -14,13 +14,13 @@ PENDING_RELAYS_MAX = 1024
 
 
 class _Probe:
-    """The probe under way. ``direct``: no ack came yet and the first time-out did not pass."""
+    """The probe in progress. ``direct``: the direct ping has not timed out yet."""
 
     __slots__ = (
         "deadline",
         "direct",
+        "nacks_expected",
         "nacks_missing",
-        "nacks_wanted",
         "ping",
         "seq",
         "start",
@@ -36,14 +36,14 @@ class _Probe:
         self.start = start
         self.deadline = deadline
         self.direct = True
-        self.nacks_wanted = 0
+        self.nacks_expected = 0
         self.nacks_missing = 0
         self.stream: int | None = None
         self.tcp_ok = False
 
 
 class _Relay:
-    """A ping on somebody's behalf."""
+    """An indirect ping that this member sends on a peer's behalf."""
 
     __slots__ = ("address", "port", "seq", "timer")
 
@@ -71,7 +71,7 @@ class Prober:
     # --- our own probes ----------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Begins the next probe, unless one is still under way (an unhealthy member takes longer)."""
+        """Begins the next probe, unless one is still in progress (an unhealthy member takes longer)."""
         if self._probe is not None:
             return
         target = self._next_target()
@@ -100,16 +100,16 @@ class Prober:
         probe = _Probe(target, ping, context.now, context.now + interval)
         self._probe = probe
         if target.suspect:
-            # The suspicion goes along, so that a living target refutes it at once.
+            # The suspect message is piggybacked, so that a live target refutes it at once.
             accusation = Suspect(target.incarnation, target.name, swim.me).encode()
             swim.send(target.address, target.port, [ping.encode(), accusation], crc=target.protocol_max >= 5)
         else:
             swim.send_with_gossip(target.address, target.port, ping.encode())
-        context.after(self._timings.probe_timeout, lambda: self._widen(probe))
+        context.after(self._timings.probe_timeout, lambda: self._probe_indirectly(probe))
         context.after(interval, lambda: self._finish(probe))
 
-    def _widen(self, probe: _Probe) -> None:
-        """No answer in time: asks others to ping the target, and tries TCP."""
+    def _probe_indirectly(self, probe: _Probe) -> None:
+        """No ack in time: sends indirect pings through other members, and tries TCP."""
         if self._probe is not probe:
             return
         probe.direct = False
@@ -120,9 +120,9 @@ class Prober:
             request = IndirectPing(
                 probe.seq, target.address, target.port, target.name, nack, config.address, config.name, config.port
             )
-            probe.nacks_wanted += nack
+            probe.nacks_expected += nack
             swim.send_with_gossip(helper.address, helper.port, request.encode())
-        probe.nacks_missing = probe.nacks_wanted
+        probe.nacks_missing = probe.nacks_expected
         if target.protocol_max >= 3:
             probe.stream = self._context.token()
             message = probe.ping.encode()
@@ -141,7 +141,7 @@ class Prober:
             )
             swim.awareness.apply(-1)
             return
-        swim.awareness.apply(probe.nacks_missing if probe.nacks_wanted else 1)
+        swim.awareness.apply(probe.nacks_missing if probe.nacks_expected else 1)
         if target.gone:
             return
         self._context.info(LOGGER, f"memberlist: Suspect {target.name} has failed, no acks received")
@@ -186,7 +186,7 @@ class Prober:
         ack = Ack(ping.seq, swim.delegate.ack_payload()).encode()
         node = swim.nodes.get(ping.source_node)
         if node is not None and node.dead and (node.address, node.port) == (address, port):
-            # It lives and did not hear what is said of it: told so, it refutes.
+            # It is alive and has missed its dead message: send that, so that it refutes.
             accusation = Dead(node.incarnation, node.name, swim.me).encode()
             swim.send(address, port, [ack, accusation], crc=node.protocol_max >= 5)
             return

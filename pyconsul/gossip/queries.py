@@ -1,6 +1,6 @@
-"""Queries to all or some members, which respond directly to the sender.
+"""Serf queries: sent to all or some members, which respond directly to the sender.
 
-Members answer queries about reachability, name conflicts and keys. All others are only acknowledged and passed on.
+Members respond to queries about reachability, name conflicts and keys. All others are only acked and rebroadcast.
 """
 
 from __future__ import annotations
@@ -41,13 +41,15 @@ INTERNAL = "_serf_"
 TIMEOUT_MULT = 16
 RELAY_PROTOCOL_MIN = 5
 RELAYS_MAX = 5
-"""As many as Consul's agents ask for. The address of the answer may be somebody's who has not asked."""
+"""The largest relay factor, as in Consul. It limits amplification: the response address may be forged."""
 NANOSECONDS = 1_000_000_000
 
 
 class QueryOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Whom a query asks, and how. ``filters``: gossip/filters.py, none: all members. ``relay_factor``: over how many
-    other members answers are sent as well. ``timeout``: seconds, 0: the default."""
+    """``filters``: see gossip/filters.py; none selects all members. ``timeout``: seconds, 0 for the default.
+
+    ``relay_factor``: through how many other members each response is relayed as well.
+    """
 
     filters: tuple[bytes, ...] = ()
     want_acks: bool = False
@@ -58,13 +60,13 @@ class QueryOptions(msgspec.Struct, frozen=True, kw_only=True):
 TO_ALL = QueryOptions()
 
 
-class _Own(msgspec.Struct):
-    """A query of ours."""
+class _OpenQuery(msgspec.Struct):
+    """A query that this member has sent."""
 
     ltime: int
     id: int
     acked: set[str]
-    answered: set[str]
+    responded: set[str]
 
 
 class Queries:
@@ -74,24 +76,24 @@ class Queries:
         self.clock = LamportClock()
         self._minimum = 0
         self._seen: list[tuple[int, set[int]] | None] = [None] * BUFFER_SIZE
-        self._own: dict[int, _Own] = {}
+        self._open: dict[int, _OpenQuery] = {}
 
     def restore(self, ltime: int) -> None:
         self.clock.witness(ltime)
         self._minimum = ltime + 1 if ltime else 0
 
-    # --- asking ------------------------------------------------------------------------------------------------
+    # --- sending -----------------------------------------------------------------------------------------------
 
     def default_timeout(self) -> float:
-        """Seconds: long enough for the question to reach everybody and the answers to come back."""
+        """In seconds: long enough for the query to reach all members and for the responses to come back."""
         alive = sum(member.status == ALIVE for member in self._serf.members.values())
         timings = self._serf.config.timings
         return timings.gossip_interval * TIMEOUT_MULT * retransmit_limit(1, max(1, alive))
 
     def ask(self, name: str, payload: bytes, options: QueryOptions = TO_ALL) -> int:
-        """Sends a query, which this member answers too; returns its id.
+        """Sends a query, which this member handles too; returns its ID.
 
-        Raises CallerError when it is too large or too many are open.
+        Raises CallerError if it is too large or too many are open.
         """
         swim = self._serf.swim
         timeout = options.timeout or self.default_timeout()
@@ -112,35 +114,37 @@ class Queries:
         limit = self._serf.config.timings.query_size_max
         if len(message) > limit:
             raise CallerError(f"query exceeds limit of {limit} bytes", 500)
-        if len(self._own) >= OPEN_MAX:
+        if len(self._open) >= OPEN_MAX:
             raise CallerError("too many queries at once", 500)
-        self._own[query.id] = _Own(query.ltime, query.id, set(), set())
+        self._open[query.id] = _OpenQuery(query.ltime, query.id, set(), set())
         self._context.after(timeout, lambda: self._close(query.id))
         self.receive(query)
         self._serf.queues.queries.push(message)
         return query.id
 
     def _close(self, query_id: int) -> None:
-        if self._own.pop(query_id, None) is not None:
+        if self._open.pop(query_id, None) is not None:
             self._context.emit(QueryDone(query_id))
 
     def answer(self, response: QueryResponse) -> None:
-        """An answer to a query of ours; anything else is ignored. The first of each member counts."""
-        own = self._own.get(response.id)
-        if own is None or own.ltime != response.ltime:
+        """Handles a response to one of our queries; ignores any other. Only the first of each member counts."""
+        pending = self._open.get(response.id)
+        if pending is None or pending.ltime != response.ltime:
             return
         ack = bool(response.flags & RESPONSE_ACK)
-        seen = own.acked if ack else own.answered
+        seen = pending.acked if ack else pending.responded
         if response.sender in seen or len(seen) > 2 * len(self._serf.members) + 16:
             return
         seen.add(response.sender)
         self._context.emit(QueryAnswer(response.id, response.sender, response.payload, ack))
 
-    # --- being asked -------------------------------------------------------------------------------------------
+    # --- receiving ---------------------------------------------------------------------------------------------
 
     def receive(self, query: Query) -> bool:
-        """True when others should hear of it, even if it is not meant for us. Raises OverBudgetError when it costs too
-        much: then nobody should."""
+        """Returns whether to rebroadcast the query, even if its filters exclude this member.
+
+        Raises OverBudgetError if the filters are too expensive: then it is dropped.
+        """
         self.clock.witness(query.ltime)
         if query.ltime < self._minimum or (
             self.clock.time > BUFFER_SIZE and query.ltime < self.clock.time - BUFFER_SIZE
@@ -165,7 +169,7 @@ class Queries:
         except OverBudgetError:
             raise
         except (DecodeError, CallerError) as error:
-            # Others may understand what we do not: the query travels on.
+            # Other members may understand it, so it is still rebroadcast.
             self._context.warn("serf", f"serf: Failed to process query {query.name!r}: {error}")
         return not query.flags & QUERY_NO_BROADCAST
 
@@ -183,7 +187,7 @@ class Queries:
                 serf.swim.send_user(node.address, node.port, relay)
 
     def _internal(self, query: Query) -> bytes | None:
-        """The answer of Serf itself; None: none is due."""
+        """The response to one of Serf's internal queries; None if there is none to send."""
         if query.name == "_serf_conflict":
             return self._conflict(query.payload.decode("utf-8", "surrogateescape"))
         operation = query.name.removeprefix(INTERNAL)
@@ -228,8 +232,8 @@ class Queries:
         keys = [format_key(key) for key in ring.keys]
         total = len(keys)
         while True:
-            shown = f"truncated key list response, showing first {len(keys)} of {total} keys"
-            text = "" if len(keys) == total else shown
+            truncated = f"truncated key list response, showing first {len(keys)} of {total} keys"
+            text = "" if len(keys) == total else truncated
             payload = KeyResponse(True, text, tuple(keys), format_key(ring.primary)).encode()
             whole = QueryResponse(query.ltime, query.id, self._serf.me, 0, payload).encode()
             if len(whole) <= self._serf.config.timings.query_size_max or not keys:

@@ -1,4 +1,4 @@
-"""The queue of broadcasts. They are added to outgoing datagrams, each a limited number of times."""
+"""The transmit-limited queue of broadcasts. Each is piggybacked on a limited number of outgoing datagrams."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ class _Broadcast:
         self.transmits = 0
 
 
-_Place = tuple[int, int, int]
-"""Where a broadcast stands: least often sent first; of those the longest; of those the newest."""
+_SortKey = tuple[int, int, int]
+"""The queue's order: fewest transmits first, then the longest, then the newest."""
 
 
-def _place(item: _Broadcast) -> _Place:
+def _sort_key(item: _Broadcast) -> _SortKey:
     return (item.transmits, -len(item.message), -item.number)
 
 
@@ -45,17 +45,17 @@ class BroadcastQueue:
         self._finished = finished
         self._size_max = size_max
         self.size = 0
-        # A sorted list is the fastest for what waits at any time, hundreds at most: moving pointers costs little.
-        self._places: list[_Place] = []
+        # A sorted list is the fastest at this size, hundreds at most: moving pointers costs little.
+        self._order: list[_SortKey] = []
         self._by_number: dict[int, _Broadcast] = {}
         self._by_name: dict[str, _Broadcast] = {}
         self._numbers = 0
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._order)
 
     def push(self, message: bytes, name: str | None = None, token: int | None = None) -> None:
-        """A message with a name replaces the queued one of that name: the older claim is out of date."""
+        """A message with a name invalidates the queued one of that name, which is out of date."""
         self._numbers += 1
         item = _Broadcast(message, name, token, self._numbers)
         if name is not None:
@@ -65,34 +65,34 @@ class BroadcastQueue:
             self._by_name[name] = item
         self._by_number[item.number] = item
         self.size += len(message)
-        insort(self._places, _place(item))
+        insort(self._order, _sort_key(item))
         while self.size > self._size_max:
             self._drop_last()
 
     def fetch(self, overhead: int, limit: int) -> list[bytes]:
         """Messages that fit into ``limit`` bytes, each costing its length and ``overhead``; counts them as sent."""
-        places = self._places
-        if not places:
+        order = self._order
+        if not order:
             return []
         taken: list[_Broadcast] = []
         free = limit
-        transmits = places[0][0]
+        transmits = order[0][0]
         position = 0
-        while places:
-            # The longest that still fits among those sent this often stands right after the bound; nothing before it
-            # fits, as there is ever less room.
+        while order:
+            # The longest message that fits, among those with this transmit count, is right after the bound. Nothing
+            # before it fits, because the free space only shrinks.
             fits = free - overhead
             if fits <= 0:
                 break
-            position = bisect_left(places, (transmits, -fits, -self._numbers - 1), position)
-            if position == len(places):
+            position = bisect_left(order, (transmits, -fits, -self._numbers - 1), position)
+            if position == len(order):
                 break
-            place = places[position]
-            if place[0] != transmits:
-                transmits = place[0]
+            key = order[position]
+            if key[0] != transmits:
+                transmits = key[0]
                 continue
-            del places[position]
-            item = self._by_number[-place[2]]
+            del order[position]
+            item = self._by_number[-key[2]]
             taken.append(item)
             free -= overhead + len(item.message)
         limit_transmits = retransmit_limit(self._multiplier, self._members())
@@ -101,22 +101,22 @@ class BroadcastQueue:
             if item.transmits >= limit_transmits:
                 self._forget(item)
             else:
-                insort(places, _place(item))
+                insort(order, _sort_key(item))
         return [item.message for item in taken]
 
     def prune(self, length_max: int) -> int:
         """Drops those sent most often until ``length_max`` are left; returns how many."""
         dropped = 0
-        while len(self._places) > length_max:
+        while len(self._order) > length_max:
             self._drop_last()
             dropped += 1
         return dropped
 
     def _drop_last(self) -> None:
-        self._drop(self._by_number[-self._places[-1][2]])
+        self._drop(self._by_number[-self._order[-1][2]])
 
     def _drop(self, item: _Broadcast) -> None:
-        del self._places[bisect_left(self._places, _place(item))]
+        del self._order[bisect_left(self._order, _sort_key(item))]
         self._forget(item)
 
     def _forget(self, item: _Broadcast) -> None:

@@ -24,27 +24,27 @@ class Target(msgspec.Struct, frozen=True):
 
 
 class Reconnect:
-    """We are the first whom we meet, so our own name is never tried."""
+    """This member is the first to join its own list, so its own name is never tried."""
 
     def __init__(self, restored: Restored) -> None:
-        self._unmet: dict[str, Target] = {}
+        self._missing: dict[str, Target] = {}
         for name, text in {**restored.failed, **restored.nodes}.items():
             endpoint = parse_endpoint(text)
             if endpoint is not None:
-                self._unmet[name] = Target(name, *endpoint)
+                self._missing[name] = Target(name, *endpoint)
 
     def settle(self, name: str) -> bool:
-        """This one was met, or is known to have left. Whether it was waited for."""
-        return self._unmet.pop(name, None) is not None
+        """Stops trying a member that has joined or left. Returns whether it was still missing."""
+        return self._missing.pop(name, None) is not None
 
     def give_up(self) -> list[str]:
-        """Those who were never met are not tried any more. Returns their names."""
-        names = list(self._unmet)
-        self._unmet.clear()
+        """Stops trying the members that were never seen again. Returns their names."""
+        names = list(self._missing)
+        self._missing.clear()
         return names
 
     def target(self, members: Iterable[Member], random: Random) -> Target | None:
-        """One that should be tried now, by chance: the whole cluster tries about one at a time."""
+        """A random member to try now, or None: the whole cluster tries about one at a time."""
         alive: set[tuple[bytes, int]] = set()
         gone: list[Target] = []
         for member in members:
@@ -52,8 +52,8 @@ class Reconnect:
                 alive.add((normal_address(member.address), member.port))
             elif member.status == FAILED:
                 gone.append(Target(member.name, member.address, member.port))
-        # Where somebody lives under another name now, nobody else is to be found.
-        gone += [each for each in self._unmet.values() if (each.address, each.port) not in alive]
+        # Skip addresses that an alive member uses under another name.
+        gone += [each for each in self._missing.values() if (each.address, each.port) not in alive]
         if not gone or random.random() > len(gone) / max(1, len(alive)):
             return None
         return random.choice(gone)

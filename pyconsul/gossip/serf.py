@@ -1,4 +1,4 @@
-"""Serf on top of SWIM: tells leaving members from failed ones, and adds tags and events.
+"""Serf on top of SWIM: distinguishes leaving members from failed ones, and adds tags and events.
 
 Source: docs/design/gossip.md, "Serf". User events are in user_events.py, queries in queries.py.
 """
@@ -50,7 +50,7 @@ FLAP_SECONDS = 60.0
 
 
 class SerfConfig(msgspec.Struct, kw_only=True):
-    """``reconnect_timeout_of(member, default)``: how long, in seconds, the member is remembered after it went."""
+    """``reconnect_timeout_of(member, default)``: seconds until a failed or left member is reaped."""
 
     tags: dict[str, str]
     timings: Timings
@@ -70,7 +70,7 @@ class Serf:
         self.recorder = recorder
         self.coordinates = Coordinates(context.random)
         self.rivals: dict[str, str] = {}
-        """By name of a member: the address of another agent that had the same name."""
+        """Name conflicts, by member name: the address of another agent that claimed the name."""
         self._early_intents = EarlyIntents()
         self._own_meta = b""
         self.swim: Swim
@@ -85,7 +85,7 @@ class Serf:
         self._reconnect: Reconnect
 
     def attach(self, swim: Swim) -> None:
-        """Completes the pair: neither can be made first with the other in hand."""
+        """Completes the initialization: Serf and Swim refer to each other."""
         self.swim = swim
         self.events = EventBuffer(self.context, self.recorder, self.config.timings.event_size_max)
         self.queries = Queries(self)
@@ -98,7 +98,7 @@ class Serf:
     def me(self) -> str:
         return self.swim.me
 
-    # --- our own acts ------------------------------------------------------------------------------------------
+    # --- local operations --------------------------------------------------------------------------------------
 
     def set_tags(self, tags: dict[str, str]) -> None:
         """Raises ConfigError when they take more than 512 bytes."""
@@ -111,7 +111,7 @@ class Serf:
             self.swim.announce(meta)
 
     def join_intent(self) -> None:
-        """Tells that we are here to stay: after a join, and when somebody says that we leave."""
+        """Broadcasts a join intent: after a join, and to refute a leave intent."""
         intent = JoinIntent(self.clock.time, self.me)
         self.clock.witness(intent.ltime)
         self._join_intent(intent)
@@ -142,7 +142,7 @@ class Serf:
         """Raises CallerError when it is too large."""
         self.queues.events.push(self.events.fire(name, payload))
 
-    # --- what peers say ----------------------------------------------------------------------------------------
+    # --- messages from peers -----------------------------------------------------------------------------------
 
     def user_message(self, payload: bytes) -> None:
         """Raises DecodeError."""
@@ -152,7 +152,7 @@ class Serf:
         if isinstance(message, LeaveIntent):
             self._rebroadcast(self.queues.intents, self._leave_intent(message), payload)
         elif isinstance(message, JoinIntent):
-            self._rebroadcast(self.queues.intents, self._join_intent(message, own_word=True), payload)
+            self._rebroadcast(self.queues.intents, self._join_intent(message, first_hand=True), payload)
         elif isinstance(message, UserEvent):
             fresh = self.events.receive(message.ltime, message.name, message.payload)
             self._rebroadcast(self.queues.events, fresh, payload)
@@ -170,7 +170,7 @@ class Serf:
             queue.push(payload)
 
     def _leave_intent(self, intent: LeaveIntent) -> bool:
-        """True when others should hear of it."""
+        """Handles a leave intent. Returns whether to rebroadcast it."""
         self.clock.witness(intent.ltime)
         member = self.members.get(intent.node)
         if member is None:
@@ -179,7 +179,7 @@ class Serf:
                 self._record_gone(intent.node)
             return fresh
         if member.name == self.me and not self.leaving and intent.ltime >= member.status_ltime:
-            # At the same time too: who told it did not hear then that we stay, and others believe whom they hear first.
+            # Also at an equal Lamport time: the sender missed our join intent, and the first one to arrive wins.
             self.context.log(LOGGER, logging.DEBUG, "serf: Refuting an older leave intent")
             self.join_intent()
             return False
@@ -190,34 +190,34 @@ class Serf:
         if member.status == FAILED:
             self._record_gone(member.name)
             self.context.info(LOGGER, f"serf: EventMemberLeave (forced): {member.name} {member.address_text}")
-            self._tell("member-leave", changed)
+            self._emit("member-leave", changed)
         if intent.prune:
             self._prune(changed)
         return True
 
-    def _join_intent(self, intent: JoinIntent, own_word: bool = False) -> bool:
-        """``own_word``: it is the member's message, not what another believes of it."""
+    def _join_intent(self, intent: JoinIntent, first_hand: bool = False) -> bool:
+        """Returns whether to rebroadcast it. ``first_hand``: it is the member's own message, not from a push/pull."""
         self.clock.witness(intent.ltime)
         member = self.members.get(intent.node)
         if member is None:
             early = EarlyIntent(False, intent.ltime, self.context.now)
-            fresh = self._early_intents.add(intent.node, early, own_word)
+            fresh = self._early_intents.add(intent.node, early, first_hand)
             node = self.swim.nodes.get(intent.node)
             if fresh and node is not None and node.alive:
-                self.node_joined(node)  # it was pruned, which it contradicts too late
+                self.node_joined(node)  # it was pruned before its refutation arrived
             return fresh
-        # Who is told to leave and says at the same Lamport time that it stays was not heard by the other.
-        tie = own_word and member.status == LEAVING and intent.ltime == member.status_ltime
+        # On a tie the member's own join intent wins: the sender of the leave intent had not seen it.
+        tie = first_hand and member.status == LEAVING and intent.ltime == member.status_ltime
         if intent.ltime <= member.status_ltime and not tie:
             return False
         if member.status == LEAVING:
-            self._tell("member-update", self._change(member, status=ALIVE, status_ltime=intent.ltime))
+            self._emit("member-update", self._change(member, status=ALIVE, status_ltime=intent.ltime))
         else:
             self._change(member, status_ltime=intent.ltime)
         return True
 
     def _prune(self, member: Member) -> None:
-        """Forgets the member; one that is only leaving may still refute, so it gets the time for that."""
+        """Erases the member. One that is only leaving may still refute, so it gets the time for that."""
         if member.status != LEAVING:
             self._erase(member)
             return
@@ -236,7 +236,7 @@ class Serf:
         self._record_gone(member.name)
         self.coordinates.forget(member.name)
         self.context.info(LOGGER, f"serf: EventMemberReap: {member.name}")
-        self._tell("member-reap", member)
+        self._emit("member-reap", member)
 
     def _record_gone(self, name: str) -> None:
         if self.recorder is not None:
@@ -247,10 +247,10 @@ class Serf:
         self.members[member.name] = changed
         return changed
 
-    def _tell(self, kind: str, member: Member, flaps: bool = False) -> None:
+    def _emit(self, kind: str, member: Member, flaps: bool = False) -> None:
         self.context.emit(GossipEvent(kind, (member,), flaps=flaps))
 
-    # --- what SWIM says ----------------------------------------------------------------------------------------
+    # --- events from SWIM --------------------------------------------------------------------------------------
 
     def node_joined(self, node: Node) -> None:
         known = self.members.get(node.name)
@@ -267,7 +267,7 @@ class Serf:
             self.recorder.alive(node.name, endpoint_text(node.address, node.port))
         self.context.info(LOGGER, f"serf: EventMemberJoin: {node.name} {member.address_text}")
         flaps = known is not None and known.status == FAILED and self.context.now - known.leave_time < FLAP_SECONDS
-        self._tell("member-join", member, flaps)
+        self._emit("member-join", member, flaps)
 
     def node_left(self, node: Node) -> None:
         member = self.members.get(node.name)
@@ -281,7 +281,7 @@ class Serf:
             self.recorder.failed(node.name, endpoint_text(node.address, node.port))
         kind = "Leave" if status == LEFT else "Failed"
         self.context.info(LOGGER, f"serf: EventMember{kind}: {node.name} {member.address_text}")
-        self._tell("member-leave" if status == LEFT else "member-failed", changed)
+        self._emit("member-leave" if status == LEFT else "member-failed", changed)
 
     def node_updated(self, node: Node) -> None:
         member = self.members.get(node.name)
@@ -290,22 +290,22 @@ class Serf:
         tags = decode_tags(node.meta)
         changed = self._change(member, tags=tags, address=node.address, port=node.port, versions=node.versions)
         self.context.info(LOGGER, f"serf: EventMemberUpdate: {node.name}")
-        self._tell("member-update", changed)
+        self._emit("member-update", changed)
 
     def name_conflict(self, node: Node, address: bytes, port: int) -> None:
-        rival = self.rivals[node.name] = endpoint_text(address, port)
+        other = self.rivals[node.name] = endpoint_text(address, port)
         if node.name != self.me:
             self.context.warn(
                 LOGGER,
                 f"serf: Name conflict for '{node.name}' both {endpoint_text(node.address, node.port)} "
-                f"and {rival} are claiming. If the node has moved to another address, it joins by itself within a "
+                f"and {other} are claiming. If the node has moved to another address, it joins by itself within a "
                 "minute, when the old one counts as failed",
             )
             return
         self.context.log(
             LOGGER,
             logging.ERROR,
-            f"serf: Node name conflicts with another node at {rival}. "
+            f"serf: Node name conflicts with another node at {other}. "
             "Names must be unique! (Resolution enabled: false)",
         )
 
@@ -318,7 +318,7 @@ class Serf:
     def broadcasts(self, overhead: int, limit: int) -> list[bytes]:
         return self.queues.fetch(overhead, limit)
 
-    # --- whole states ------------------------------------------------------------------------------------------
+    # --- push/pull ---------------------------------------------------------------------------------------------
 
     def local_state(self) -> bytes:
         left = tuple(member.name for member in self.members.values() if member.status == LEFT)
@@ -329,8 +329,10 @@ class Serf:
         return state.encode()
 
     def merge_state(self, state: bytes, ignore_old_events: bool) -> Iterator[None]:
-        """Raises DecodeError. ``ignore_old_events``: what happened before our join is not delivered. Stops after each
-        part, so that others may work."""
+        """Merges Serf's part of a push/pull, yielding between steps. Raises DecodeError.
+
+        ``ignore_old_events``: user events from before our join are not delivered.
+        """
         remote = yield from read_state(state)
         for clock, time in (
             (self.clock, remote.ltime),
@@ -346,13 +348,13 @@ class Serf:
         for count, name in enumerate([*left, *stayed]):
             if count and not count % INTENTS_AT_ONCE:
                 yield
-            # At the time of the intent that made it leave: its refutation is hardly later, and must remain so.
+            # Use the leave intent's own Lamport time: a refutation is barely later, and must stay later.
             ltime = remote.status_ltimes.get(name, 0)
             if name in left:
                 self._leave_intent(LeaveIntent(ltime, name))
             elif self._join_intent(JoinIntent(ltime, name)) and name == self.me and not self.leaving:
-                # Somebody said that we leave, or an earlier life of ours did, and we never heard of it: who believes it
-                # takes us for leaving until we say something newer.
+                # We missed a leave intent about us, from a peer or from before a restart. Members that have it see us
+                # as leaving until we broadcast a newer join intent.
                 self.join_intent()
         events = [(slot.ltime, *event) for slot in remote.events if slot is not None for event in slot.events]
         for count, (ltime, name, payload) in enumerate(events):
@@ -374,8 +376,10 @@ class Serf:
     # --- timers ------------------------------------------------------------------------------------------------
 
     def reap(self) -> None:
-        """Forgets members that are gone for long, and intents about nodes that never came. Who is said to leave and
-        does not is told once more, as only its answer ends that."""
+        """Reaps failed and left members after their timeouts, and stale intents about unknown nodes.
+
+        The leave intent of a member that is stuck in leaving is broadcast again, because only its refutation ends that.
+        """
         now = self.context.now
         timings = self.config.timings
         override = self.config.reconnect_timeout_of
@@ -392,7 +396,7 @@ class Serf:
         self._early_intents.forget_before(now - timings.recent_intent_timeout)
 
     def reconnect_target(self) -> Target | None:
-        """Who should be tried again now."""
+        """The member to reconnect to now, if any."""
         target = self._reconnect.target(self.members.values(), self.context.random)
         if target is not None:
             self.context.info(
@@ -400,8 +404,8 @@ class Serf:
             )
         return target
 
-    def give_up_unmet(self) -> None:
-        """Those known before the restart have had the time that failed members have."""
+    def reap_missing(self) -> None:
+        """Reaps the members from the snapshot that were not seen within the reconnect timeout."""
         for name in self._reconnect.give_up():
             self._record_gone(name)
 

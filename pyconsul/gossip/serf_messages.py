@@ -69,7 +69,7 @@ class JoinIntent(SerfMessage, frozen=True):
 
 
 class UserEvent(SerfMessage, frozen=True):
-    """``coalesce``: receivers may hold back all but the newest of a name."""
+    """``coalesce``: receivers may drop all but the newest event of a name."""
 
     TYPE = USER_EVENT
     FIELDS = (
@@ -86,7 +86,7 @@ class UserEvent(SerfMessage, frozen=True):
 
 
 class Query(SerfMessage, frozen=True):
-    """``filters`` are encoded, see filters.py; ``timeout`` is in nanoseconds; answers go to ``address``:``port``."""
+    """``filters`` are encoded, see filters.py; ``timeout`` is in nanoseconds; responses go to ``address``:``port``."""
 
     TYPE = QUERY
     FIELDS = (
@@ -134,7 +134,7 @@ class QueryResponse(SerfMessage, frozen=True):
 
 
 class MemberState(Mapped, frozen=True):
-    """A member as the answer to a name conflict shows it."""
+    """A member in the response to a name conflict query."""
 
     FIELDS = (
         Field("Addr", "address", BYTES),
@@ -207,7 +207,7 @@ class RelayAddress(Mapped, frozen=True):
 
 
 class Relay(msgspec.Struct, frozen=True):
-    """A request to send ``message`` (a whole Serf message) to somebody else."""
+    """A request to forward ``message`` (a whole Serf message) to another member."""
 
     TYPE: ClassVar[int] = RELAY
 
@@ -268,7 +268,7 @@ def decode_state(data: bytes) -> SerfState:
 
 
 def read_state(data: bytes) -> Generator[None, None, SerfState]:
-    """``decode_state`` that stops now and then, so that others may work: it may be long."""
+    """``decode_state`` as a generator that yields now and then, because the state may be large."""
     if not data or data[0] != PUSH_PULL:
         raise DecodeError("push/pull state is not of type 2")
     cursor = Cursor(data[1:])
@@ -346,7 +346,7 @@ def encode_tags(tags: dict[str, str]) -> bytes:
 
 
 def decode_tags(meta: bytes) -> dict[str, str]:
-    """For use, not for the wire. Meta without the magic byte is the value of tag ``role``. Raises DecodeError."""
+    """Invalid UTF-8 is replaced. Meta without the magic byte is the value of tag ``role``. Raises DecodeError."""
     if not meta or meta[0] != TAG_MAGIC:
         return {"role": meta.decode("utf-8", "replace")}
     tags: dict[str, str] = TEXT_MAP.load(unpack_map(meta[1:]))

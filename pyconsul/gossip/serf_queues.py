@@ -1,4 +1,4 @@
-"""What Serf has to tell others, in the order of importance: intents, queries, events."""
+"""Serf's broadcast queues, in order of priority: intents, queries, events."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pyconsul.gossip.queue import BroadcastQueue
 
 QUEUE_SIZE_MAX = 2 * 1024 * 1024
-"""Bytes that wait in each queue."""
+"""The most bytes in each queue."""
 USER = b"\x08"
 """SWIM's type byte of a message for Serf."""
 

@@ -2,7 +2,7 @@
 
 No side closes its half of the connection first, so the end of a message follows from its structure alone.
 
-Long messages take long. A thread that handles them passes ``rest``, which is called about every millisecond and lets
+Long messages take long. A thread that handles them passes ``pause``, which is called about every millisecond and lets
 other threads run.
 """
 
@@ -36,11 +36,11 @@ USER_STATE_MAX = 8 * 1024 * 1024
 NODES_MAX = 64 * 1024
 RECEIVED_MAX = 2 * MESSAGE_MAX
 COMPRESSED_MAX = 64 * 1024
-"""The state of 5,000 members takes a second to compress, and a hundredth of one to send as it is."""
-RECORDS_BETWEEN_RESTS = 256
+"""Larger messages go uncompressed: the state of 5,000 members takes 1 s to compress, and 10 ms to send."""
+RECORDS_BETWEEN_PAUSES = 256
 RATIO_MAX = 16
 RATIO_FREE = 16 * 1024
-"""Compression makes the state of a large cluster four times shorter. More than 16 times passes below 16 KiB only."""
+"""Against decompression bombs: a ratio above 16 is accepted only below 16 KiB. A large cluster's state has 4."""
 
 NOT_ENCRYPTED = "Encryption is configured but remote state is not encrypted"
 NOT_CONFIGURED = "Remote state is encrypted and encryption is not configured"
@@ -49,7 +49,7 @@ StreamMessage = Ping | Ack | Err | User | PushPull
 
 
 class StreamError(DecodeError):
-    """A stream that a server answers with ``err`` before it closes, unless ``silent``."""
+    """An invalid stream. The receiver replies with ``Err`` before it closes, unless ``silent``."""
 
     def __init__(self, text: str, silent: bool = False) -> None:
         super().__init__(text)
@@ -57,10 +57,10 @@ class StreamError(DecodeError):
 
 
 def encode_stream(
-    message: bytes, security: Security, initiator: bool, compression: bool, rest: Rest = no_rest
+    message: bytes, security: Security, initiator: bool, compression: bool, pause: Rest = no_rest
 ) -> bytes:
     """All bytes of one direction. Only the initiator sends the label; both authenticate it."""
-    data = add_compression(message, rest) if compression and len(message) <= COMPRESSED_MAX else message
+    data = add_compression(message, pause) if compression and len(message) <= COMPRESSED_MAX else message
     if security.ring is not None and security.enabled and security.verify_outgoing:
         # The overhead of version 1 is fixed; that of version 0 depends on the padding.
         padding = 16 - len(data) % 16 if security.version == 0 else 0
@@ -87,21 +87,21 @@ class StreamDecoder:
         """True when at least one byte came."""
         return self._received > 0
 
-    def feed(self, data: bytes, rest: Rest = no_rest) -> StreamMessage | None:
+    def feed(self, data: bytes, pause: Rest = no_rest) -> StreamMessage | None:
         self._received += len(data)
         if self._received > RECEIVED_MAX:
             raise StreamError("stream too long", silent=True)
         try:
             if self._body is not None:
-                return self._body.feed(data, rest)
+                return self._body.feed(data, pause)
             self._buffer += data
-            return self._begin(rest)
+            return self._begin(pause)
         except StreamError:
             raise
         except DecodeError as error:
             raise StreamError(str(error)) from None
 
-    def _begin(self, rest: Rest) -> StreamMessage | None:
+    def _begin(self, pause: Rest) -> StreamMessage | None:
         buffer = self._buffer
         label = self._security.label
         if self._label_expected:
@@ -136,20 +136,20 @@ class StreamDecoder:
                 raise StreamError(NOT_CONFIGURED)
             framing = bytes(buffer[:5])
             plain = ring.decrypt(bytes(buffer[5 : 5 + length]), framing + label)
-            return _whole(plain, rest)
+            return _decode_complete(plain, pause)
         if enabled and self._security.verify_incoming:
             raise StreamError(NOT_ENCRYPTED)
         self._body = _Body(buffer[0])
-        behind = bytes(buffer[1:])
+        remainder = bytes(buffer[1:])
         self._buffer = bytearray()
-        return self._body.feed(behind, rest)
+        return self._body.feed(remainder, pause)
 
 
-def _whole(data: bytes, rest: Rest) -> StreamMessage:
+def _decode_complete(data: bytes, pause: Rest) -> StreamMessage:
     """A message that must be complete, since its wrapper was."""
     if not data:
         raise StreamError("empty stream message")
-    message = _Body(data[0]).feed(data[1:], rest)
+    message = _Body(data[0]).feed(data[1:], pause)
     if message is None:
         raise StreamError("stream message cut short")
     return message
@@ -167,12 +167,12 @@ class _Body:
         self._length: int | None = None
         self._nodes: list[NodeState] = []
 
-    def feed(self, data: bytes, rest: Rest) -> StreamMessage | None:
+    def feed(self, data: bytes, pause: Rest) -> StreamMessage | None:
         self._input.feed(data)
         if self._kind == COMPRESS:
-            return self._unfold(rest)
+            return self._decompress(pause)
         if self._kind == PUSH_PULL:
-            return self._push_pull(rest)
+            return self._push_pull(pause)
         if self._kind == USER:
             return self._user()
         fields = self._input.next_map()
@@ -184,16 +184,16 @@ class _Body:
             return Ack.from_map(fields)
         return Err.from_map(fields)
 
-    def _unfold(self, rest: Rest) -> StreamMessage | None:
+    def _decompress(self, pause: Rest) -> StreamMessage | None:
         part = compressed_part(self._input.everything())
         if part is None:
             return None
-        plain = decompress(part, min(max(RATIO_FREE, RATIO_MAX * len(part)), MESSAGE_MAX), rest)
+        plain = decompress(part, min(max(RATIO_FREE, RATIO_MAX * len(part)), MESSAGE_MAX), pause)
         if plain[:1] == bytes((COMPRESS,)):
             raise StreamError("compression within compression", silent=True)
-        return _whole(plain, rest)
+        return _decode_complete(plain, pause)
 
-    def _push_pull(self, rest: Rest) -> PushPull | None:
+    def _push_pull(self, pause: Rest) -> PushPull | None:
         if self._header is None:
             fields = self._input.next_map()
             if fields is None:
@@ -207,8 +207,8 @@ class _Body:
             if fields is None:
                 return None
             self._nodes.append(NodeState.from_map(fields))
-            if not len(self._nodes) % RECORDS_BETWEEN_RESTS:
-                rest()
+            if not len(self._nodes) % RECORDS_BETWEEN_PAUSES:
+                pause()
         state = self._input.read_bytes(self._header.user_state_length)
         if state is None:
             return None

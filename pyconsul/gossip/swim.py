@@ -43,12 +43,14 @@ from pyconsul.gossip.timings import Timings
 LOGGER = "memberlist"
 MEMBERS_MAX = 64 * 1024
 CLAIMS_SIZE_MAX = 32 * 1024 * 1024
-"""Bytes of claims that wait to be told; one about each of all members takes less."""
+"""The most bytes of queued claims; more than one claim about every member takes."""
 
 
 class SwimConfig(msgspec.Struct, kw_only=True):
-    """``address``: what we advertise, 4 or 16 bytes. ``allowed(address)``: whether members may have such an address;
-    None: any. ``compression``: of what we send, what comes may always be compressed."""
+    """``address``: the advertised one, 4 or 16 bytes. ``allowed(address)``: filters member addresses; None allows all.
+
+    ``compression``: for outgoing messages; incoming ones may always be compressed.
+    """
 
     name: str
     address: bytes
@@ -58,12 +60,13 @@ class SwimConfig(msgspec.Struct, kw_only=True):
     compression: bool = True
     allowed: Callable[[bytes], bool] | None = None
     scarecrow: tuple[str, bytes] | None = None
-    """Name and Meta of a member that never was. Strangers are told that it has left: those for whom this cluster is
-    not refuse to join when they read it."""
+    """Name and Meta of a sentinel member that never existed. Unknown peers receive it as left, so that incompatible
+    clusters reject the merge.
+    """
 
 
 class Delegate(Protocol):
-    """The layer above: Serf. It is called within a door of the core and may call back."""
+    """The layer above: Serf. It is called from within the core's entry points, and may call back."""
 
     def node_joined(self, node: Node) -> None: ...
 
@@ -84,7 +87,7 @@ class Delegate(Protocol):
     def local_state(self) -> bytes: ...
 
     def merge_state(self, state: bytes, ignore_old_events: bool) -> Iterator[None]:
-        """Stops after each part, so that others may work."""
+        """Merges the user state of a push/pull, yielding between steps."""
 
     def broadcasts(self, overhead: int, limit: int) -> list[bytes]: ...
 
@@ -101,7 +104,7 @@ def push_pull_interval(interval: float, members: int) -> float:
 
 
 class Swim:
-    """The records, ours among them. ``order``: the same records in the order of probing."""
+    """The node records, this member's included. ``order``: the same records in probe order."""
 
     def __init__(self, config: SwimConfig, context: Context, delegate: Delegate) -> None:
         self.config = config
@@ -128,13 +131,13 @@ class Swim:
         return self.config.name
 
     def announce(self, meta: bytes) -> None:
-        """Tells everybody that we are here, with this Meta. At the start, and whenever Meta changes."""
-        self.incarnation = _after(self.incarnation)
+        """Broadcasts an alive message with this Meta. At the start, and whenever Meta changes."""
+        self.incarnation = _next_incarnation(self.incarnation)
         config = self.config
         self.alive(Alive(self.incarnation, config.name, config.address, config.port, meta, VERSIONS), own=True)
 
     def leave(self) -> int | None:
-        """Tells that we leave; returns the token of the broadcast, None when there is nobody to tell."""
+        """Broadcasts our own dead message. Returns the broadcast's token; None if no other member is alive."""
         self.leaving = True
         me = self.nodes.get(self.me)
         if me is None or me.gone:
@@ -147,7 +150,7 @@ class Swim:
         return any(not node.gone and node.name != self.me for node in self.order)
 
     def _refute(self, node: Node, accused: int) -> None:
-        self.incarnation = _after(max(self.incarnation, accused))
+        self.incarnation = _next_incarnation(max(self.incarnation, accused))
         node.incarnation = self.incarnation
         self.awareness.apply(1)
         self.queue.push(_alive_claim(node).encode(), node.name)
@@ -166,7 +169,7 @@ class Swim:
         node = self.nodes.get(claim.node)
         known = node is not None and (node.address, node.port) == (claim.address, port)
         if known and node is not None and not is_me and claim.incarnation <= node.incarnation:
-            return  # the common case, one of many copies: not worth reading the tags
+            return  # the common case, a duplicate: not worth decoding the tags
         if not own:
             candidate = NodeState(
                 claim.node, claim.address, port, claim.meta, claim.incarnation, STATE_ALIVE, claim.versions
@@ -196,8 +199,8 @@ class Swim:
         if is_me and not own:
             same = claim.incarnation == node.incarnation and claim.meta == node.meta and claim.versions == node.versions
             if not same:
-                shown = endpoint_text(claim.address, port)
-                self.context.warn(LOGGER, f"memberlist: Refuting an alive message for '{node.name}' ({shown})")
+                endpoint = endpoint_text(claim.address, port)
+                self.context.warn(LOGGER, f"memberlist: Refuting an alive message for '{node.name}' ({endpoint})")
                 self._refute(node, claim.incarnation)
             return
         self._accept_alive(node, claim, port)
@@ -301,16 +304,16 @@ class Swim:
         """``source``: where the datagram with the claim came from."""
         node = self.nodes.get(claim.node)
         if node is not None and not node.gone and claim.incarnation < node.incarnation and not self.leaving:
-            self._correct(node, claim, source)
+            self._resend_refutation(node, claim, source)
             return
         self._dead(claim, None)
 
-    def _correct(self, node: Node, claim: Dead, source: tuple[bytes, int] | None) -> None:
-        """Tells an accuser the refutation that it missed.
+    def _resend_refutation(self, node: Node, claim: Dead, source: tuple[bytes, int] | None) -> None:
+        """Sends an accuser the refutation that it missed.
 
-        Nobody passes its claim on, so the accused will hardly hear of it, and without this it would be dead to the
-        accuser until the next exchange of states. Only who hears it from the accuser itself answers: that bounds the
-        answers by the retransmit limit.
+        Its stale claim is not rebroadcast, so the accused will hardly see it, and would stay dead for the accuser until
+        the next push/pull. Only members that get the claim directly from the accuser reply: that bounds the replies by
+        the retransmit limit.
         """
         accuser = self.nodes.get(claim.sender)
         if accuser is not None and source == (accuser.address, accuser.port):
@@ -336,11 +339,11 @@ class Swim:
     # --- the list ----------------------------------------------------------------------------------------------
 
     def _insert(self, node: Node) -> None:
-        """Puts a newcomer at a random place, so that members probe it at different times."""
+        """Inserts a new node at a random position, so that members probe it at different times."""
         self.nodes[node.name] = node
         self.order.append(node)
-        place = self.context.random.randrange(len(self.order))
-        self.order[place], self.order[-1] = self.order[-1], self.order[place]
+        position = self.context.random.randrange(len(self.order))
+        self.order[position], self.order[-1] = self.order[-1], self.order[position]
 
     def forget_gone(self) -> None:
         """Drops records of members that are dead or left for long; Serf still knows them."""
@@ -374,7 +377,7 @@ class Swim:
         self.context.emit(Datagram(address, port, data))
 
     def send_with_gossip(self, address: bytes, port: int, message: bytes) -> None:
-        """One datagram with the message, filled up with what is to be told."""
+        """One datagram with the message and piggybacked broadcasts."""
         self.send(address, port, [message, *self.fetch(len(message) + COMPOUND_ENTRY, 1)])
 
     def send_user(self, address: bytes, port: int, payload: bytes) -> None:
@@ -390,7 +393,7 @@ class Swim:
         return messages[: COMPOUND_PARTS_MAX - parts_used]
 
     def gossip(self) -> None:
-        """Tells a few random members what is queued. Some dead ones too: perhaps they are not."""
+        """Sends queued broadcasts to a few random members, including recently dead ones, which may still refute."""
         limit = self.context.now - self.timings.gossip_to_the_dead_time
 
         def wanted(node: Node) -> bool:
@@ -402,10 +405,10 @@ class Swim:
                 return
             self.send(node.address, node.port, messages, crc=node.protocol_max >= 5)
 
-    # --- whole states ------------------------------------------------------------------------------------------
+    # --- push/pull ---------------------------------------------------------------------------------------------
 
     def state(self, join: bool, to_stranger: bool = False) -> PushPull:
-        """``to_stranger``: it goes to somebody who may belong to another cluster."""
+        """The local state for a push/pull. ``to_stranger``: the peer may belong to another cluster."""
         nodes = tuple(node.to_state() for node in self.order)
         if to_stranger and self.config.scarecrow is not None:
             name, meta = self.config.scarecrow
@@ -414,8 +417,8 @@ class Swim:
         return PushPull(join, nodes, self.delegate.local_state())
 
 
-def _after(incarnation: int) -> int:
-    """The next one. Messages have 32 bits for it, and nobody takes up a member with 0."""
+def _next_incarnation(incarnation: int) -> int:
+    """The next incarnation. It wraps at 32 bits and skips 0, with which peers would not accept a member."""
     return incarnation % 0xFFFFFFFF + 1
 
 

@@ -11,7 +11,7 @@ from pyconsul.gossip.serf_messages import EVENTS_PER_TIME_MAX, EventSlot, UserEv
 
 BUFFER_SIZE = 512
 SIZE_MAX = 4 * 1024 * 1024
-"""Bytes of all kept events."""
+"""The most bytes of all buffered events."""
 OVERHEAD = 200
 
 
@@ -36,11 +36,11 @@ class EventBuffer:
         self._minimum = max(self._minimum, ltime)
 
     def slots(self) -> tuple[EventSlot, ...]:
-        """The filled ones."""
+        """The non-empty slots."""
         return tuple(slot for slot in self._slots if slot is not None)
 
     def fire(self, name: str, payload: bytes) -> bytes:
-        """Delivers an event of ours here and returns the message for the others. Raises CallerError if too large."""
+        """Delivers an event locally and returns the message to broadcast. Raises CallerError if it is too large."""
         event = UserEvent(self.clock.time, name, payload)
         message = event.encode()
         size = len(name.encode("utf-8", "surrogateescape")) + len(payload)
@@ -51,7 +51,7 @@ class EventBuffer:
         return message
 
     def receive(self, ltime: int, name: str, payload: bytes) -> bool:
-        """True when it was delivered, so that others should hear of it."""
+        """Returns True if the event was new and delivered, so that it should be rebroadcast."""
         self.clock.witness(ltime)
         if ltime < self._minimum:
             return False

@@ -64,8 +64,10 @@ from pyconsul.system.clock import Random
 from pyconsul.system.invariant import invariant
 
 TERM_STEP_MAX = 1 << 20
-"""By so much a message raises the term at most: ten days of one failed election after another. Terms are finite, and
-one forged message must not use them up. A server that really is further behind follows in steps, a message each."""
+"""The most by which one message raises the term: ten days of failed elections.
+
+Terms are finite, and one forged message must not exhaust them. A server that is further behind catches up in steps.
+"""
 
 
 class Raft:
@@ -141,9 +143,9 @@ class Raft:
         self.read_states: list[ReadState] = []
         self.chunk_requests: list[ChunkRequest] = []
         self.snapshot_chunk: SnapshotChunk | None = None
-        self.told = SoftState(Role.FOLLOWER, "")
+        self.reported = SoftState(Role.FOLLOWER, "")
 
-    # ---- what may be read
+    # ---- queries
 
     @property
     def commit_index(self) -> int:
@@ -191,7 +193,7 @@ class Raft:
     def progress(self) -> dict[str, Progress]:
         """The leader's view of the other servers; empty if this server is not the leader. Do not keep or change it.
 
-        ``ticks - last_contact`` is the time since a server's last answer, in ticks.
+        ``ticks - last_contact`` is the time since a server's last reply, in ticks.
         """
         return dict(self.peers)
 
@@ -218,7 +220,7 @@ class Raft:
         configuration_index, configuration = self.configurations.at(index)
         return SnapshotMeta(index, self.log.known_term(index), configuration, configuration_index)
 
-    # ---- doors: time and messages
+    # ---- entry points: time and messages
 
     def tick(self) -> None:
         """One unit of time has passed."""
@@ -233,7 +235,7 @@ class Raft:
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
     def _tick_leader(self) -> None:
-        if self.config.check_quorum and not self._heard_by_majority():
+        if self.config.check_quorum and not self._quorum_active():
             self.become_follower(self.term, "")
             return
         on_config.tick_transfer(self)
@@ -244,15 +246,15 @@ class Raft:
             self.heartbeat_elapsed = 0
             on_read.start_round(self)
 
-    def _heard_by_majority(self) -> bool:
-        """Whether a majority answers. Otherwise the leader steps down, so that its clients need not wait.
+    def _quorum_active(self) -> bool:
+        """Whether a quorum is in contact. Otherwise the leader steps down, so that its clients need not wait.
 
         Check-quorum: Raft dissertation, end of section 6.2.
         """
         return self.silent_ticks() < self.config.election_ticks
 
     def silent_ticks(self) -> int:
-        """How long ago a majority last answered this leader."""
+        """Ticks since this leader last had contact with a quorum."""
         return self.ticks - self.majority_of(lambda peer: peer.last_contact, self.ticks)
 
     def majority_of(self, value: Callable[[Progress], int], own: int) -> int:
@@ -276,7 +278,7 @@ class Raft:
             if not self._enter_term(message):
                 return
         elif message.term < self.term:
-            self._answer_from_the_past(message)
+            self._reply_to_stale_term(message)
             return
         handler = _HANDLERS[type(message)]
         handler(self, message)
@@ -284,9 +286,9 @@ class Raft:
     def _enter_term(self, message: AnyMessage) -> bool:
         """Handles a message from a later term. Returns False if the message must be ignored."""
         if isinstance(message, PreVoteRequest):
-            return True  # its term is only a question
+            return True  # a pre-vote only proposes its term
         if isinstance(message, PreVoteReply) and message.granted:
-            return True  # and this one the answer
+            return True  # and a grant echoes it
         if isinstance(message, VoteRequest) and not message.transfer and self.protects_leader():
             # A server that missed heartbeats, or was removed, must not depose a working leader (sections 4.2.3, 6.4.1).
             return False
@@ -297,8 +299,8 @@ class Raft:
         self.become_follower(message.term, message.sender if leads else "")
         return True
 
-    def _answer_from_the_past(self, message: AnyMessage) -> None:
-        """Answers a message from an older term, so that the sender learns the current one."""
+    def _reply_to_stale_term(self, message: AnyMessage) -> None:
+        """Replies to a message from a stale term, so that the sender learns the current one."""
         sender = message.sender
         if isinstance(message, AppendRequest | SnapshotChunk):
             self.messages.append(AppendReply(self.id, sender, self.term, False, 0))
@@ -315,7 +317,7 @@ class Raft:
             return False
         return self.role is LEADER or self.contact_elapsed < self.config.election_ticks
 
-    # ---- doors: commands
+    # ---- entry points: commands
 
     def propose(self, datas: list[bytes]) -> int:
         """Appends commands to the log and returns the index of the first. They are sent after the next ``ready``.
@@ -392,11 +394,11 @@ class Raft:
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
     def unreachable(self, server_id: str) -> None:
-        """The connection to a server broke, so messages on their way are probably lost."""
+        """The connection to a server broke, so messages in flight are probably lost."""
         if server_id in self.peers:
             self.peers[server_id].unreachable()
 
-    # ---- doors: finished work
+    # ---- entry points: finished work
 
     def persisted(self, index: int, term: int) -> None:
         """All entries up to the last one of a Ready are on disk."""
@@ -437,7 +439,7 @@ class Raft:
         return on_snapshot.installed(self, meta)
 
     def snapshot_failed(self, meta: SnapshotMeta) -> None:
-        """A received snapshot is damaged or has no room. It is fetched again from the beginning, after a pause."""
+        """A received snapshot is corrupt, or the disk is full. It is fetched again from the start, after a backoff."""
         on_snapshot.failed(self, meta)
 
     def ready(self) -> Ready | None:
@@ -482,11 +484,11 @@ class Raft:
         return self.saved_state
 
     def _take_soft_state(self) -> SoftState | None:
-        told = self.told
-        if told.role is self.role and told.leader == self.leader_id:
+        reported = self.reported
+        if reported.role is self.role and reported.leader == self.leader_id:
             return None
-        self.told = SoftState(self.role, self.leader_id)
-        return self.told
+        self.reported = SoftState(self.role, self.leader_id)
+        return self.reported
 
     # ---- changes of role, used by the message families
 
@@ -506,7 +508,7 @@ class Raft:
             self.term = term
             self.vote = ""
         if self.role is LEADER:
-            self._leave_office()
+            self._clear_leader_state()
         self.role = Role.FOLLOWER
         self.votes = {}
         self.set_leader(leader)
@@ -525,15 +527,15 @@ class Raft:
         noop = self.log.last_index + 1
         self.peers = {s.id: Progress(s.id, noop, self.ticks) for s in self.configuration.servers if s.id != self.id}
         self.noop_index = noop
-        # Who won by its own vote alone has not had to wait for that vote to be on disk: no entry of this term may be
-        # seen elsewhere before. The no-op is stored with the vote or after it.
+        # A server that won by its own vote alone did not wait for that vote to reach the disk. No entry of this term
+        # may be replicated before it does. The no-op is stored with the vote or after it.
         self.hold_until = noop if majority(len(self.voters)) == 1 else 0
         self.log.append([Entry(self.term, noop, NOOP, b"")])
         self.heartbeat_elapsed = 0
         on_read.start_round(self)
 
-    def _leave_office(self) -> None:
-        # An office holder protects no lease but its own, and that is over.
+    def _clear_leader_state(self) -> None:
+        # A former leader protects no lease but its own, and that is over.
         self.contact_elapsed = self.config.election_ticks
         self.reads.fail(self)
         self.peers = {}

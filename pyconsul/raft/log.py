@@ -48,11 +48,11 @@ class Log:
             if first == covered + 1:
                 self.entries = list(entries)
             elif last >= covered and entries[covered - first].term == self.offset_term:
-                # The first entry stands for all before it: of an entry's predecessors only the term is ever asked.
+                # The first entry becomes the dummy entry at the offset: only its term is ever needed.
                 self.offset, self.offset_term = first, entries[0].term
                 self.entries = list(entries[1:])
         self.last_index = self.offset + len(self.entries)
-        # Of data after that snapshot, ever: what is dropped or overwritten later stays counted.
+        # The bytes appended since that snapshot. It never decreases, not even when entries are dropped or overwritten.
         self.bytes_added = data_bytes(self.entries[covered - self.offset :])
         self.stable = self.handed = self.last_index
         self.applied = self.applying = covered
@@ -160,7 +160,7 @@ class Log:
         if kept:
             del self.entries[: meta.index - self.offset]
         else:
-            # The log ends before the snapshot, or it went another way with entries that were never committed.
+            # The log ends before the snapshot, or it diverged with entries that were never committed.
             commit = self.commit
             invariant(commit <= meta.index, "a snapshot contradicts the log", commit=commit, snapshot=meta.index)
             self._invalidate(self.offset + 1)
@@ -206,7 +206,7 @@ class Log:
         return grew
 
     def stored(self, entries: Iterable[Entry]) -> None:
-        """Takes these entries in place of its own: the same, but their data need not be in memory any more."""
+        """Replaces stable entries with equal ones whose data is read from disk on demand."""
         for entry in entries:
             if entry.index <= self.stable and entry.index > self.offset and self.term(entry.index) == entry.term:
                 self.entries[entry.index - self.offset - 1] = entry

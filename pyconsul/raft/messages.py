@@ -10,8 +10,9 @@ import msgspec
 from pyconsul.raft.role import Role
 
 NUMBER_MAX = 1 << 62
-"""Larger terms, indexes and sizes are refused when a message is read: half of what network and disk can hold, so that
-there is always a next one. No cluster counts so far by itself."""
+"""Larger terms, indexes and sizes are rejected on decoding: half of what network and disk can hold, so that
+incrementing never overflows. No real cluster gets this far.
+"""
 
 Number = Annotated[int, msgspec.Meta(ge=0, le=NUMBER_MAX)]
 ServerId = Annotated[str, msgspec.Meta(max_length=256)]
@@ -66,7 +67,7 @@ ANYTHING: Position = (NUMBER_MAX, NUMBER_MAX)
 class HardState(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """What must be on disk before other servers may rely on it: term, vote (empty: none) and known commit index.
 
-    ``forgotten``: what this server may have confirmed to others before it lost its disk, and does not have again yet.
+    ``forgotten``: the log position that this server may have acknowledged before it lost its disk, until it catches up.
     """
 
     term: int = 0
@@ -138,7 +139,7 @@ class AppendReply(Message, frozen=True, gc=False, tag=6):
 
 
 class SnapshotChunk(Message, frozen=True, gc=False, tag=7):
-    """A part of a snapshot. The driver fills in ``data`` from disk. ``total``: the snapshot's size in bytes."""
+    """A chunk of InstallSnapshot. The driver fills in ``data`` from disk. ``total``: the snapshot's size in bytes."""
 
     meta: SnapshotMeta
     offset: Number
@@ -148,9 +149,7 @@ class SnapshotChunk(Message, frozen=True, gc=False, tag=7):
 
 
 class SnapshotReply(Message, frozen=True, gc=False, tag=8):
-    """``next_offset``: the next part to send; 0 starts again. ``installed``: the whole snapshot is stored and
-    restored.
-    """
+    """``next_offset``: the next chunk to send; 0 starts again. ``installed``: the snapshot is stored and restored."""
 
     index: Number
     next_offset: Number

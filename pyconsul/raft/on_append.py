@@ -68,21 +68,21 @@ def _send(raft: Raft, peer: Progress, batches: dict[int, tuple[list[Entry], int]
             entries = log.batch(peer.next, config.max_entries_per_append, config.max_bytes_per_append)
             batch = batches[peer.next] = entries, data_bytes(entries)
         entries, size = batch
-        _put(raft, peer, peer.next - 1, entries)
+        _send_append(raft, peer, peer.next - 1, entries)
         peer.sent(entries[-1].index, size, raft.rounds.newest)
     if peer.sent_round < raft.rounds.newest or peer.sent_commit < log.commit:
         if peer.state is SendState.REPLICATE:
-            _put(raft, peer, peer.next - 1, [])
+            _send_append(raft, peer, peer.next - 1, [])
         elif peer.may_send(1, 1):
             # Everything was sent to it once; an empty probe finds out whether it arrived.
-            _put(raft, peer, peer.next - 1, [])
+            _send_append(raft, peer, peer.next - 1, [])
             peer.sent(peer.next - 1, 0, raft.rounds.newest)
         else:
-            # Contact only: an index at which the logs are known to agree cannot be refused.
-            _put(raft, peer, peer.match if peer.match >= log.offset else 0, [])
+            # A pure heartbeat: an index at which the logs are known to match cannot be rejected.
+            _send_append(raft, peer, peer.match if peer.match >= log.offset else 0, [])
 
 
-def _put(raft: Raft, peer: Progress, prev_index: int, entries: list[Entry]) -> None:
+def _send_append(raft: Raft, peer: Progress, prev_index: int, entries: list[Entry]) -> None:
     log = raft.log
     prev_term = log.known_term(prev_index) if prev_index else 0
     peer.sent_round = raft.rounds.newest
@@ -110,10 +110,10 @@ def on_append_reply(raft: Raft, message: AppendReply) -> None:
         if peer.parted(hint, message.read_round):
             on_read.start_round(raft)
         return
-    news = peer.matched(message.match, message.read_round)
+    advanced = peer.matched(message.match, message.read_round)
     if peer.state is SendState.SNAPSHOT and peer.match >= log.offset:
         peer.end_snapshot()
-    if news:
+    if advanced:
         advance_commit(raft)
         on_config.target_advanced(raft, peer)
 
@@ -147,7 +147,7 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
         prev_index = log.offset
         last = max(last, prev_index)
     elif log.term(prev_index) != message.prev_term:
-        _refuse(raft, message)
+        _reject(raft, message)
         return
     if entries:
         known = log.new_part(entries)
@@ -163,8 +163,8 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
                     raft.configurations.append(index, configuration)
                     on_config.members_changed(raft)
     if raft.forgotten == ANYTHING and (message.prev_index or message.entries):
-        # The leader sends these to an empty log once it knows that it is empty. Whatever it committed with the help of
-        # what this server said before lies before this commit index.
+        # The leader sends these to an empty log only once it knows that it is empty. Whatever it committed with this
+        # server's earlier acknowledgements lies before this commit index.
         raft.forgotten = message.term, message.commit
     commit = min(message.commit, last)
     if commit > log.commit:
@@ -174,21 +174,21 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
         raft.messages_after_sync.append(reply)
     else:
         reply = AppendReply(raft.id, message.sender, raft.term, True, min(last, log.stable), 0, 0, message.read_round)
-        _answer_now(raft, reply)
+        _reply_now(raft, reply)
 
 
-def _answer_now(raft: Raft, reply: AppendReply) -> None:
-    """Sends an answer that promises nothing about the log, so that a slow disk does not look like a lost server.
+def _reply_now(raft: Raft, reply: AppendReply) -> None:
+    """Sends a reply that promises nothing about the log at once, so that a slow disk does not look like a failure.
 
-    A server that has nothing on disk waits all the same: were it to forget that it confirmed a leader, it would take
-    itself for a new one, and vote for another at once. So does one that has just learned whom it may vote for.
+    A server with nothing on disk still waits for the sync: if it forgot that it acknowledged a leader, it would take
+    itself for new, and vote for another at once. So does one whose ``forgotten`` has just changed.
     """
-    knows = raft.log.stable and raft.forgotten == raft.saved_state.forgotten
-    (raft.messages if knows else raft.messages_after_sync).append(reply)
+    is_durable = raft.log.stable and raft.forgotten == raft.saved_state.forgotten
+    (raft.messages if is_durable else raft.messages_after_sync).append(reply)
 
 
 def _check(message: AppendRequest) -> None:
-    """Refuses entries that could not be read after a restart. Raises PeerError."""
+    """Rejects entries that could not be replayed after a restart. Raises PeerError."""
     index, term = message.prev_index, message.prev_term
     for entry in message.entries:
         index += 1
@@ -199,8 +199,8 @@ def _check(message: AppendRequest) -> None:
         raise PeerError(f"{message.sender} sent entries of term {term} in term {message.term}")
 
 
-def _refuse(raft: Raft, message: AppendRequest) -> None:
-    """Tells the leader where to try next: after the end of this log, or at the first entry of the conflicting term.
+def _reject(raft: Raft, message: AppendRequest) -> None:
+    """Rejects the request, with a hint where to try next: after this log's end, or at the conflicting term's start.
 
     This skips a whole term per message (end of section 3.5).
     """
@@ -210,4 +210,4 @@ def _refuse(raft: Raft, message: AppendRequest) -> None:
         index, term = log.last_index + 1, 0
     else:
         index = max(log.first_of_term(message.prev_index), log.commit + 1)
-    _answer_now(raft, AppendReply(raft.id, message.sender, raft.term, False, 0, index, term, message.read_round))
+    _reply_now(raft, AppendReply(raft.id, message.sender, raft.term, False, 0, index, term, message.read_round))

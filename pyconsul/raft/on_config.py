@@ -50,7 +50,7 @@ def members_changed(raft: Raft) -> None:
     for member in sorted(members - raft.peers.keys() - {raft.id}):
         raft.peers[member] = Progress(member, raft.log.last_index + 1, raft.ticks)
     for member, peer in raft.peers.items():
-        # One that was removed still gets the entry that says so, for a while: else it would never know.
+        # A removed server is still replicated to for a while, so that it learns of its removal.
         peer.leave_at = 0 if member in members else raft.ticks + raft.config.election_ticks
     if raft.transfer is not None and raft.transfer.to not in raft.voters:
         raft.transfer = None
@@ -68,7 +68,7 @@ def propose(raft: Raft, change: Change) -> int:
     if isinstance(change, AddVoter) and not _may_vote(raft, change.id):
         raise RetryError(f"{change.id} does not follow the log yet: add it without a vote first")
     configuration = changed(raft.configuration, change)
-    if not isinstance(change, AddVoter) and not _can_go_on(raft, configuration):
+    if not isinstance(change, AddVoter) and not _keeps_quorum(raft, configuration):
         raise RetryError(f"without the vote of {change.id}, a majority needs servers that do not follow the log yet")
     index = raft.log.last_index + 1
     raft.log.append([Entry(raft.term, index, CONFIG, encode_configuration(configuration))])
@@ -81,9 +81,9 @@ def propose(raft: Raft, change: Change) -> int:
 
 
 def _may_vote(raft: Raft, server_id: str) -> bool:
-    """Whether a server can have a vote: it has one, or it follows the log.
+    """Whether a server may become a voter: it is one, or replication to it has begun.
 
-    Else the cluster could stop until it does (section 4.2.1). An empty server does not even know whom it may vote for.
+    Otherwise the cluster could stall until it catches up (section 4.2.1). An empty server cannot even grant votes.
     """
     if server_id in raft.voters or server_id == raft.id:
         return True
@@ -91,11 +91,11 @@ def _may_vote(raft: Raft, server_id: str) -> bool:
     return peer is not None and peer.state is SendState.REPLICATE
 
 
-def _can_go_on(raft: Raft, configuration: Configuration) -> bool:
-    """Whether those who would be left to vote are a majority without the empty and the lost ones among them.
+def _keeps_quorum(raft: Raft, configuration: Configuration) -> bool:
+    """Whether the remaining voters have a quorum without the empty and the lost ones among them.
 
-    Else the change could not be committed, and after the next failure nobody could be elected: an empty server votes
-    for no candidate that may lack what it confirmed once.
+    Otherwise the change could not be committed, and after the next failure no leader could be elected: an empty server
+    votes for no candidate that may lack what it once acknowledged.
     """
     voters = [server.id for server in configuration.servers if server.voter]
     following = sum(voter == raft.id or (voter in raft.peers and raft.peers[voter].match > 0) for voter in voters)
@@ -111,17 +111,17 @@ def committed(raft: Raft) -> None:
 
 
 def leave_office(raft: Raft) -> None:
-    """Steps down after all servers were told the commit index. The most up-to-date voter takes over at once."""
-    heir = _fullest_voter(raft)
-    if heir is not None:
-        raft.messages.append(TimeoutNow(raft.id, heir, raft.term))
+    """Steps down after the commit index was sent to all servers. The most up-to-date voter takes over at once."""
+    successor = _most_up_to_date_voter(raft)
+    if successor is not None:
+        raft.messages.append(TimeoutNow(raft.id, successor, raft.term))
     raft.become_follower(raft.term, "")
 
 
 def forget_leavers(raft: Raft) -> None:
-    told = raft.configurations.index
+    config_index = raft.configurations.index
     for peer in list(raft.peers.values()):
-        informed = peer.match >= told and peer.sent_commit >= told
+        informed = peer.match >= config_index and peer.sent_commit >= config_index
         if peer.leave_at and (informed or raft.ticks >= peer.leave_at):
             del raft.peers[peer.id]
 
@@ -130,7 +130,7 @@ def forget_leavers(raft: Raft) -> None:
 
 
 class Transfer:
-    """The target, and the tick at which the transfer is given up."""
+    """The target, and the tick at which the transfer is aborted."""
 
     __slots__ = ("deadline", "to")
 
@@ -139,7 +139,7 @@ class Transfer:
         self.deadline = deadline
 
 
-def _fullest_voter(raft: Raft) -> str | None:
+def _most_up_to_date_voter(raft: Raft) -> str | None:
     candidates = [raft.peers[voter] for voter in raft.voters if voter != raft.id]
     if not candidates:
         return None
@@ -149,7 +149,7 @@ def _fullest_voter(raft: Raft) -> str | None:
 def start_transfer(raft: Raft, to: str | None) -> None:
     """See Raft.transfer_leadership."""
     if to is None:
-        to = _fullest_voter(raft)
+        to = _most_up_to_date_voter(raft)
         if to is None:
             raise CallerError("cannot find peer")
     if to == raft.id:

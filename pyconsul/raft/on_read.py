@@ -23,7 +23,7 @@ class Rounds:
 
     __slots__ = ("begun", "confirmed", "confirmed_tick", "newest")
 
-    # Only reached without check-quorum, when nobody answers; forgetting old rounds is harmless.
+    # Only reached without check-quorum, when no follower replies; dropping old rounds is harmless.
     LIMIT = 1024
 
     def __init__(self) -> None:
@@ -65,8 +65,8 @@ class LeaderReads:
 
     def fail(self, raft: Raft) -> None:
         """Refuses all requests, because leadership has ended."""
-        for asker, context in self.sharing + self.waiting + self.leased:
-            answer(raft, asker, context, 0)
+        for requester, context in self.sharing + self.waiting + self.leased:
+            answer(raft, requester, context, 0)
         self.leased = []
         self.waiting = []
         self.sharing = []
@@ -75,8 +75,8 @@ class LeaderReads:
 class FollowerReads:
     """Read requests at a follower.
 
-    ``waiting``: not sent yet. ``leased``: those that accept the leader's lease. ``asked``: sent, by request number. The
-    numbers start at random, so that a reply to a request from before a restart is not mistaken for a new one.
+    ``waiting``: not sent yet. ``leased``: those that accept the leader's lease. ``inflight``: sent, by request number.
+    The numbers start at random, so that a reply to a request from before a restart is not mistaken for a new one.
     """
 
     __slots__ = ("asked", "leased", "number", "waiting")
@@ -88,8 +88,8 @@ class FollowerReads:
         self.number = random.getrandbits(40) << 20
 
     def __len__(self) -> int:
-        unasked = len(self.waiting) + len(self.leased)
-        return unasked + sum(len(contexts) for _, contexts in self.asked.values())
+        unsent = len(self.waiting) + len(self.leased)
+        return unsent + sum(len(contexts) for _, contexts in self.asked.values())
 
     def fail(self, raft: Raft) -> None:
         """Refuses all requests, because the leader changed."""
@@ -101,9 +101,9 @@ class FollowerReads:
         self.waiting = []
 
 
-def answer(raft: Raft, asker: str, context: int, index: int) -> None:
-    if asker:
-        raft.messages.append(ReadIndexReply(raft.id, asker, raft.term, context, index))
+def answer(raft: Raft, requester: str, context: int, index: int) -> None:
+    if requester:
+        raft.messages.append(ReadIndexReply(raft.id, requester, raft.term, context, index))
     else:
         raft.read_states.append(ReadState(context, index))
 
@@ -126,8 +126,8 @@ def answer_leased(raft: Raft) -> None:
     reads = raft.reads
     if reads.leased and raft.has_lease():
         leased, reads.leased = reads.leased, []
-        for asker, context in leased:
-            answer(raft, asker, context, raft.log.commit)
+        for requester, context in leased:
+            answer(raft, requester, context, raft.log.commit)
 
 
 def start_round(raft: Raft) -> None:
@@ -143,7 +143,7 @@ def share_round(raft: Raft) -> None:
     """
     reads = raft.reads
     if reads.leased:
-        # Nobody vouched for the lease before these were due.
+        # The lease was not confirmed in time for these, so they need a round.
         reads.waiting += reads.leased
         reads.leased = []
     if reads.waiting and not reads.sharing and raft.log.commit >= raft.noop_index:
@@ -168,8 +168,8 @@ def count_round(raft: Raft) -> None:
         rounds.confirm(confirmed)
     reads = raft.reads
     if reads.sharing and rounds.confirmed >= reads.round:
-        for asker, context in reads.sharing:
-            answer(raft, asker, context, reads.index)
+        for requester, context in reads.sharing:
+            answer(raft, requester, context, reads.index)
         reads.sharing = []
 
 
@@ -190,14 +190,14 @@ def flush(raft: Raft) -> None:
     """Sends all waiting requests to the leader, as one message of each kind."""
     asked = raft.asked
     if asked.waiting:
-        _ask_leader(raft, asked.waiting, False)
+        _forward_to_leader(raft, asked.waiting, False)
         asked.waiting = []
     if asked.leased:
-        _ask_leader(raft, asked.leased, True)
+        _forward_to_leader(raft, asked.leased, True)
         asked.leased = []
 
 
-def _ask_leader(raft: Raft, contexts: list[int], lease: bool) -> None:
+def _forward_to_leader(raft: Raft, contexts: list[int], lease: bool) -> None:
     asked = raft.asked
     asked.number += 1
     asked.asked[asked.number] = (raft.ticks, contexts)

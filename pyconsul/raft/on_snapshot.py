@@ -1,7 +1,7 @@
 """Sends snapshots to followers that need entries which are no longer in the log (Raft dissertation, chapter 5).
 
-The core asks the driver to send one part at a time, and continues where the follower's reply says. Therefore a transfer
-survives lost messages, and a newer snapshot. Heartbeats continue meanwhile.
+The core asks the driver to send one chunk at a time, and continues where the follower's reply says. Therefore a
+transfer survives lost messages, and a newer snapshot. Heartbeats continue meanwhile.
 """
 
 from __future__ import annotations
@@ -39,10 +39,7 @@ class Incoming:
 
 
 class Retry:
-    """When a follower takes a snapshot again after one that was damaged or had no room on the disk.
-
-    It waits twice as long after each failure, up to a limit.
-    """
+    """Exponential backoff before a follower accepts a snapshot again, after a corrupt one or a full disk."""
 
     __slots__ = ("pause", "tick")
 
@@ -52,7 +49,7 @@ class Retry:
         self.tick = 0
         self.pause = 0
 
-    def put_off(self, now: int, shortest: int) -> None:
+    def defer(self, now: int, shortest: int) -> None:
         self.pause = min(max(2 * self.pause, shortest), self.DOUBLED_MAX * shortest)
         self.tick = now + self.pause
 
@@ -62,10 +59,10 @@ class Retry:
 
 def start(raft: Raft, peer: Progress) -> None:
     peer.start_snapshot()
-    _ask_for_chunk(raft, peer)
+    _request_chunk(raft, peer)
 
 
-def _ask_for_chunk(raft: Raft, peer: Progress) -> None:
+def _request_chunk(raft: Raft, peer: Progress) -> None:
     if peer.snapshot_offset == 0:
         newest = raft.log.snapshot
         invariant(newest is not None, "entries were dropped without a snapshot", offset=raft.log.offset)
@@ -76,11 +73,11 @@ def _ask_for_chunk(raft: Raft, peer: Progress) -> None:
 
 
 def tick_chunks(raft: Raft) -> None:
-    """Asks again for a part that was lost, or whose reply was lost, if the follower is still there."""
+    """Resends a chunk that was lost, or whose reply was lost, if the follower is still in contact."""
     for peer in raft.peers.values():
         overdue = raft.ticks - peer.chunk_tick >= raft.config.chunk_timeout_ticks
         if peer.state is SendState.SNAPSHOT and overdue and peer.last_contact > peer.chunk_tick:
-            _ask_for_chunk(raft, peer)
+            _request_chunk(raft, peer)
 
 
 def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
@@ -91,10 +88,10 @@ def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
     if message.installed:
         if message.index > raft.log.commit:
             raise PeerError(f"{message.sender} installed a snapshot that cannot exist: {message}")
-        news = peer.matched(message.index, 0)
+        advanced = peer.matched(message.index, 0)
         if peer.state is SendState.SNAPSHOT and peer.match >= peer.snapshot_index:
             peer.end_snapshot()
-        if news:
+        if advanced:
             on_append.advance_commit(raft)
             on_config.target_advanced(raft, peer)
         return
@@ -104,12 +101,12 @@ def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
         peer.snapshot_index = message.index
         peer.snapshot_offset = 0
     elif message.next_offset == peer.snapshot_offset:
-        return  # repeats an answer that was acted upon
+        return  # a duplicate reply
     forward = message.next_offset > peer.snapshot_offset
     peer.snapshot_offset = message.next_offset
     if forward or message.next_offset == 0:
-        _ask_for_chunk(raft, peer)
-    # Backwards: a late answer, or a follower that lost a part. The next answer, or the timeout, tells which.
+        _request_chunk(raft, peer)
+    # Backwards: a late reply, or a follower that lost a chunk. The next reply, or the timeout, resolves it.
 
 
 # ---- the follower's side
@@ -128,7 +125,7 @@ def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
         return
     incoming = raft.incoming
     if incoming is not None and incoming.complete:
-        return  # being installed; the answer follows
+        return  # being installed; the reply follows
     if raft.ticks < raft.retry.tick:
         return  # the leader repeats it until then
     if incoming is None or not incoming.continues(message):
@@ -142,10 +139,10 @@ def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
         incoming.next_offset = end
         incoming.complete = message.done
     if not incoming.complete:
-        _tell_offset(raft, incoming)
+        _reply_with_offset(raft, incoming)
 
 
-def _tell_offset(raft: Raft, incoming: Incoming) -> None:
+def _reply_with_offset(raft: Raft, incoming: Incoming) -> None:
     reply = SnapshotReply(raft.id, incoming.sender, raft.term, incoming.meta.index, incoming.next_offset, False)
     raft.messages_after_sync.append(reply)
 
@@ -174,4 +171,4 @@ def failed(raft: Raft, meta: SnapshotMeta) -> None:
     incoming = raft.incoming
     if incoming is not None and incoming.meta == meta:
         raft.incoming = None
-        raft.retry.put_off(raft.ticks, raft.config.election_ticks)
+        raft.retry.defer(raft.ticks, raft.config.election_ticks)

@@ -31,16 +31,16 @@ def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:
         if voter == raft.id:
             continue
         if pre_vote:
-            # Nothing is promised by asking; the term asked about is the next one, this server's own stays.
+            # A pre-vote promises nothing; it proposes the next term, and this server's own stays.
             raft.messages.append(PreVoteRequest(raft.id, voter, raft.term + 1, log.last_index, log.last_term))
         else:
-            # After the sync: an answer then implies that this server's own vote, which counts too, is on disk.
+            # After the sync: a reply then implies that this server's own vote, which counts too, is on disk.
             request = VoteRequest(raft.id, voter, raft.term, log.last_index, log.last_term, transfer)
             raft.messages_after_sync.append(request)
-    _count(raft)
+    _tally(raft)
 
 
-def _count(raft: Raft) -> None:
+def _tally(raft: Raft) -> None:
     result = outcome(raft.voters, raft.votes)
     if result is Outcome.LOST:
         raft.become_follower(raft.term, "")
@@ -52,10 +52,10 @@ def _count(raft: Raft) -> None:
 
 
 def _may_lead(raft: Raft, message: PreVoteRequest | VoteRequest) -> bool:
-    """Whether the candidate's log has everything that this server may have confirmed, also before it lost its disk.
+    """Whether the candidate's log has all that this server may have acknowledged, also before it lost its disk.
 
     One that has not heard from a leader yet cannot know what that was. It may be new, too, and its vote be needed to
-    found the cluster: nothing is lost with a candidate whose log has no more than the first configuration.
+    bootstrap the cluster: nothing is lost with a candidate whose log has no more than the first configuration.
     """
     if raft.forgotten == ANYTHING and message.last_term <= FOUNDING_TERM:
         return True
@@ -69,7 +69,7 @@ def on_pre_vote_request(raft: Raft, message: PreVoteRequest) -> None:
     if raft.protects_leader():
         return
     granted = message.term > raft.term and _may_lead(raft, message)
-    # A grant repeats the term asked about, a refusal tells this server's own. It binds nobody: the disk need not know.
+    # A grant echoes the proposed term, a rejection has this server's own. It is not binding, so it needs no sync.
     term = message.term if granted else raft.term
     raft.messages.append(PreVoteReply(raft.id, message.sender, term, granted))
 
@@ -78,7 +78,7 @@ def on_pre_vote_reply(raft: Raft, message: PreVoteReply) -> None:
     if raft.role is not Role.PRECANDIDATE or (message.granted and message.term != raft.term + 1):
         return
     raft.votes[message.sender] = message.granted
-    _count(raft)
+    _tally(raft)
 
 
 def on_vote_request(raft: Raft, message: VoteRequest) -> None:
@@ -91,7 +91,7 @@ def on_vote_request(raft: Raft, message: VoteRequest) -> None:
     if granted:
         raft.vote = message.sender
         if raft.forgotten == ANYTHING:
-            raft.forgotten = NOTHING  # a founder: this cluster begins with its vote
+            raft.forgotten = NOTHING  # a bootstrap vote: this cluster begins with it
         raft.draw_timeout()
     raft.messages_after_sync.append(VoteReply(raft.id, message.sender, raft.term, granted))
 
@@ -100,4 +100,4 @@ def on_vote_reply(raft: Raft, message: VoteReply) -> None:
     if raft.role is not Role.CANDIDATE:
         return
     raft.votes[message.sender] = message.granted
-    _count(raft)
+    _tally(raft)

@@ -1,4 +1,4 @@
-"""The leader's view of one follower: what it has, what is on its way, and what to send next."""
+"""The leader's view of one follower: what it has, what is in flight, and what to send next."""
 
 from __future__ import annotations
 
@@ -80,13 +80,14 @@ class Progress:
             self.probe_round = read_round
 
     def matched(self, index: int, read_round: int) -> bool:
-        """The follower has all entries up to ``index``: it says so in answer to a request of this round, or with a
-        snapshot (0). Returns True if that is new.
+        """The follower acknowledged all entries up to ``index``, in reply to this round or to a snapshot (round 0).
+
+        Returns True if ``match`` advanced.
         """
         if 0 < read_round <= self.lost_round:
             return False
-        news = index > self.match
-        if news:
+        advanced = index > self.match
+        if advanced:
             self.match = index
             self.match_round = self.sent_round
             self.next = max(self.next, index + 1)
@@ -97,15 +98,15 @@ class Progress:
                 self._enter(SendState.REPLICATE)
                 self.next = self.match + 1
             elif read_round > self.probe_round:
-                # It answers a later heartbeat and not the probe: the probe was lost.
+                # It replied to a later heartbeat and not to the probe: the probe was lost.
                 self.waiting = False
-        return news
+        return advanced
 
     def parted(self, hint: int, read_round: int) -> bool:
-        """The follower refused; ``hint`` is the next index to try. An outdated refusal costs one more probe.
+        """The follower rejected an append; ``hint`` is the next index to try. A stale rejection costs one more probe.
 
-        Returns True if it has lost its disk: it was asked after it had confirmed ``match``, and does not have that.
-        Nothing that it said before counts then, and the next request must be of a new round.
+        Returns True if it has lost its disk: it rejects, in a later round, what it had acknowledged as ``match``. Its
+        earlier replies are void then, and the next request must be of a new round.
         """
         if 0 < hint <= self.match and read_round > self.match_round:
             self._enter(SendState.PROBE)
@@ -117,7 +118,7 @@ class Progress:
             return False
         target = max(self.match + 1, min(hint, self.next - 1))
         if self.state is SendState.PROBE and target == self.next:
-            # It refuses what it once confirmed, and a later round will tell why: no more than a probe a round.
+            # It rejects what it once acknowledged, and a later round will show why. At most one probe per round.
             self.waiting = True
             self.probe_round = read_round
             return False
@@ -126,7 +127,7 @@ class Progress:
         return False
 
     def unreachable(self) -> None:
-        """Messages on their way are probably lost."""
+        """Messages in flight are probably lost."""
         if self.state is SendState.REPLICATE:
             self._enter(SendState.PROBE)
             self.next = self.match + 1
@@ -144,5 +145,5 @@ class Progress:
         self.waiting = False
         self.inflight.clear()
         self.inflight_bytes = 0
-        # The commit index told before may have been of no use to it; tell it again.
+        # It may have been unable to use the commit index sent before; send it again.
         self.sent_commit = 0

@@ -1,4 +1,4 @@
-"""Calculations with majorities."""
+"""Quorum calculations."""
 
 from __future__ import annotations
 

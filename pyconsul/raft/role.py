@@ -15,4 +15,4 @@ class Role(StrEnum):
 
 
 LEADER = Role.LEADER
-"""Looked up with every request, which costs a member of an enumeration ten times as much."""
+"""An alias for hot paths: looking up an enum member costs ten times as much."""

@@ -18,7 +18,7 @@ from pyconsul.state.watch import Watches
 V = TypeVar("V")
 
 ACL = "acl"
-"""The watch of whoever decides by any of these records."""
+"""The watch topic that fires on a change in any ACL table."""
 
 POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES = (
     "acl-policies", "acl-roles", "acl-tokens", "acl-auth-methods", "acl-binding-rules"
@@ -30,7 +30,7 @@ _EXPIRY_STEP_NS = 60 * 10**9
 
 
 class AclTables:
-    """Names of policies and roles are found in any case of letters."""
+    """Policy and role names are case-insensitive."""
 
     def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
         self._watches = watches
@@ -65,25 +65,25 @@ class AclTables:
 
     @property
     def bootstrap_index(self) -> int:
-        """When a first management token was last made, by configuration or request; 0: there was none yet."""
+        """The index of the last ACL bootstrap, by configuration or request; 0 if there was none yet."""
         return self._marks.get(BOOTSTRAP)
 
     def has_bootstrapped(self, secret: str) -> bool:
-        """Whether there ever was a first management token with this secret."""
-        return self._marks.get(_bootstrap_by(secret)) > 0
+        """Whether ACLs were ever bootstrapped with this secret."""
+        return self._marks.get(_bootstrap_key(secret)) > 0
 
     def token(self, accessor: str) -> Token | None:
-        """By what may be told of it. The key of the table is the secret."""
+        """Looks up a token by accessor ID. The table's primary key is the secret ID."""
         found = self.tokens.find("accessor", accessor)
         return found[0] if found else None
 
     def policies_of(self, token: Token) -> list[Policy]:
-        """All that give it rights, through its roles and identities too."""
-        holders: list[Token | Role] = [token, *_there(self.roles, token.roles)]
+        """The token's effective policies, including those of its roles and identities."""
+        holders: list[Token | Role] = [token, *_existing(self.roles, token.roles)]
         found: dict[str, Policy] = {}
         for holder in holders:
             given = [
-                *_there(self.policies, holder.policies),
+                *_existing(self.policies, holder.policies),
                 *map(service_policy, holder.services),
                 *map(node_policy, holder.nodes),
             ]
@@ -91,12 +91,12 @@ class AclTables:
         return list(found.values())
 
     def expired(self, now_ns: int) -> list[Token]:
-        """Tokens whose time is over. Costs nothing while there are none."""
+        """The expired tokens. Costs nothing while there are none."""
         steps = [step for step in self.tokens.values_in("expiry") if step <= now_ns // _EXPIRY_STEP_NS]
         found = [token for step in sorted(steps) for token in self.tokens.find("expiry", step)]
         return [token for token in found if token.is_expired(now_ns)]
 
-    # Changes
+    # Writes
 
     def set(self, index: int, record: AclRecord) -> AclRecord:
         """Creates or replaces a record, and returns it with its indexes. Raises ApplyError."""
@@ -110,27 +110,27 @@ class AclTables:
         old = table.get(table.key_of(record))
         record = msgspec.structs.replace(record, create_index=old.create_index if old else index, modify_index=index)
         table.put(record)
-        self._moved(index, name)
+        self._bump_index(index, name)
         return record
 
     def delete(self, index: int, name: str, keys: Iterable[str]) -> None:
-        """Deletes records of a table that are still there. With an auth method go its rules and tokens."""
+        """Deletes records of a table, ignoring missing ones. An auth method cascades to its rules and tokens."""
         table = self.tables[name]
         gone = [key for key in keys if table.delete(key) is not None]
         if gone:
-            self._moved(index, name)
+            self._bump_index(index, name)
         if table is self.auth_methods:
             for key in gone:
                 self.delete(index, BINDING_RULES, [rule.id for rule in self.binding_rules.find("auth_method", key)])
                 self.delete(index, TOKENS, [token.secret for token in self.tokens.find("authmethod", key)])
 
     def bootstrap(self, index: int, token: Token, reset_index: int) -> AclRecord:
-        """Makes the first management token, or another one if ``reset_index`` is that of the last."""
+        """Creates the initial management token, or another one if ``reset_index`` is the last bootstrap's index."""
         if self.bootstrap_index != reset_index:
             raise ApplyError(f"ACL bootstrap no longer allowed (reset index: {self.bootstrap_index})")
         made = self.set(index, token)
         self._marks.set(BOOTSTRAP, index)
-        self._marks.set(_bootstrap_by(token.secret), index)
+        self._marks.set(_bootstrap_key(token.secret), index)
         return made
 
     def _check_name(self, table: Table[str, Any], record: Policy | Role) -> None:
@@ -146,17 +146,17 @@ class AclTables:
         if token.accessor in self.tokens or (named is not None and named.secret != token.secret):
             raise ApplyError("Invalid Token: AccessorID is already in use")
 
-    def _moved(self, index: int, name: str) -> None:
+    def _bump_index(self, index: int, name: str) -> None:
         self._marks.set(name, index)
-        self._watches.touch("table", ACL)  # first, so that whoever is woken next finds the new rights
+        self._watches.touch("table", ACL)  # first, so that the queries woken next see the new permissions
         self._watches.touch("table", name)
 
 
-def _bootstrap_by(secret: str) -> str:
+def _bootstrap_key(secret: str) -> str:
     return f"{BOOTSTRAP}/{hashlib.sha256(secret.encode()).hexdigest()}"
 
 
-def _there(table: Table[str, V], ids: Iterable[str]) -> list[V]:
+def _existing(table: Table[str, V], ids: Iterable[str]) -> list[V]:
     """The records with these IDs that still exist."""
     return [record for record in map(table.get, ids) if record is not None]
 

@@ -1,4 +1,4 @@
-"""The certificate authority for services: at most one row, with the configuration and all roots."""
+"""The Connect CA's table: at most one row, with the configuration and all roots."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyconsul.state.watch import Watches
 
 
 class AuthorityTable:
-    """``current`` is None until somebody needs a root."""
+    """``current`` is None until the CA is initialized, which happens on first use."""
 
     row_type = Authority
 
@@ -24,14 +24,14 @@ class AuthorityTable:
         return 0 if self.current is None else self.current.modify_index
 
     def set(self, index: int, authority: Authority, expected: int) -> bool:
-        """Replaces it. False: the index is not the ``expected`` one any more (0: there is none yet)."""
+        """Check-and-set. Returns False if the index is not ``expected`` (0: there is no CA yet)."""
         old = self.current
         if self.index != expected:
             return False
         before = {} if old is None else {root.id: root for root in old.roots}
         self.current = msgspec.structs.replace(
             authority,
-            roots=[_stamped(root, before.get(root.id), index) for root in authority.roots],
+            roots=[_with_indexes(root, before.get(root.id), index) for root in authority.roots],
             create_index=index if old is None else old.create_index,
             modify_index=index,
         )
@@ -47,7 +47,7 @@ class AuthorityTable:
     extend = load
 
 
-def _stamped(root: Root, old: Root | None, index: int) -> Root:
+def _with_indexes(root: Root, old: Root | None, index: int) -> Root:
     if root == old:
         return root
     return msgspec.structs.replace(root, create_index=old.create_index if old else index, modify_index=index)

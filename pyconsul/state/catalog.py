@@ -20,7 +20,7 @@ from pyconsul.state.table import Marks, Table
 from pyconsul.state.watch import Watches
 
 NODES, SERVICES, CHECKS, COORDINATES = "nodes", "services", "checks", "coordinates"
-_EXTINCTION, _NODE_LOST = "services lost", "nodes lost"
+_EXTINCTION, _NODE_EXTINCTION = "services lost", "nodes lost"
 _SERVICE, _CONNECT = "service/", "connect/"
 _ID_PREFIX = re.compile(r"[0-9a-f-]+")
 CONNECT_PROXY = "connect-proxy"
@@ -46,13 +46,13 @@ def _id_digits(node_id: str) -> str:
     return node_id.lower().replace("-", "")
 
 
-def _usual_address(host: str) -> str:
-    """The address in lower case; of the many forms of an IPv6 address the shortest."""
+def _canonical_address(host: str) -> str:
+    """The address in lower case; an IPv6 address in its canonical, shortest form."""
     if ":" in host:
         try:
             return str(ip_address(host))
         except ValueError:
-            pass  # no address
+            pass  # not an IP address
     return host.lower()
 
 
@@ -74,7 +74,7 @@ class Catalog:
             Node,
             lambda node: node.node.lower(),
             id=lambda node: (node.id.lower(),) if node.id else (),
-            address=lambda node: (_usual_address(node.address),),
+            address=lambda node: (_canonical_address(node.address),),
         )
         self.service_table: Table[tuple[str, str], Service] = Table(
             journal,
@@ -82,7 +82,7 @@ class Catalog:
             lambda service: (service.node.lower(), service.id.lower()),
             name=lambda service: (service.service.lower(),),
             connect=_connect_values,
-            address=lambda service: (_usual_address(service.address),) if service.address else (),
+            address=lambda service: (_canonical_address(service.address),) if service.address else (),
         )
         self.check_table: Table[tuple[str, str], Check] = Table(
             journal,
@@ -124,7 +124,7 @@ class Catalog:
         return found[0] if len(found) == 1 else None
 
     def nodes_at(self, address: str) -> list[Node]:
-        return self.node_table.find("address", _usual_address(address))
+        return self.node_table.find("address", _canonical_address(address))
 
     # Services
 
@@ -157,8 +157,8 @@ class Catalog:
         return self.service_table.find("connect", name.lower())
 
     def services_at(self, address: str) -> list[Service]:
-        """The instances with this address of their own."""
-        return self.service_table.find("address", _usual_address(address))
+        """The instances whose service address is this one."""
+        return self.service_table.find("address", _canonical_address(address))
 
     # Checks
 
@@ -223,11 +223,11 @@ class Catalog:
 
     @property
     def missing_node_index(self) -> int:
-        """The index of reads about a node that is not there: when the last one was removed."""
-        return self._marks.get(_NODE_LOST) or 1
+        """The index of reads about a missing node: that of the last node deregistration."""
+        return self._marks.get(_NODE_EXTINCTION) or 1
 
     def service_index(self, name: str) -> int:
-        """The index of reads about one service: instances, checks and nodes. Without instances: ``lost_index``."""
+        """The index of reads about a service, its checks and nodes. Without instances: ``extinction_index``."""
         return self._marks.get(_SERVICE + name.lower()) or self.lost_index
 
     def connect_index(self, name: str) -> int:
@@ -241,16 +241,16 @@ class Catalog:
         """
         return self._marks.get(_EXTINCTION) or max(self.nodes_index, self.services_index, self.checks_index)
 
-    # For registration.py: moving the indexes
+    # For registration.py: bumping indexes and touching watches
 
     def moved(self, table: str, index: int, node: str) -> None:
-        """A row of this table changed, which belongs to the node."""
+        """A row of this table changed. ``node``: the node that it belongs to."""
         self._marks.set(table, index)
         self._watches.touch("table", table)
         self._watches.touch("node", node.lower())
 
     def node_lost(self, node: str, index: int) -> None:
-        self._marks.set(_NODE_LOST, index)
+        self._marks.set(_NODE_EXTINCTION, index)
         self.moved(NODES, index, node)
 
     def check_moved(self, check: Check, index: int) -> None:
@@ -262,7 +262,7 @@ class Catalog:
         self._watches.touch("table", COORDINATES)
 
     def service_moved(self, service: Service, index: int) -> None:
-        """This instance changed: updates the index of all reads that show it."""
+        """This instance changed: bumps the index of all reads that return it."""
         name = service.service.lower()
         self._marks.set(_SERVICE + name, index)
         self._watches.touch("service", name)
@@ -272,14 +272,14 @@ class Catalog:
             self._watches.touch("connect", connect)
 
     def node_services_moved(self, node: str, index: int) -> None:
-        """Something changed for all instances on the node: updates the index of all reads that show them."""
+        """Something changed for all instances on the node: bumps the index of all reads that return them."""
         for service in {(each.service, connect_name(each)): each for each in self.services_of_node(node)}.values():
             self.service_moved(service, index)
 
     def service_lost(self, service: Service, index: int) -> None:
-        """The instance was removed or renamed: updates the index of all reads that showed it.
+        """The instance was removed or renamed: bumps the index of all reads that returned it.
 
-        If it was the last instance of its service, ``lost_index`` changes too.
+        If it was the last instance of its service, ``extinction_index`` changes too.
         """
         self.service_moved(service, index)
         name = service.service.lower()

@@ -13,8 +13,7 @@ CONFIG = "config"
 
 
 class ConfigEntries:
-    """Names are found in any case of letters, as those of services. A delete moves ``index`` too, so that readers
-    notice it."""
+    """Names are case-insensitive, like service names. A delete bumps ``index`` too, to wake blocking queries."""
 
     def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
         self._watches = watches
@@ -44,7 +43,7 @@ class ConfigEntries:
             return False
         created = index if old is None else old.create_index
         self.table.put(msgspec.structs.replace(entry, create_index=created, modify_index=index))
-        self._moved(index)
+        self._bump_index(index)
         return True
 
     def delete(self, index: int, kind: str, name: str, cas_index: int) -> bool:
@@ -54,10 +53,10 @@ class ConfigEntries:
             return False
         if old is not None:
             self.table.delete((kind, name.lower()))
-            self._moved(index)
+            self._bump_index(index)
         return True
 
-    def _moved(self, index: int) -> None:
+    def _bump_index(self, index: int) -> None:
         self._marks.set(CONFIG, index)
         self._watches.touch("table", CONFIG)
 

@@ -1,4 +1,4 @@
-"""Sorts records of the catalog by the distance of their nodes, as network coordinates estimate it."""
+"""Sorts catalog records by the round-trip time to their nodes, as estimated from network coordinates."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Record = TypeVar("Record", bound=OnNode)
 
 
 def round_trip(one: Coordinate, other: Coordinate) -> float:
-    """The estimated time between two nodes, in seconds."""
+    """The estimated round-trip time between two nodes, in seconds."""
     distance = math.dist(one.vec, other.vec) + one.height + other.height
     adjusted = distance + one.adjustment + other.adjustment
     return adjusted if adjusted > 0 else distance

@@ -26,19 +26,19 @@ class SessionEnded(msgspec.Struct, frozen=True):
 
 
 class TombstonesLeft(msgspec.Struct, frozen=True):
-    """A delete at ``index`` left tombstones. ``TombstoneReap`` removes them when they are old enough."""
+    """A delete at ``index`` created tombstones. ``TombstoneReap`` removes them when they are old enough."""
 
     index: int
 
 
 class StateReplaced(msgspec.Struct, frozen=True):
-    """A restored snapshot took the place of the whole state. ``before``: the old store, which nobody needs any more."""
+    """A snapshot restore replaced the whole state. ``before``: the old store, which can be freed."""
 
     before: Any
 
 
 class StateGivenUp(msgspec.Struct, frozen=True):
-    """The restore of a snapshot was given up. ``store``: the part of its state that was there."""
+    """A snapshot restore was aborted. ``store``: the partial state, which can be freed."""
 
     store: Any
 

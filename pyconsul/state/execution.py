@@ -1,4 +1,4 @@
-"""Finds the instances that a prepared query asks for."""
+"""Executes prepared queries: selects and sorts the matching instances."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pyconsul.state.catalog import Catalog
 from pyconsul.state.distance import nearest_first
 
 OF_AGENT, OF_CLIENT = "_agent", "_ip"
-"""What ``near`` may say instead of the name of a node."""
+"""The special values of ``near``, instead of a node name."""
 
 
 class Asker(NamedTuple):
-    """Who executes a query: the node of the asked agent, and the client's address."""
+    """Where a query comes from: the node of the agent that received it, and the client's address."""
 
     node: str
     address: str
@@ -29,13 +29,13 @@ def candidates(catalog: Catalog, query: ServiceQuery) -> list[Service]:
 
 
 def fitting(catalog: Catalog, query: ServiceQuery, services: Iterable[Service]) -> Iterator[Health]:
-    """Those that are as the query wants them."""
+    """The instances that pass the query's filters on metadata, tags and health."""
     for service in services:
         node = catalog.node(service.node)
         if node is None or not (
             _has_all(node.meta, query.node_meta)
             and _has_all(service.meta, query.service_meta)
-            and _fit_tags(service.tags or (), query.tags or ())
+            and _tags_match(service.tags or (), query.tags or ())
         ):
             continue
         checks = catalog.checks_of_instance(service.node, service.id)
@@ -51,12 +51,12 @@ def in_order(
     near = _near_node(catalog, query.near, asker)
     if not near:
         return found
-    # The near node comes first even if nobody knows how far the others are.
+    # The near node comes first even if it has no coordinate.
     return sorted(nearest_first(catalog, near, found), key=lambda health: health.node.node.lower() != near)
 
 
 def _near_node(catalog: Catalog, near: str, asker: Asker) -> str:
-    """The node to be near to, in lower case; empty for none."""
+    """The node to sort by, in lower case; empty for none."""
     if near == OF_CLIENT:
         return next((node.node.lower() for node in catalog.nodes_at(asker.address)), "")
     return (asker.node if near == OF_AGENT else near).lower()
@@ -66,7 +66,7 @@ def _has_all(meta: Mapping[str, str] | None, wanted: Mapping[str, str] | None) -
     return all((meta or {}).get(key) == value for key, value in (wanted or {}).items())
 
 
-def _fit_tags(tags: Iterable[str], wanted: Iterable[str]) -> bool:
+def _tags_match(tags: Iterable[str], wanted: Iterable[str]) -> bool:
     own = {tag.lower() for tag in tags}
     return all((tag[1:].lower() not in own) if tag.startswith("!") else (tag.lower() in own) for tag in wanted)
 

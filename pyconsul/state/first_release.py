@@ -1,6 +1,6 @@
-"""What the first release did with commands that later ones understand in another way.
+"""The first release's semantics of commands that later releases apply differently.
 
-Its entries in a log mean what they meant then. So a log leads to the state whose reads and writes were acknowledged.
+Its log entries keep their original meaning, so that a replay yields the state that clients saw acknowledged.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyconsul.state.registration import Registration
 
 
 class FirstRegistration(Registration):
-    """A node's name in other capitals was another name: a node that was registered so lost what it had."""
+    """Node names were case-sensitive: registering in another case renamed the node, which lost its services."""
 
     @staticmethod
     def _is_renamed(old: Node, new: Node) -> bool:
@@ -29,8 +29,7 @@ class FirstRegistration(Registration):
 
 
 class FirstRunner(txn.Runner):
-    """Transactions had no ``get-or-empty`` and no limit of what ``get-tree`` reads. A check without an ID could be
-    deleted: nothing was."""
+    """Transactions had no ``get-or-empty`` and no limit on ``get-tree``. Deleting a check without an ID was a no-op."""
 
     def precheck(self, ops: Sequence[TxnOp]) -> list[OpError]:
         return [error for error in super().precheck(ops) if not isinstance(ops[error.op_index], CheckOp)]

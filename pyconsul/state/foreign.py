@@ -1,4 +1,4 @@
-"""Records of Consul's snapshots that pyconsul does not serve. They are given back when a snapshot is saved."""
+"""Records from Consul's snapshots that pyconsul does not serve. They are written back when a snapshot is saved."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 
 class ForeignRecords:
-    """``rows``: the number of each record's type, and the record as it was."""
+    """``rows``: each record's message type, and its raw bytes."""
 
     row_type = tuple[int, bytes]
 

@@ -1,7 +1,7 @@
-"""What keys were before their changes: kept for a while, in little space. Design: docs/design/history.md.
+"""The key history: earlier values of keys, retained compactly for a while. Design: docs/design/history.md.
 
-The newest change of each key is *open*: quick changes in a row become one, so that locks and heartbeats take no space.
-A change that is followed by another one is closed, and goes into a page with others.
+The newest change of each key is *open*: rapid changes are coalesced into it, so that locks and heartbeats take no
+space. A change that is followed by another one is closed, and goes into a page with others.
 """
 
 from __future__ import annotations
@@ -18,22 +18,23 @@ from pyconsul.state.history_pages import PAGE_BYTES, Page, Tree, change_of, pack
 from pyconsul.state.sorted_map import Slice
 
 QUICK_MS = 60_000
-"""Changes of a key that are less apart follow each other quickly."""
+"""Changes of a key within this interval count as rapid."""
 PACE_MAX = 10
-"""After so many quick changes in a row, further ones are not kept by themselves. People do not get there. Only the end
-of a key that was there before them is."""
+"""After this many rapid changes in a row, further ones are coalesced; edits by hand do not reach it. The delete of a
+key that existed before the run is still recorded separately.
+"""
 LOCK_PACE = 1000
-"""The pace of changes while a session holds the key: they are quick from the beginning."""
+"""The pace while a session holds the key: its changes are coalesced from the start."""
 RUN_MS = 24 * 3600 * 1000
-"""A key that never rests keeps one value for each day."""
+"""The longest run of coalesced changes: a key that changes constantly keeps one value per day."""
 OPEN_MAX = 8192
 OPEN_BYTES_MAX = 8 << 20
 CLOSED_AT_ONCE = 64
 SMALL_TREE_KEYS = 250
 SMALL_TREE_BYTES = 256 * 1024
-"""So many keys that are deleted at once are noted one by one."""
+"""Recursive deletes up to these limits are recorded key by key."""
 TIDIED_AT_ONCE = 4
-"""Pages, of about a millisecond each."""
+"""Pages per ``tidy`` call, about a millisecond each."""
 ROW_CHANGES = 256
 
 HEAD, PAGE, CLOSED, OPEN = 0, 1, 2, 3
@@ -41,7 +42,7 @@ HEAD, PAGE, CLOSED, OPEN = 0, 1, 2, 3
 
 
 class Removed:
-    """All keys with a prefix were deleted, and they were many."""
+    """A large recursive delete."""
 
     __slots__ = ("entries", "prefix")
 
@@ -51,11 +52,11 @@ class Removed:
 
 
 Note = tuple[KVEntry | None, KVEntry | None] | Removed
-"""What a command did: a key before and after, or many keys."""
+"""One write of a command: a key's entry before and after, or a large recursive delete."""
 
 
 class Forgotten(NamedTuple):
-    """Changes up to an index of a key, or of all that start with it, must go."""
+    """A pending purge of the changes of a key or prefix, up to an index."""
 
     key: bytes
     recurse: bool
@@ -73,9 +74,9 @@ _decode_changes = msgspec.msgpack.Decoder(list[Change]).decode
 
 
 class History:
-    """``since``: all later changes are known. ``now``: the time of the last command that tells its time.
+    """``since``: the history is complete after this index. ``now``: the time in the last audit header.
 
-    ``notes``: what the command that is being applied has done to keys, if ``on``.
+    ``notes``: the KV writes of the command that is being applied, if ``on``.
     """
 
     row_type = HistoryRow
@@ -84,7 +85,7 @@ class History:
         self.clear()
 
     def clear(self) -> None:
-        """Ends it, and drops everything."""
+        """Turns the history off, and drops everything."""
         self.on = False
         self.since = 0
         self.since_at = 0
@@ -93,11 +94,11 @@ class History:
         self.pages: list[Page | Tree] = []
         self.closed: list[Change] = []
         self.open: dict[bytes, Change] = {}
-        """The changes that may still grow, by key; those that were opened first are in front."""
+        """The changes that may still be coalesced, by key, in the order in which they were opened."""
         self.in_memory: list[Page] = []
-        """Pages that nobody has put on the disk yet."""
+        """Pages that have not been spilled to disk yet."""
         self.forgotten: list[Forgotten] = []
-        """What pages may still hold though nobody may see it any more."""
+        """Pending purges: pages may still hold these changes, but reads must not return them."""
         self._trees: list[Tree] = []
         self._closed_bytes = 0
         self._open_bytes = 0
@@ -110,7 +111,7 @@ class History:
         self.on, self.since, self.since_at, self.now = True, index, at, at
 
     def drop(self, up_to: int, at: int) -> None:
-        """Drops all changes up to this index, which was at this time."""
+        """Drops all changes up to this index. ``at``: the time of that index."""
         if up_to > self.since:
             self.since, self.since_at = up_to, at
             self.pages = [page for page in self.pages if page.index > up_to]
@@ -119,14 +120,14 @@ class History:
     # Changes
 
     def note_removed(self, prefix: bytes, entries: Slice[KVEntry]) -> None:
-        """For ``notes``: all keys with a prefix were deleted. ``entries``: nobody else may take anything out of it."""
+        """Adds a recursive delete to ``notes``. The caller must not modify ``entries`` afterwards."""
         if is_small(entries):
             self.notes += [(entry, None) for block in entries.blocks for entry in block.values()]
         else:
             self.notes.append(Removed(prefix, entries))
 
     def take(self, index: int, at: int, by: bytes) -> None:
-        """Keeps what the command at this index has done. ``at`` 0: about the time of the last one."""
+        """Records the ``notes`` of the command at this index. ``at`` 0: use the previous command's time."""
         if at:
             self.now = at
         else:
@@ -134,7 +135,7 @@ class History:
         opened = self.open
         for note in self.notes:
             if type(note) is Removed:
-                self._take_tree(note, index, at, by)
+                self._record_tree(note, index, at, by)
                 continue
             old, new = note  # type: ignore[misc]
             key = new.key if new is not None else old.key  # type: ignore[union-attr]
@@ -155,7 +156,7 @@ class History:
                     last.count += 1
                     last.gone = new is None
                     if new is None and last.size < 0 and last.pace == LOCK_PACE:
-                        self._take_out(last)  # a lock that came and went
+                        self._remove_open(last)  # a lock key that was created and deleted again
                     continue
             self._add(key, last, change_of(old, key, index, at, by, _pace(last, at, old, new), new is None))
         self.notes.clear()
@@ -168,17 +169,17 @@ class History:
         if len(self.open) > OPEN_MAX or self._open_bytes > OPEN_BYTES_MAX:
             self._make_room()
 
-    def _take_out(self, change: Change) -> int:
-        """Returns its weight."""
+    def _remove_open(self, change: Change) -> int:
+        """Removes an open change. Returns its estimated size."""
         del self.open[change.key]
         size = weight(change)
         self._open_bytes -= size
         return size
 
     def _close(self, change: Change) -> None:
-        size = self._take_out(change)
-        came_and_went = change.size < 0 and change.gone and change.count > 1
-        if came_and_went or change.index <= self.since:
+        size = self._remove_open(change)
+        is_transient = change.size < 0 and change.gone and change.count > 1
+        if is_transient or change.index <= self.since:
             return
         self.closed.append(change)
         self._closed_bytes += size
@@ -186,15 +187,15 @@ class History:
             self._seal()
 
     def _make_room(self) -> None:
-        """Closes some of the oldest. Those that still change quickly get a second chance."""
+        """Closes some of the oldest open changes. Those of keys that still change rapidly get a second chance."""
         oldest = list(islice(self.open.values(), CLOSED_AT_ONCE))
-        resting = [each for each in oldest if each.pace < PACE_MAX or self.now - each.at >= QUICK_MS]
+        idle = [each for each in oldest if each.pace < PACE_MAX or self.now - each.at >= QUICK_MS]
         before = self._open_bytes
-        for each in resting or oldest:
+        for each in idle or oldest:
             self._close(each)
             if before - self._open_bytes >= PAGE_BYTES:
                 return
-        if resting:
+        if idle:
             for each in oldest:
                 if each.key in self.open:
                     self.open[each.key] = self.open.pop(each.key)
@@ -209,7 +210,7 @@ class History:
         self.pages.append(page)
         self.in_memory.append(page)
 
-    def _take_tree(self, removed: Removed, index: int, at: int, by: bytes) -> None:
+    def _record_tree(self, removed: Removed, index: int, at: int, by: bytes) -> None:
         for change in [each for each in self.open.values() if each.key.startswith(removed.prefix)]:
             self._close(change)
         self._seal()
@@ -217,10 +218,10 @@ class History:
         self.pages.append(tree)
         self._trees.append(tree)
 
-    # Work that is left
+    # Deferred work
 
     def tidy(self) -> None:
-        """Does a few milliseconds of the work that large deletes, and ``forget``, have left. Call it regularly."""
+        """Does a few milliseconds of the work that large deletes and ``forget`` have deferred. Call it regularly."""
         for _ in range(TIDIED_AT_ONCE):
             if not self._tidy_one():
                 return
@@ -251,13 +252,13 @@ class History:
         self.forgotten = []
         return False
 
-    # Forgetting
+    # Purging
 
     def forget(self, key: bytes, recurse: bool, index: int) -> None:
-        """Nobody sees the past of this key any more, or of all keys that start with it. ``tidy`` removes it."""
+        """Hides the history of a key or prefix at once. ``tidy`` purges it from the pages later."""
         last = Forgotten(key, recurse, index)
         for change in [each for each in self.open.values() if last.has(each)]:
-            self._take_out(change)
+            self._remove_open(change)
         self.closed = [each for each in self.closed if not last.has(each)]
         self._closed_bytes = sum(map(weight, self.closed))
         if self.pages:
@@ -271,7 +272,7 @@ class History:
         return sum(page.size for page in self.pages)
 
     def excess(self, bytes_max: int, oldest_at: int) -> tuple[int, int]:
-        """Up to which index changes have to go, so that it keeps to these limits, and its time; (0, 0) if it does."""
+        """The index up to which changes must be dropped to meet the limits, and its time; (0, 0) if they are met."""
         left, up_to = self.size, (0, 0)
         is_large = left > bytes_max
         for page in self.pages:
@@ -312,7 +313,7 @@ class History:
 
 
 class Frozen:
-    """The rows for a snapshot, as they were at one moment. Pages are read when it is their turn."""
+    """A point-in-time view of the history's rows, for a snapshot. Pages are read lazily."""
 
     def __init__(self, rows: list[HistoryRow], pages: list[Page | Tree], forgotten: list[Forgotten]) -> None:
         self._rows = rows
@@ -320,7 +321,7 @@ class Frozen:
         self._forgotten = forgotten
 
     def __len__(self) -> int:
-        """Without the pages, of which there may be more than are made."""
+        """Excludes the pages, whose number is not known until all are built."""
         return len(self._rows)
 
     def __iter__(self) -> Iterator[HistoryRow]:
@@ -337,7 +338,7 @@ def is_small(entries: Slice[KVEntry]) -> bool:
 
 
 def cleaned(page: Page, forgotten: Sequence[Forgotten]) -> Page:
-    """The page without what was forgotten; the same if there is nothing of that in it."""
+    """The page without its purged changes; the same object if it has none."""
     later = [each for each in forgotten if each.up_to > page.cleaned]
     if not later:
         return page
@@ -350,7 +351,7 @@ def cleaned(page: Page, forgotten: Sequence[Forgotten]) -> Page:
 
 
 def _rows(kind: int, changes: Sequence[Change]) -> Iterator[HistoryRow]:
-    """Encoded now, because open changes go on changing."""
+    """Encodes eagerly, because open changes are mutable."""
     for begin in range(0, len(changes), ROW_CHANGES):
         yield HistoryRow(kind, 0, 0, _encode(changes[begin : begin + ROW_CHANGES]))
 

@@ -1,4 +1,4 @@
-"""Pages: packed lists of changes. They need not stay in memory (``Page.read``)."""
+"""Pages of the key history: compressed lists of changes. They can be spilled to disk (``Page.read``)."""
 
 from __future__ import annotations
 
@@ -14,30 +14,30 @@ from pyconsul.state.sorted_map import Slice
 from pyconsul.system.invariant import invariant
 
 VALUE_MAX = 64 * 1024
-"""Larger values are not kept."""
+"""Larger values are not retained."""
 PAGE_BYTES = 128 * 1024
-"""A page holds so many bytes of changes, before they are packed."""
+"""The uncompressed size of a page."""
 PAGE_CHANGES = 1000
-FACT_BYTES = 96
-"""What a change takes without a value: the names of its key and author, and numbers."""
-_PACKING_LEVEL = 1
+OVERHEAD_BYTES = 96
+"""Estimated size of a change without its value: key, author and numbers."""
+_COMPRESSION_LEVEL = 1
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Change]).decode
 
 
 def weight(change: Change) -> int:
-    """About as many bytes as it takes before it is packed."""
+    """The change's approximate uncompressed size, in bytes."""
     was = change.was
-    return FACT_BYTES if was is None else FACT_BYTES + len(was)
+    return OVERHEAD_BYTES if was is None else OVERHEAD_BYTES + len(was)
 
 
 def pack(changes: Sequence[Change]) -> bytes:
-    return zlib.compress(_encode(changes), _PACKING_LEVEL)
+    return zlib.compress(_encode(changes), _COMPRESSION_LEVEL)
 
 
 def unpack(data: bytes, name: bytes = b"") -> list[Change]:
-    """The changes, or none if ``name`` stands nowhere in them."""
+    """Decodes the changes. As a shortcut, returns none if ``name`` does not occur in the data."""
     plain = zlib.decompress(data)
     return _decode(plain) if name in plain else []
 
@@ -54,9 +54,9 @@ def change_of(old: KVEntry | None, key: bytes, index: int, at: int, by: bytes, p
 
 
 class Page:
-    """``index`` and ``at``: the largest in it. ``cleaned``: up to which index it has lost what was forgotten.
+    """``index`` and ``at``: the largest in the page. ``cleaned``: purges up to this index have been applied.
 
-    ``data`` None: it is where ``load`` finds it. Both may be set by another thread, ``load`` first.
+    ``data`` is None once the page is on disk; ``load`` reads it then. Another thread may set both, ``load`` first.
     """
 
     __slots__ = ("__weakref__", "at", "cleaned", "data", "index", "load", "size")
@@ -79,12 +79,12 @@ class Page:
         return self.load()
 
     def changes(self, name: bytes = b"") -> list[Change]:
-        """The oldest first; none if ``name`` stands nowhere in them."""
+        """Oldest first; none if ``name`` does not occur in the page."""
         return unpack(self.read(), name)
 
 
 class Tree:
-    """Many keys that were deleted at once. ``pages`` are made little by little; until then, the keys stay in memory."""
+    """A large recursive delete. Its ``pages`` are built incrementally; until then, the keys stay in memory."""
 
     def __init__(self, entries: Slice[KVEntry], index: int, at: int, by: bytes) -> None:
         self.index = index
@@ -93,11 +93,11 @@ class Tree:
         self.size = 0
         self._blocks = list(entries.blocks)
         self._packed = 0
-        """So many keys are in ``pages``."""
+        """The number of keys that are in ``pages`` already."""
         self._by = by
 
     def make_page(self) -> Page | None:
-        """The next one; None if there are all."""
+        """Builds the next page; None if all are built."""
         page, count = self._next(self._packed)
         if not count:
             return None
@@ -110,7 +110,7 @@ class Tree:
         return self._changes(0)
 
     def all_pages(self) -> Iterator[Page]:
-        """Those that are made, and the others as they will be."""
+        """The pages that are built, then the remaining ones, built on the fly."""
         begin = self._packed
         yield from list(self.pages)
         while True:

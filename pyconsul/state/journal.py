@@ -1,4 +1,4 @@
-"""An undo log for all tables: removes every trace of a command that fails halfway.
+"""An undo log for all tables: rolls back a command that fails halfway.
 
 While ``record`` is true, each table adds ``(undo, key, old)`` before it changes a row. ``rollback`` calls them in
 reverse order. Commands for a single key cannot fail after their first change, so they run without the journal.

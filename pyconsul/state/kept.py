@@ -1,10 +1,10 @@
-"""Keeps what was made of the state, such as encoded answers, until that part of the state changes.
+"""A cache for values derived from the state, such as encoded responses, valid until that part of the state changes.
 
-A version tells which state a value was made of, for example the index of a service. It must change with everything
-that the value shows. ``Store.epoch`` belongs to it, too: after a snapshot, the same index may mean another state.
+A version identifies the state that a value was derived from, for example the index of a service. It must change with
+everything that the value contains. Include ``Store.epoch``: after a restore, the same index may mean another state.
 
-What depends on rights is kept by the token's authorizer (``Store.viewer``), which is resolved before each use. What
-another datacenter has answered is never kept, because no version here changes with it.
+Values that depend on ACLs are keyed by the token's authorizer (``Store.viewer``), which is resolved before each use.
+Responses from remote datacenters are never cached, because no local version changes with them.
 """
 
 from __future__ import annotations
@@ -15,35 +15,35 @@ from typing import Generic, TypeVar
 V = TypeVar("V")
 
 ENTRY_BYTES = 768
-"""What Python needs for each entry, with its question and version."""
+"""Python's memory overhead per entry, including key and version."""
 SHARE_MAX = 8
-"""A value may take this part of the memory at most."""
+"""A value larger than ``bytes_max / SHARE_MAX`` is not cached."""
 
 
 class Kept(Generic[V]):
-    """Values by question. When there are more than ``bytes_max``, the oldest go first."""
+    """Versioned values by key. Above ``bytes_max``, the oldest are evicted first."""
 
-    __slots__ = ("_bytes", "_bytes_max", "_found")
+    __slots__ = ("_bytes", "_bytes_max", "_entries")
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._bytes = 0
-        self._found: dict[Hashable, tuple[Hashable, V, int]] = {}
+        self._entries: dict[Hashable, tuple[Hashable, V, int]] = {}
 
-    def find(self, question: Hashable, version: Hashable) -> V | None:
-        """None if nothing is kept for this question, or only something older."""
-        found = self._found.get(question)
+    def find(self, key: Hashable, version: Hashable) -> V | None:
+        """None on a miss, or if the cached value has another version."""
+        found = self._entries.get(key)
         return found[1] if found is not None and found[0] == version else None
 
-    def keep(self, question: Hashable, version: Hashable, value: V, size: int) -> None:
-        """Takes the place of what was kept for the question. ``size``: how many bytes both have."""
+    def keep(self, key: Hashable, version: Hashable, value: V, size: int) -> None:
+        """Replaces the entry for the key. ``size``: the bytes of key and value together."""
         size += ENTRY_BYTES
-        old = self._found.pop(question, None)
+        old = self._entries.pop(key, None)
         if old is not None:
             self._bytes -= old[2]
         if size > self._bytes_max // SHARE_MAX:
             return
-        self._found[question] = (version, value, size)
+        self._entries[key] = (version, value, size)
         self._bytes += size
         while self._bytes > self._bytes_max:
-            self._bytes -= self._found.pop(next(iter(self._found)))[2]
+            self._bytes -= self._entries.pop(next(iter(self._entries)))[2]

@@ -29,8 +29,8 @@ _modify_index = attrgetter("modify_index")
 class KVTable:
     """The keys, their tombstones, and the keys held by each session.
 
-    ``_held`` maps sessions, in lower case, to their keys: the end of a session releases keys with any spelling of its
-    ID. It may also name keys that a recursive delete has removed, until ``tidy`` comes to them.
+    ``_held`` maps session IDs, in lower case, to their keys: invalidating a session releases keys locked with any
+    spelling of its ID. It may also list keys that a recursive delete has removed, until ``tidy`` reaches them.
     """
 
     row_type = KVEntry
@@ -55,7 +55,7 @@ class KVTable:
         return self._rows.get(key)
 
     def under(self, prefix: bytes) -> Slice[KVEntry]:
-        """All entries whose key starts with ``prefix``, sorted, as they are now. Quick for any number of keys."""
+        """A sorted point-in-time view of the entries under ``prefix``. Fast for any number of keys."""
         return self._rows.under(prefix)
 
     def list(self, prefix: bytes) -> Entries:
@@ -63,7 +63,7 @@ class KVTable:
         return self.under(prefix).values()
 
     def keys(self, prefix: bytes, separator: bytes = b"") -> Names:
-        """The names of ``cut_names`` in a list. Only for prefixes with few keys."""
+        """The result of ``truncate_keys`` as one list. Only for prefixes with few keys."""
         return list(chain.from_iterable(cut_names(self.under(prefix).lists(), prefix, separator)))
 
     def held_by(self, session_id: str) -> Iterator[bytes]:
@@ -146,7 +146,7 @@ class KVTable:
             self._history.notes.append((old, None))
         if old.session:
             self._unhold(old)
-        self._leave_trace(index, key)
+        self._add_tombstone(index, key)
         self._watches.touch_key(key)
         return True
 
@@ -161,7 +161,7 @@ class KVTable:
     def delete_tree(self, index: int, prefix: bytes) -> int:
         """Deletes all keys with the prefix and leaves one tombstone. Returns the number of deleted keys.
 
-        Quick for any number of keys: ``tidy`` does what is left to do for each.
+        Fast for any number of keys: the work per key is deferred to ``tidy``.
         """
         removed = self._rows.remove_under(prefix)
         if not removed:
@@ -173,7 +173,7 @@ class KVTable:
             self._history.note_removed(prefix, Slice(list(removed.blocks)))
         self._removed.append(removed)
         if prefix:
-            self._leave_trace(index, prefix)
+            self._add_tombstone(index, prefix)
         self._watches.touch_slice(removed)
         return len(removed)
 
@@ -245,7 +245,7 @@ class KVTable:
                 self._journal.add(self._undo_index, None, self._index)
             self._index = index
 
-    def _leave_trace(self, index: int, name: bytes) -> None:
+    def _add_tombstone(self, index: int, name: bytes) -> None:
         self.tombstones.add(name, index)
         last = self._effects[-1] if self._effects else None
         if not (isinstance(last, TombstonesLeft) and last.index == index):
@@ -309,7 +309,7 @@ class KVTable:
                 self._hold(entry)
 
     def shared(self, entries: Entries) -> Entries:
-        """The same entries, in the objects that this table has for them: so a second state costs little memory."""
+        """Interns the entries: reuses this table's objects where equal, so that a second state costs little memory."""
         known = [self.get(entry.key) for entry in entries]
         return [old if old == entry else entry for old, entry in zip(known, entries, strict=True)]
 
@@ -330,17 +330,17 @@ class KVTable:
 
 
 def cut_names(lists: Iterable[Sequence[bytes]], prefix: bytes, separator: bytes) -> Iterator[Names]:
-    """Cuts sorted names, which all have the prefix, after the next ``separator``. Each result is given once.
+    """Truncates sorted keys, which all have the prefix, after the next ``separator``, and removes duplicates.
 
-    The names come in short lists. For each of them comes one with the new results, which may be empty.
+    The keys come in batches. Each yields one list of new results, which may be empty.
     """
     if not separator:
         yield from map(list, lists)
         return
-    bound = b""  # the last name that was cut: all that start with it are inside of it
+    bound = b""  # the last truncated key: all keys that start with it are skipped
     size, width = len(prefix), len(separator)
     for names in lists:
-        at = _behind(names, bound) if bound and names and names[0].startswith(bound) else 0
+        at = _end_of_prefix(names, bound) if bound and names and names[0].startswith(bound) else 0
         cut: Names = []
         while at < len(names):
             key = names[at]
@@ -351,11 +351,11 @@ def cut_names(lists: Iterable[Sequence[bytes]], prefix: bytes, separator: bytes)
             else:
                 bound = key[: found + width]
                 cut.append(bound)
-                at = _behind(names, bound)
+                at = _end_of_prefix(names, bound)
         yield cut
 
 
-def _behind(names: Sequence[bytes], prefix: bytes) -> int:
-    """Where the names end that start with ``prefix``."""
+def _end_of_prefix(names: Sequence[bytes], prefix: bytes) -> int:
+    """The position after the last name that starts with ``prefix``."""
     end = prefix_end(prefix)
     return len(names) if end is None else bisect_left(names, end)

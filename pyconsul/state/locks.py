@@ -11,7 +11,7 @@ from pyconsul.state.sessions import SessionTable
 MISSING_SESSION = "missing session"
 
 SESSION_KEYS_MAX = 8_000
-"""The end of a session unlocks all of its keys at once, and must not take longer than 50 ms."""
+"""Invalidating a session releases all of its locks at once, and must not take longer than 50 ms."""
 
 
 class Locks:

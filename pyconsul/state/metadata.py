@@ -1,4 +1,4 @@
-"""The rules for the metadata of nodes and services, and for what prepared queries say of metadata."""
+"""Validates node and service metadata, and the metadata filters of prepared queries."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ def service_meta_error(service: Service) -> str | None:
 
 
 def node_meta_error(meta: Mapping[str, str]) -> str | None:
-    """As above, for what the configuration gives a node."""
+    """The same for the node metadata in an agent's configuration."""
     return _error(meta, lambda key: False)
 
 
 def wanted_meta_error(meta: Mapping[str, str]) -> str | None:
-    """As above, for the metadata that a node must have. Consul's own keys may be among it."""
+    """The same for a metadata filter, which may use Consul's reserved keys."""
     return _error(meta, lambda key: True)
 
 

@@ -1,6 +1,6 @@
-"""Reads the history of keys (history.py), as it was at one moment. Any thread may do so, and should: it takes a while.
+"""Reads a point-in-time view of the key history (history.py). Reads are slow, so run them in a worker thread.
 
-Of each key, changes are found from the newest to the oldest: what a change made of the key is what the next one found.
+Each key's changes are read from newest to oldest: the value after a change is the value before the next one.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ LOCKED = "a session holds it"
 
 
 class Known(NamedTuple):
-    """A key at one time. ``value`` None: it is not kept; ``size`` is that of the value."""
+    """A version of a key. ``value`` is None if it was not retained; ``size`` is the value's size."""
 
     value: bytes | None
     size: int
@@ -39,7 +39,7 @@ class Known(NamedTuple):
 
 
 class Shown(NamedTuple):
-    """A change, with what it made of the key; None: it deleted it."""
+    """A change, with the version that it wrote; None for a delete."""
 
     change: Change
     after: Known | None
@@ -50,7 +50,7 @@ class Shown(NamedTuple):
 
 
 class Restored(NamedTuple):
-    """What an undo does to a key. ``now`` None: there is none. ``then`` None: there will be none."""
+    """What an undo does to one key. ``now`` None: the key does not exist. ``then`` None: the undo deletes it."""
 
     key: bytes
     now: KVEntry | None
@@ -58,7 +58,7 @@ class Restored(NamedTuple):
 
 
 class Undo(NamedTuple):
-    """``left``: the keys that cannot be brought back, and why."""
+    """``left``: the keys that cannot be restored, and why."""
 
     to: int
     changes: list[Restored]
@@ -66,18 +66,18 @@ class Undo(NamedTuple):
 
 
 class Place(NamedTuple):
-    """Where a list of changes goes on: after ``shown`` of those ``at`` this index."""
+    """A pagination cursor: continue after the first ``shown`` changes of the index ``at``."""
 
     at: int
     shown: int
 
 
 class NotKeptError(ApplyError):
-    """The past goes further back than the history, or is not in it."""
+    """The request reaches back before the history, or the history has no such change."""
 
 
 class Past:
-    """What one key was, or with ``recurse`` all that start with it, as far as ``may_see`` lets them be seen."""
+    """The history of one key, or with ``recurse`` of a prefix, limited to the keys that ``may_see`` allows."""
 
     def __init__(self, store: Store, key: bytes, recurse: bool, may_see: MaySee) -> None:
         history = store.history
@@ -93,30 +93,30 @@ class Past:
             self._now = store.kv.get(key)
             last = history.open.get(key)
             found = [last] if last is not None else []
-        self._open = [copy.copy(change) for change in found]  # they go on changing
+        self._open = [copy.copy(change) for change in found]  # open changes are mutable
         self._closed = list(history.closed)
         self._pages = list(history.pages)
         self._forgotten = list(history.forgotten)
 
-    # What there is
+    # Scanning
 
-    def _wants(self, change: Change) -> bool:
+    def _matches(self, change: Change) -> bool:
         key = change.key
         if change.index <= self.since or not (key.startswith(self._key) if self._recurse else key == self._key):
             return False
         return self._may_see(key)
 
     def _changes(self, until: Callable[[int], bool] = lambda page: False) -> Iterator[Change]:
-        """The changes, the newest first. ``until`` is asked before each page, with the largest index in those left."""
-        yield from filter(self._wants, self._open)
-        yield from filter(self._wants, reversed(self._closed))
+        """The changes, newest first. Stops when ``until``, given the largest index in the remaining pages, is true."""
+        yield from filter(self._matches, self._open)
+        yield from filter(self._matches, reversed(self._closed))
         largest = [0]
         for page in self._pages:
             largest.append(max(largest[-1], page.index))
         for number in range(len(self._pages), 0, -1):
             if until(largest[number]):
                 return
-            yield from filter(self._wants, self._in_page(self._pages[number - 1]))
+            yield from filter(self._matches, self._in_page(self._pages[number - 1]))
 
     def _in_page(self, page: Page | Tree) -> Iterator[Change]:
         if isinstance(page, Tree):
@@ -132,17 +132,17 @@ class Past:
         elif self._now is not None and self._may_see(self._now.key):
             yield self._now
 
-    # What happened
+    # Lists of changes
 
     def changes(
         self, limit: int, before: Place | None = None, separator: bytes = b""
     ) -> tuple[list[Shown], Place | None]:
-        """The newest first, and where to go on. Keys with the separator behind the prefix are left out."""
+        """The changes, newest first, and the next cursor. Omits keys that have the separator after the prefix."""
         size = len(self._key)
         wanted = limit + (before.shown if before is not None else 0)
         found: list[Shown] = []
         after: dict[bytes, Known | None] = {}
-        last = 0  # no older one counts
+        last = 0  # older changes cannot make the result
 
         def until(largest: int) -> bool:
             return largest < last
@@ -175,17 +175,17 @@ class Past:
         wanted = (each for each in found.values() if each.after is None or not only_deleted)
         return sorted(wanted, key=_order)[:limit]
 
-    # What was
+    # Earlier states
 
     def index_at(self, at: int) -> int:
-        """The index before the next change after this time, in milliseconds since 1970. Raises NotKeptError.
+        """The index before the first change after this time, in milliseconds since 1970. Raises NotRetainedError.
 
-        What may not be seen does not count: nobody shall learn from the result when it changed.
+        Keys that the token may not read are ignored, so that the result does not leak when they changed.
         """
         if at < self.since_at:
             raise self._too_early()
         in_pages = chain.from_iterable(self._in_page(page) for page in self._pages if page.at > at)
-        later = (each for each in chain(self._open, self._closed, in_pages) if each.at > at and self._wants(each))
+        later = (each for each in chain(self._open, self._closed, in_pages) if each.at > at and self._matches(each))
         return max(self.since, min((_last_before(each, at) for each in later), default=self.index))
 
     def _too_early(self) -> NotKeptError:
@@ -193,7 +193,7 @@ class Past:
         return NotKeptError(f"the history of keys begins at index {self.since} ({begun})")
 
     def _first_after(self, index: int) -> dict[bytes, Change]:
-        """The oldest change after this index of each key that has changed since. Raises NotKeptError."""
+        """Each key's first change after this index. Raises NotRetainedError."""
         if index < self.since:
             raise self._too_early()
         return {
@@ -201,22 +201,22 @@ class Past:
         }
 
     def state(self, index: int) -> Iterator[tuple[bytes, Known | str]]:
-        """All keys as they were at this index, sorted; a text says why a value is unknown. Raises NotKeptError."""
+        """All keys as of this index, sorted; a string says why a value is unknown. Raises NotRetainedError."""
         changed = self._first_after(index)
         found: dict[bytes, Known | str] = {}
         for entry in self._all_now():
             if entry.key not in changed:
-                found[entry.key] = _known(entry)
+                found[entry.key] = _version(entry)
         for key, change in changed.items():
-            was = _at(change, index)
+            was = _version_at(change, index)
             if was is not None:
                 found[key] = was
         return iter(sorted(found.items()))
 
     def last_change(self) -> int:
-        """The index before the newest change; before the newest of those that came alone, if there are any.
+        """The index before the newest change, preferring changes that were not coalesced.
 
-        Raises NotKeptError if there is none.
+        Raises NotRetainedError if there is none.
         """
         alone, index, first_index = False, 0, 0
 
@@ -232,10 +232,10 @@ class Past:
         return first_index - 1
 
     def undo(self, index: int) -> Undo:
-        """What it takes to have all keys as they were at this index. Raises NotKeptError."""
+        """Plans the writes that revert all keys to this index. Raises NotRetainedError."""
         result = Undo(index, [], [])
         for key, change in sorted(self._first_after(index).items()):
-            now, then = self.now(key), _at(change, index)
+            now, then = self.now(key), _version_at(change, index)
             if isinstance(then, str):
                 result.left.append((key, then))
             elif _content(then) == _content(now):
@@ -254,18 +254,18 @@ class Past:
 
 
 def behind(shown: list[Shown], before: Place | None) -> Place:
-    """Where a list goes on that has got so far, after it began at ``before``."""
+    """The cursor after this page of results, which began at ``before``."""
     index = shown[-1].change.index
     count = sum(1 for each in shown if each.change.index == index)
     return Place(index, count + before.shown if before is not None and before.at == index else count)
 
 
-def _known(entry: KVEntry) -> Known:
+def _version(entry: KVEntry) -> Known:
     return Known(entry.value, len(entry.value), entry.flags, entry.create_index, entry.modify_index)
 
 
 def known(entry: KVEntry | None) -> Known | None:
-    return None if entry is None else _known(entry)
+    return None if entry is None else _version(entry)
 
 
 def _content(what: Known | KVEntry | None) -> tuple[bytes | None, int] | None:
@@ -278,14 +278,14 @@ def _before(change: Change) -> Known | None:
     return Known(change.was, change.size, change.flags, change.create_index, change.modify_index)
 
 
-def _at(change: Change, index: int) -> Known | str | None:
-    """What the key was at an index; ``change`` is its first one after it."""
+def _version_at(change: Change, index: int) -> Known | str | None:
+    """The key's version at an index; ``change`` is its first change after that index."""
     invariant(change.index > index, "the change is older than the question", change=change.index, index=index)
     return TOO_OFTEN if change.first_index <= index else _before(change)
 
 
 def _last_before(change: Change, at: int) -> int:
-    """The last index that can be of this time; the change is of a later one, but may have begun before."""
+    """The last index that can belong to this time. The change ends later, but may have begun earlier."""
     return (change.first_index if change.first_at > at else change.index) - 1
 
 

@@ -1,4 +1,4 @@
-"""The table of prepared queries, and how a query is found by its name."""
+"""The table of prepared queries, with lookup by ID, name and template."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PREPARED_QUERIES = "prepared-queries"
 
 
 class PreparedQueries:
-    """Names are found in any case of letters. ``index``: of the last change of any query."""
+    """Names are case-insensitive. ``index``: that of the last change of any query."""
 
     def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
         self._watches = watches
@@ -41,7 +41,7 @@ class PreparedQueries:
         return self.table.get(query_id.lower())
 
     def resolve(self, text: str) -> PreparedQuery | None:
-        """Finds a query by ID, by name, or by the longest template that fits the name. Templates are rendered.
+        """Finds a query by ID, by name, or by the template with the longest matching prefix. Templates are rendered.
 
         Raises ApplyError for the ID of a template, DecodeError for a template that cannot be rendered.
         """
@@ -58,7 +58,7 @@ class PreparedQueries:
             return None
         return rendered(self.table.find("template", max(prefixes, key=len))[0], text)
 
-    # Changes
+    # Writes
 
     def set(self, index: int, query: PreparedQuery) -> None:
         """Creates or replaces a query. Raises ApplyError if its name is taken."""
@@ -73,13 +73,13 @@ class PreparedQueries:
         old = self.get(query.id)
         created = index if old is None else old.create_index
         self.table.put(msgspec.structs.replace(query, create_index=created, modify_index=index))
-        self._moved(index)
+        self._bump_index(index)
 
     def delete(self, index: int, query_id: str) -> bool:
         """Returns False if there is no such query."""
         if self.table.delete(query_id.lower()) is None:
             return False
-        self._moved(index)
+        self._bump_index(index)
         return True
 
     def end_session(self, index: int, session_id: str) -> None:
@@ -87,6 +87,6 @@ class PreparedQueries:
         for query in self.table.find("session", session_id):
             self.delete(index, query.id)
 
-    def _moved(self, index: int) -> None:
+    def _bump_index(self, index: int) -> None:
         self._marks.set(PREPARED_QUERIES, index)
         self._watches.touch("table", PREPARED_QUERIES)

@@ -23,7 +23,7 @@ MISSING_SERVICE = "Missing service registration"
 
 
 class Registration:
-    """The only code that writes to the catalog's tables. Also creates and ends sessions, which depend on them.
+    """The only code that writes to the catalog's tables. Also creates and invalidates sessions, which depend on them.
 
     ``index`` is always the index of the log entry.
     """
@@ -46,7 +46,7 @@ class Registration:
         """Registers node, service and checks, in this order. Unchanged parts are not written."""
         name = node.node
         for check in checks:
-            self._refuse_stray(check, name, service)
+            self._validate_check(check, name, service)
         if not skip_node_update or self._catalog.node(name) is None:
             try:
                 self.put_node(index, node)
@@ -63,8 +63,10 @@ class Registration:
             except ApplyError as error:
                 raise ApplyError(f"failed inserting check on node {quote(name)}: {error}") from error
 
-    def _refuse_stray(self, check: Check, node: str, service: Service | None) -> None:
-        """Raises ApplyError for a check of another node, or of a service that neither is there nor comes with it."""
+    def _validate_check(self, check: Check, node: str, service: Service | None) -> None:
+        """Raises ApplyError for a check of another node, or of a service that is neither registered nor in the
+        request.
+        """
         if check.node and check.node.lower() != node.lower():
             raise ApplyError(
                 f"Node '{check.node}' for check '{check.check_id}' doesn't match register request node '{node}'"
@@ -96,11 +98,11 @@ class Registration:
         catalog = self._catalog
         old = catalog.node_by_id(node.id) if node.id else None
         if old is not None and self._is_renamed(old, node):
-            self._refuse_reserved_name(node, f" ({node.address})", spare_unnamed=False)
+            self._ensure_name_is_free(node, f" ({node.address})", allow_without_id=False)
             self.delete_node(index, old.node)
         elif old is None:
             if node.id:
-                self._refuse_reserved_name(node, "", spare_unnamed=True)
+                self._ensure_name_is_free(node, "", allow_without_id=True)
             old = catalog.node(node.node)
         create_index = index if old is None else old.create_index
         if old is not None and self._is_same(old, node):
@@ -109,10 +111,10 @@ class Registration:
         catalog.moved(NODES, index, node.node)
         catalog.node_services_moved(node.node, index)
 
-    def _refuse_reserved_name(self, node: Node, address: str, spare_unnamed: bool) -> None:
+    def _ensure_name_is_free(self, node: Node, address: str, allow_without_id: bool) -> None:
         """Raises ApplyError if another node ID uses this name and its serfHealth check is not critical."""
         holder = self._catalog.node(node.node)
-        if holder is None or holder.id.lower() == node.id.lower() or (spare_unnamed and not holder.id):
+        if holder is None or holder.id.lower() == node.id.lower() or (allow_without_id and not holder.id):
             return
         check = self._catalog.check(holder.node, SERF_CHECK_ID)
         if check is None or check.status == CRITICAL:
@@ -179,7 +181,7 @@ class Registration:
     # Checks
 
     def put_check(self, index: int, check: Check) -> None:
-        """Adds or replaces a check. A critical check ends the sessions that depend on it.
+        """Adds or replaces a check. A critical check invalidates the sessions that depend on it.
 
         Raises ApplyError for a missing ID, an unknown node, or a service that is not on the node.
         """
@@ -209,24 +211,24 @@ class Registration:
         if old is not None:
             catalog.check_moved(old, index)
         if old is not None and old.service_id.lower() != check.service_id.lower():
-            self._services_of_check_moved(index, old)
-        self._services_of_check_moved(index, check)
+            self._bump_services_of_check(index, old)
+        self._bump_services_of_check(index, check)
 
     def delete_check(self, index: int, node: str, check_id: str) -> bool:
-        """Removes a check and ends the sessions that depend on it. Returns False if it does not exist."""
+        """Removes a check and invalidates the sessions that depend on it. Returns False if it does not exist."""
         catalog = self._catalog
         check = catalog.check(node, check_id)
         if check is None:
             return False
         catalog.check_table.delete((node.lower(), check_id.lower()))
         catalog.check_moved(check, index)
-        self._services_of_check_moved(index, check)
+        self._bump_services_of_check(index, check)
         if catalog.has_services(node):
             catalog.moved(SERVICES, index, node)
         self._sessions.end_of_check(index, node, check_id)
         return True
 
-    def _services_of_check_moved(self, index: int, check: Check) -> None:
+    def _bump_services_of_check(self, index: int, check: Check) -> None:
         """Updates the indexes after a change of a check, which concerns one service or the whole node."""
         if not check.service_id:
             self._catalog.node_services_moved(check.node, index)

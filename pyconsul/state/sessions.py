@@ -1,4 +1,4 @@
-"""The table of sessions, and what happens when one ends.
+"""The table of sessions, and what happens when one is invalidated.
 
 Rules: docs/reference/http-api.md, "Sessions". TTLs and lock-delays are handled by the server (effects.py).
 """
@@ -19,7 +19,7 @@ from pyconsul.state.prepared_queries import PreparedQueries
 from pyconsul.state.table import Marks, Table
 from pyconsul.state.watch import Watches
 
-_MARK = "sessions"
+_INDEX_KEY = "sessions"
 _DELETE = "delete"
 
 
@@ -41,7 +41,7 @@ Effects = list[Effect]
 
 
 class SessionTable:
-    """Sessions by case-insensitive ID. ``index``: the last time any session was created or ended."""
+    """Sessions by case-insensitive ID. ``index``: that of the last creation or invalidation of any session."""
 
     def __init__(
         self,
@@ -89,7 +89,7 @@ class SessionTable:
 
     @property
     def index(self) -> int:
-        return self._marks.get(_MARK) or 1
+        return self._marks.get(_INDEX_KEY) or 1
 
     # Writes
 
@@ -100,14 +100,14 @@ class SessionTable:
             raise ApplyError(f"session {session_id!r} exists already")
         stored = msgspec.structs.replace(session, id=session_id, create_index=index, modify_index=index)
         self.table.put(stored)
-        self._moved(index, stored)
+        self._bump_index(index, stored)
         self._effects.append(SessionCreated(stored))
         return stored
 
     def end(self, index: int, session: Session) -> None:
-        """Removes a session with its prepared queries, and releases or deletes its keys."""
+        """Invalidates a session: removes it and its prepared queries, and releases or deletes its keys."""
         self.table.delete(session.id)
-        self._moved(index, session)
+        self._bump_index(index, session)
         self._queries.end_session(index, session.id)
         keys = self._kv.end_session(index, session.id, session.behavior == _DELETE)
         self._effects.append(SessionEnded(session, keys))
@@ -117,12 +117,12 @@ class SessionTable:
             self.end(index, session)
 
     def end_of_check(self, index: int, node: str, check_id: str) -> None:
-        """Ends all sessions that depend on this check."""
+        """Invalidates all sessions that depend on this check."""
         for session in self.of_check(node, check_id):
             self.end(index, session)
 
-    def _moved(self, index: int, session: Session) -> None:
-        self._marks.set(_MARK, index)
+    def _bump_index(self, index: int, session: Session) -> None:
+        self._marks.set(_INDEX_KEY, index)
         self._watches.touch("sessions")
         self._watches.touch("session", session.id)
         self._watches.touch("node_sessions", session.node.lower())

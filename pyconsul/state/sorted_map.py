@@ -1,7 +1,7 @@
-"""A sorted map from names to immutable values, for millions of names: what concerns a whole prefix stays cheap.
+"""A sorted map from names to immutable values, for millions of names, with cheap operations on whole prefixes.
 
-The names are divided into blocks of up to 1,024. Taking a consistent slice, removing one and putting it back
-treat inner blocks as a whole. A block that is part of a slice is copied before it changes.
+The names are divided into blocks of up to 1,024. Taking a consistent slice, removing one and putting it back treat
+inner blocks as a whole. A block that is part of a slice is copy-on-write.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ def prefix_end(prefix: bytes) -> bytes | None:
 
 
 class Block(Generic[V]):
-    """Names that are neighbours, with their values. ``newest``: the largest index of a value.
+    """A run of adjacent names, with their values. ``newest``: the largest index of a value.
 
     ``shared``: a slice holds this block, so it must not change any more. Python's garbage collector skips the dict and
-    the tuple, because they hold no containers; it would take long to look through lists of a million names.
+    the tuple, because they hold no containers; traversing lists of a million names would take long.
     """
 
     __slots__ = ("_names", "newest", "rows", "shared")
@@ -57,7 +57,7 @@ class Block(Generic[V]):
 
 
 class Slice(Generic[V]):
-    """A part of a map as it was at one moment: blocks, none of them empty. ``bounds``: where they were in the map."""
+    """A point-in-time view of part of a map, as non-empty blocks. ``bounds``: where they were in the map."""
 
     __slots__ = ("_size", "blocks", "bounds")
 
@@ -70,22 +70,22 @@ class Slice(Generic[V]):
         return self._size
 
     def __iter__(self) -> Iterator[V]:
-        """All values. Each block is let go once it is passed: what was deleted meanwhile is freed bit by bit."""
+        """Consumes the slice. Each block is released once it is passed, so deleted entries are freed incrementally."""
         blocks = self.blocks[::-1]
         self.blocks = []
         while blocks:
             yield from blocks.pop().values()
 
     def within(self, ranges: Iterable[tuple[bytes, bytes | None]]) -> Slice[V]:
-        """The names in these ranges, which are sorted: from the first one up to, but without, the second.
+        """The names in these sorted, half-open ranges.
 
-        Only to be shown: ``newest`` may be that of a neighbour.
+        Only for reading the values: ``newest`` may stem from a name outside the ranges.
         """
         found = []
         for first, end in ranges:
             begin = bisect_left(self.blocks, first, key=_last_name)
-            behind = len(self.blocks) if end is None else bisect_left(self.blocks, end, begin, key=_last_name) + 1
-            for _, block, low, high in _cuts(self.blocks, range(begin, min(behind, len(self.blocks))), first, end):
+            following = len(self.blocks) if end is None else bisect_left(self.blocks, end, begin, key=_last_name) + 1
+            for _, block, low, high in _spans(self.blocks, range(begin, min(following, len(self.blocks))), first, end):
                 if high - low < len(block):
                     names = block.names[low:high]
                     block = Block({name: block.rows[name] for name in names}, block.newest, names)
@@ -93,7 +93,7 @@ class Slice(Generic[V]):
         return Slice(found)
 
     def lists(self) -> Iterator[Names]:
-        """All names, in lists of up to ``BLOCK_MAX``. A list is sorted when it is its turn."""
+        """All names, in batches of up to ``BLOCK_MAX``. Each batch is sorted lazily."""
         return (block.names for block in self.blocks)
 
     def names(self) -> Iterator[bytes]:
@@ -130,12 +130,12 @@ def _last_name(block: Block[V]) -> bytes:
     return block.names[-1]
 
 
-def _cuts(
+def _spans(
     blocks: list[Block[V]], numbers: range, first: bytes, end: bytes | None
 ) -> Iterator[tuple[int, Block[V], int, int]]:
-    """Where the names from ``first`` up to ``end`` are in neighbouring blocks.
+    """Locates the names from ``first`` up to ``end`` in adjacent blocks.
 
-    Gives the number of the block, the block, and begin and end in it; never an empty part.
+    Yields the block's number, the block, and the begin and end within it; never an empty span.
     """
     for number in numbers:
         block = blocks[number]
@@ -146,7 +146,7 @@ def _cuts(
 
 
 class SortedMap(Generic[V]):
-    """``index_of`` tells the Raft index of a value. ``put`` must be called with rising indexes.
+    """``index_of`` returns the Raft index of a value. ``put`` must be called with increasing indexes.
 
     Block i has the names from ``_bounds[i]`` up to ``_bounds[i + 1]``. There is always one block.
     """
@@ -154,7 +154,7 @@ class SortedMap(Generic[V]):
     __slots__ = ("_blocks", "_bounds", "_index_of", "_size")
 
     def __init__(self, index_of: Callable[[V], int], rows: Iterable[tuple[bytes, V]] = ()) -> None:
-        """``rows`` need not be sorted; of several with the same name the last counts."""
+        """``rows`` need not be sorted; of duplicate names the last wins."""
         self._index_of = index_of
         found = dict(rows)
         names = sorted(found)
@@ -162,7 +162,7 @@ class SortedMap(Generic[V]):
         self._size = len(names)
         self._blocks = [self._block(found, tuple(names[at : at + half])) for at in range(0, len(names), half)]
         self._bounds = [block.names[0] for block in self._blocks]
-        self._complete()
+        self._ensure_first_block()
 
     def _block(self, rows: dict[bytes, V], names: Names) -> Block[V]:
         """A new block with some of the rows."""
@@ -172,7 +172,7 @@ class SortedMap(Generic[V]):
     def _newest(self, rows: dict[bytes, V]) -> int:
         return max(map(self._index_of, rows.values()), default=0)
 
-    def _complete(self) -> None:
+    def _ensure_first_block(self) -> None:
         if not self._blocks:
             self._blocks.append(Block({}, 0))
             self._bounds.append(b"")
@@ -195,7 +195,7 @@ class SortedMap(Generic[V]):
         number = bisect_right(self._bounds, name) - 1
         block = self._blocks[number]
         if block.shared:
-            block = self._own(number)
+            block = self._writable(number)
         block.rows[name] = value
         block.newest = self._index_of(value)
 
@@ -212,7 +212,7 @@ class SortedMap(Generic[V]):
     def _set(self, name: bytes, value: V) -> Block[V]:
         """Returns the block that has the name now."""
         number = bisect_right(self._bounds, name) - 1
-        block = self._own(number)
+        block = self._writable(number)
         rows = block.rows
         size = len(rows)
         rows[name] = value
@@ -222,15 +222,15 @@ class SortedMap(Generic[V]):
         self._size += 1
         if size < BLOCK_MAX:
             return block
-        behind = self._cut(block, len(rows) // 2, len(rows))
-        self._blocks.insert(number + 1, behind)
-        self._bounds.insert(number + 1, behind.names[0])
-        return behind if name in behind.rows else block
+        following = self._split_off(block, len(rows) // 2, len(rows))
+        self._blocks.insert(number + 1, following)
+        self._bounds.insert(number + 1, following.names[0])
+        return following if name in following.rows else block
 
     def remove(self, name: bytes, oldest: bool = False) -> None:
         """Removes a name that exists. ``oldest``: no value has a smaller index."""
         number = bisect_right(self._bounds, name) - 1
-        block = self._own(number)
+        block = self._writable(number)
         index = self._index_of(block.rows.pop(name))
         block.names_changed()
         self._size -= 1
@@ -239,15 +239,15 @@ class SortedMap(Generic[V]):
         elif index == block.newest and not oldest:  # if it is both, all others have the same index
             block.newest = self._newest(block.rows)
 
-    def _own(self, number: int) -> Block[V]:
-        """The block, to be changed."""
+    def _writable(self, number: int) -> Block[V]:
+        """The block, copied first if it is shared."""
         block = self._blocks[number]
         if block.shared:
             block = self._blocks[number] = Block(block.rows.copy(), block.newest, block.names)
         return block
 
-    def _cut(self, block: Block[V], begin: int, end: int) -> Block[V]:
-        """Takes a part out of a block."""
+    def _split_off(self, block: Block[V], begin: int, end: int) -> Block[V]:
+        """Moves a span out of a block, into a new one."""
         part = self._block(block.rows, block.names[begin:end])
         for name in part.names:
             del block.rows[name]
@@ -258,7 +258,7 @@ class SortedMap(Generic[V]):
 
     def _drop(self, begin: int, end: int) -> None:
         del self._blocks[begin:end], self._bounds[begin:end]
-        self._complete()
+        self._ensure_first_block()
 
     # Whole prefixes
 
@@ -283,8 +283,8 @@ class SortedMap(Generic[V]):
                 whole.append(number)
                 removed.append(block)
             else:
-                removed.append(self._cut(self._own(number), begin, end))
-        if whole:  # always neighbours
+                removed.append(self._split_off(self._writable(number), begin, end))
+        if whole:  # always adjacent
             self._drop(whole[0], whole[-1] + 1)
         found = Slice(removed, bounds)
         self._size -= len(found)
@@ -297,10 +297,10 @@ class SortedMap(Generic[V]):
         first, *others = removed.blocks
         gap = bisect_right(self._bounds, first.names[0])
         if gap < len(self._bounds) and self._bounds[gap] <= removed.blocks[-1].names[-1]:
-            self._bounds[gap] = self._blocks[gap].names[0]  # it was divided at a name that is gone again
+            self._bounds[gap] = self._blocks[gap].names[0]  # it was split at a name that is gone again
         head = self._blocks[0]
         if others and head.rows and head.names[0] > first.names[0]:
-            # All in front of it was removed. It must not take the first names back, because others come between.
+            # Everything before it was removed. The first names must not go back into it, because others come between.
             self._blocks.insert(0, Block({}, 0))
             self._bounds[:1] = [b"", head.names[0]]
         self._insert(first, whole=not others)
@@ -313,13 +313,13 @@ class SortedMap(Generic[V]):
         self._size += len(removed)
 
     def _insert(self, block: Block[V], whole: bool = True) -> None:
-        """Adds a block between two names that are neighbours. ``whole``: no others will come behind it."""
+        """Inserts a block between two adjacent names. ``whole``: no further blocks will follow it."""
         first = block.names[0]
         number = bisect_right(self._bounds, first) - 1
         before = self._blocks[number]
         is_last = whole or not before.rows or before.names[-1] < first
         if is_last and len(before) + len(block) <= BLOCK_MAX // 2:
-            before = self._own(number)
+            before = self._writable(number)
             before.rows.update(block.rows)
             before.names_changed()
             before.newest = max(before.newest, block.newest)
@@ -327,15 +327,15 @@ class SortedMap(Generic[V]):
         new = [before, block] if before.rows else [block]
         at = bisect_left(before.names, first)
         if at < len(before):
-            before = self._own(number)
-            behind = self._cut(before, at, len(before))
-            new = [each for each in (before, block, behind) if each.rows]
+            before = self._writable(number)
+            following = self._split_off(before, at, len(before))
+            new = [each for each in (before, block, following) if each.rows]
         self._blocks[number : number + 1] = new
         self._bounds[number : number + 1] = [self._bounds[number], *(each.names[0] for each in new[1:])]
 
     def _parts(self, prefix: bytes) -> Iterator[tuple[int, Block[V], int, int]]:
-        """Where the names with this prefix are, as ``_cuts`` tells it."""
+        """The spans of the names with this prefix, as ``_spans`` yields them."""
         bounds, limit = self._bounds, prefix_end(prefix)
         first = bisect_right(bounds, prefix) - 1
-        behind = len(bounds) if limit is None else bisect_left(bounds, limit, 1)
-        return _cuts(self._blocks, range(first, behind), prefix, limit)
+        following = len(bounds) if limit is None else bisect_left(bounds, limit, 1)
+        return _spans(self._blocks, range(first, following), prefix, limit)

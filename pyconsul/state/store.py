@@ -39,10 +39,10 @@ AUTHORITY, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES,
     16, 17, 18, 19, 20, 21, 22, 23, 24
 )  # fmt: skip
 HISTORY = 32
-"""The parts of the state, by the numbers of their rows in snapshots. They are never used again; 0 and 1 are taken."""
+"""The parts of the state, by their row kinds in snapshots. Never reuse a number; 0 and 1 are reserved."""
 
 SHIFT = "shift of the log"
-"""The mark that keeps ``Store.shift``."""
+"""The key of ``Store.shift`` in the index table."""
 
 
 class Contents(msgspec.Struct):
@@ -59,13 +59,15 @@ class Contents(msgspec.Struct):
 class Store:
     """Readers use the tables ``kv``, ``sessions`` and ``catalog``, and ``watches`` to wait for changes.
 
-    Only the state machine uses ``registration``, ``locks`` and the writing methods of the tables. ``effects``: side
-    effects for the server to handle. ``applied_index``: the last log entry that was applied. ``shift``: by so much the
-    indexes in the state are larger than those of the log, after a snapshot with larger ones was restored.
-    ``format``: of the data so far (formats.py). It says what entries of the log mean.
-    ``epoch``: another object as soon as a snapshot has replaced the whole state.
-    ``viewer``: tells apart those who may see different parts; None: all of it.
-    ``restoring``: the state that is being built from a snapshot. ``successor``: the one that takes the place of this.
+    Only the state machine uses ``registration``, ``locks`` and the writing methods of the tables.
+
+    - ``effects``: side effects for the server to handle.
+    - ``applied_index``: the last log entry that was applied.
+    - ``shift``: the offset from log indexes to state indexes, after a snapshot with larger indexes was restored.
+    - ``format``: the current data format (formats.py). It determines the semantics of log entries.
+    - ``epoch``: a new object whenever a snapshot has replaced the whole state.
+    - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
+    - ``restoring``: the state that a restore is building. ``successor``: the store that replaces this one.
     """
 
     def __init__(self) -> None:
@@ -119,7 +121,7 @@ class Store:
         """What snapshots hold, in their order."""
 
     def use_format(self, number: int) -> None:
-        """From here on, the log and the state are in this data format."""
+        """Switches the log and the state to this data format."""
         self.format = number
         is_first = number == FIRST
         self.registration = (FirstRegistration if is_first else Registration)(self.catalog, self.sessions)
@@ -187,7 +189,7 @@ class Store:
 
 
 class Restoring:
-    """A new state, built piece by piece while the old one is in use. ``pieces``: how many there are so far."""
+    """A new state, built chunk by chunk while the old one is in use. ``pieces``: the chunks applied so far."""
 
     def __init__(self, id_: str) -> None:
         self.id = id_
@@ -195,14 +197,14 @@ class Restoring:
         self.store = Store()
 
     def finish(self, before: Store, index: int, key_index: int) -> Store:
-        """The complete state. ``index``: the largest one in it; later changes have larger ones, also than before."""
+        """Returns the complete store. ``index``: its largest index. Later indexes exceed it and all earlier ones."""
         store = self.store
         store.applied_index = before.applied_index
         store.shift = max(before.shift, index + 1 - before.applied_index)
         store.marks.set(SHIFT, store.shift)
         store.use_format(before.format)
         store.kv.stored_index = key_index
-        if before.history.on:  # what was before cannot be told apart by indexes
+        if before.history.on:  # the old history's indexes would be ambiguous
             store.history.begin(store.applied_index + store.shift, before.history.now)
         store.effects.append(StateReplaced(before))
         return store

@@ -71,7 +71,7 @@ class Table(Generic[K, V]):
 
     def values(self) -> list[V]:
         """All rows, sorted by key."""
-        return list(map(self._rows.__getitem__, self._rows))  # quicker than its ``values``
+        return list(map(self._rows.__getitem__, self._rows))  # faster than SortedDict.values
 
     def range(self, low: K, high: K) -> Iterator[V]:
         """Rows with ``low`` <= key < ``high``, sorted. Do not change the table while iterating."""
@@ -85,7 +85,7 @@ class Table(Generic[K, V]):
         rows, found = self._rows, len(keys)
         if found == 1:
             return [rows[key] for key in keys]
-        if found * found.bit_length() > len(rows):  # to look at all rows is quicker than to sort so many
+        if found * found.bit_length() > len(rows):  # a full scan is faster than sorting this many keys
             return list(map(rows.__getitem__, filter(keys.__contains__, rows)))
         return [rows[key] for key in sorted(keys)]  # type: ignore[type-var]
 
@@ -155,7 +155,7 @@ class Table(Generic[K, V]):
 
 
 class Marks:
-    """Named Raft indexes, such as "nodes" for the last change of any node. Changes can be undone like those of rows."""
+    """The index table: named Raft indexes, such as "nodes" for the last change of any node. Journaled like rows."""
 
     row_type = tuple[str, int]
 

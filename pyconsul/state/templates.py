@@ -1,4 +1,4 @@
-"""Templates: prepared queries for all names with a common beginning."""
+"""Prepared query templates: one query for all names with a common prefix."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 BY_PREFIX = "name_prefix_match"
 PATTERNS_MAX = 64
 PLACES_MAX = 256
-"""``${`` in one template: a long name may be put in all of them."""
+"""The most ``${`` placeholders in one template: each may expand to a long name."""
 
 
 def rendered(template: PreparedQuery, name: str) -> PreparedQuery:
-    """The query for one name. Raises DecodeError if the template is wrong, whatever the name is."""
+    """Renders the query for one name. Raises DecodeError if the template is invalid, whatever the name is."""
     if template.template.type != BY_PREFIX:
         raise DecodeError(f"Bad Template.Type '{template.template.type}'")
     variables = {

@@ -53,7 +53,7 @@ def is_read(ops: Sequence[TxnOp]) -> bool:
 
 
 def is_plain(ops: Sequence[TxnOp]) -> bool:
-    """Whether all operations name a key and lock none, as in nearly every transaction: nothing is to be checked."""
+    """Whether all operations name a key and lock none. That is the common case, and needs no precheck."""
     for op in ops:  # noqa: SIM110 - as above
         if type(op) is not KVOp or not op.key or op.verb == "lock":
             return False
@@ -162,8 +162,8 @@ class Runner:
                 raise ApplyError(f"key {name} doesn't exist")
             results.append(KVResult(entry, True))
         elif op.verb == "get-or-empty":
-            asked = KVEntry(op.key, b"", op.flags, 0, op.index, session=op.session)
-            results.append(KVResult(entry or asked, entry is not None))
+            empty = KVEntry(op.key, b"", op.flags, 0, op.index, session=op.session)
+            results.append(KVResult(entry or empty, entry is not None))
         elif op.verb == "check-index":
             if entry is None:
                 raise ApplyError(f"failed to check index, key {name} doesn't exist")
@@ -232,19 +232,19 @@ class Runner:
     def _node_op(self, index: int, op: NodeOp) -> NodeResult | None:
         node = op.node
 
-        def shown() -> Node | None:
+        def lookup() -> Node | None:
             return self._catalog.node_by_id(node.id) if node.id else self._catalog.node(node.node)
 
         target = Target(
             "Node",
             f"node {quote(node.node)}",
             node,
-            shown,
+            lookup,
             lambda: self._catalog.node(node.node),
             lambda: self._registration.put_node(index, node),
             lambda: self._registration.delete_node(index, node.node),
         )
-        found = carry_out(op.verb, target)
+        found = apply_verb(op.verb, target)
         return None if found is None else NodeResult(found)
 
     def _service_op(self, index: int, op: ServiceOp) -> ServiceResult | None:
@@ -262,7 +262,7 @@ class Runner:
             lambda: self._registration.put_service(index, service),
             lambda: self._registration.delete_service(index, service.node, service.id),
         )
-        found = carry_out(op.verb, target)
+        found = apply_verb(op.verb, target)
         return None if found is None else ServiceResult(found)
 
     def _check_op(self, index: int, op: CheckOp) -> CheckResult | None:
@@ -280,7 +280,7 @@ class Runner:
             lambda: self._registration.put_check(index, check),
             lambda: self._registration.delete_check(index, check.node, check.check_id),
         )
-        found = carry_out(op.verb, target)
+        found = apply_verb(op.verb, target)
         return None if found is None else CheckResult(found)
 
 
@@ -290,29 +290,29 @@ class Target(msgspec.Struct, Generic[Row], frozen=True):
     kind: str
     name: str
     wanted: Row
-    shown: Callable[[], Row | None]
-    """What ``get`` answers with, and a write after it."""
-    replaced: Callable[[], Row | None]
-    """What check-and-set compares: a node is shown by its id, but written over by its name."""
+    lookup: Callable[[], Row | None]
+    """Reads the row that ``get`` or a write returns."""
+    cas_lookup: Callable[[], Row | None]
+    """Reads the row that check-and-set compares: a node is returned by ID, but overwritten by name."""
     put: Callable[[], object]
     delete: Callable[[], object]
 
 
-def carry_out(verb: str, target: Target[Row]) -> Row | None:
+def apply_verb(verb: str, target: Target[Row]) -> Row | None:
     """The row after the operation; None if it was deleted. Raises ApplyError."""
     if verb == "get":
-        found = target.shown()
+        found = target.lookup()
         if found is None:
             raise ApplyError(f"{target.name} doesn't exist")
         return found
-    now = target.replaced() if verb in ("cas", "delete-cas") else None
-    if verb == "cas" and stale(now, target.wanted):
+    now = target.cas_lookup() if verb in ("cas", "delete-cas") else None
+    if verb == "cas" and is_stale(now, target.wanted):
         raise ApplyError(f"failed to set {target.name}, index is stale")
-    if verb == "delete-cas" and (now is None or stale(now, target.wanted)):
+    if verb == "delete-cas" and (now is None or is_stale(now, target.wanted)):
         raise ApplyError(f"failed to delete {target.name}, index is stale")
     if verb in ("set", "cas"):
         target.put()
-        found = target.shown()
+        found = target.lookup()
         invariant(found is not None, "what was written is not there", what=target.name)
         return found
     if verb in ("delete", "delete-cas"):
@@ -321,6 +321,6 @@ def carry_out(verb: str, target: Target[Row]) -> Row | None:
     raise ApplyError(f"unknown {target.kind} verb {quote(verb)}")
 
 
-def stale(now: Node | Service | Check | None, wanted: Node | Service | Check) -> bool:
-    """Whether check-and-set must refuse. ``wanted.modify_index`` 0 means that the row must not exist."""
+def is_stale(now: Node | Service | Check | None, wanted: Node | Service | Check) -> bool:
+    """Whether check-and-set must fail. ``wanted.modify_index`` 0 means that the row must not exist."""
     return (0 if now is None else now.modify_index) != wanted.modify_index

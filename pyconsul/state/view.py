@@ -1,4 +1,4 @@
-"""A table as somebody sees it who may not see all of it."""
+"""A filtered view of a table, for ACL filtering."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ V = TypeVar("V")
 
 
 class View(Table[K, V]):
-    """For reading only. ``seen`` returns a row as it is shown, or None if it is hidden."""
+    """Read-only. ``filter_row`` returns a row, possibly redacted, or None to hide it."""
 
-    def __init__(self, table: Table[K, V], seen: Callable[[V], V | None]) -> None:
+    def __init__(self, table: Table[K, V], filter_row: Callable[[V], V | None]) -> None:
         self.__dict__.update(table.__dict__)
         self._table = table
-        self._seen = seen
+        self._filter_row = filter_row
 
     def __len__(self) -> int:
         return len(self.values())
@@ -27,19 +27,19 @@ class View(Table[K, V]):
 
     def get(self, key: K) -> V | None:
         row = self._table.get(key)
-        return None if row is None else self._seen(row)
+        return None if row is None else self._filter_row(row)
 
     def values(self) -> list[V]:
-        return self._shown(self._table.values())
+        return self._filtered(self._table.values())
 
     def range(self, low: K, high: K) -> Iterator[V]:
-        return iter(self._shown(self._table.range(low, high)))
+        return iter(self._filtered(self._table.range(low, high)))
 
     def find(self, index: str, value: Hashable) -> list[V]:
-        return self._shown(self._table.find(index, value))
+        return self._filtered(self._table.find(index, value))
 
     def has(self, index: str, value: Hashable) -> bool:
         return bool(self.find(index, value))
 
-    def _shown(self, rows: Iterable[V]) -> list[V]:
-        return [shown for row in rows if (shown := self._seen(row)) is not None]
+    def _filtered(self, rows: Iterable[V]) -> list[V]:
+        return [visible for row in rows if (visible := self._filter_row(row)) is not None]

@@ -1,7 +1,7 @@
-"""Watches: callbacks that are called once, when a key, a prefix or another topic changes.
+"""Watches: one-shot callbacks for a change of a key, a prefix or another topic. They drive blocking queries.
 
-Tables call ``touch…`` while a log entry is applied. ``fire`` runs the callbacks after the whole entry, so that nobody
-sees half of a transaction. If nobody watches, a write costs one check of an empty dict per kind of watch.
+Tables call ``touch…`` while a log entry is applied. ``fire`` runs the callbacks after the whole entry, so that no
+reader sees half of a transaction. Without watches, a write costs one check of an empty dict per kind of watch.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class _Buckets(Generic[Name], dict[Name, dict[Handle, None]]):
         bucket = self.get(name)
         if bucket is None:
             self[name] = bucket = {}
-            self.appeared(name)
+            self.on_added(name)
         bucket[handle] = None
         return handle
 
@@ -62,13 +62,13 @@ class _Buckets(Generic[Name], dict[Name, dict[Handle, None]]):
         del bucket[handle]
         if not bucket:
             del self[name]
-            self.vanished(name)
+            self.on_removed(name)
 
     def take(self, name: Name, fired: list[Handle]) -> None:
         """Moves the watches of this name to ``fired``."""
         bucket = self.pop(name, None)
         if bucket is not None:
-            self.vanished(name)
+            self.on_removed(name)
             for handle in bucket:
                 handle.disarm()
             fired.extend(bucket)
@@ -80,10 +80,10 @@ class _Buckets(Generic[Name], dict[Name, dict[Handle, None]]):
     def count(self) -> int:
         return sum(map(len, self.values()))
 
-    def appeared(self, name: Name) -> None:
+    def on_added(self, name: Name) -> None:
         pass
 
-    def vanished(self, name: Name) -> None:
+    def on_removed(self, name: Name) -> None:
         pass
 
 
@@ -98,11 +98,11 @@ class _PrefixBuckets(_Buckets[bytes]):
     def lengths(self) -> list[int]:
         return list(self._count_by_length)
 
-    def appeared(self, name: bytes) -> None:
+    def on_added(self, name: bytes) -> None:
         length = len(name)
         self._count_by_length[length] = self._count_by_length.get(length, 0) + 1
 
-    def vanished(self, name: bytes) -> None:
+    def on_removed(self, name: bytes) -> None:
         length = len(name)
         left = self._count_by_length[length] - 1
         if left:
@@ -191,10 +191,10 @@ class Watches:
             self._touched_topics[topic] = None
             self.pending = True
 
-    def touch_absent(self, kind: str, is_there: Callable[[str], bool]) -> None:
-        """Something changed for all names of a kind of topic that are not there after this entry."""
+    def touch_absent(self, kind: str, exists: Callable[[str], bool]) -> None:
+        """Touches all topics of this kind whose names do not exist after this entry."""
         if self._topics:
-            self._touched_absent[kind] = is_there
+            self._touched_absent[kind] = exists
             self.pending = True
 
     # For the state machine
@@ -216,8 +216,8 @@ class Watches:
             self._take_slice(each, fired)
         if self._touched_absent:
             for topic in self._topics:
-                is_there = self._touched_absent.get(topic[0])
-                if is_there is not None and not is_there(topic[1]):
+                exists = self._touched_absent.get(topic[0])
+                if exists is not None and not exists(topic[1]):
                     self._touched_topics[topic] = None
         for topic in self._touched_topics:
             self._topics.take(topic, fired)
@@ -247,7 +247,7 @@ class Watches:
             for key in keys.names():
                 self._take_key(key, fired)
             return
-        # More keys than watches: ask for each watch whether any key is its concern.
+        # More keys than watches: iterate over the watches instead.
         for name in list(self._keys):
             if name in keys:
                 self._keys.take(name, fired)

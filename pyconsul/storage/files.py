@@ -1,8 +1,8 @@
 """All file-system calls of the storage layer, and how their errors are handled.
 
-``Files`` calls the real file system and raises plain ``OSError``. Tests and the simulator use one
-in memory instead. ``Guard`` turns an ``OSError`` into one of our exceptions, and remembers if the disk can no longer be
-trusted (docs/design/storage.md, "When the disk refuses").
+``Files`` calls the real file system and raises plain ``OSError``. Tests and the simulator use one in memory instead.
+``Guard`` turns an ``OSError`` into one of our exceptions, and remembers if the disk can no longer be trusted
+(docs/design/storage.md, "When the disk refuses").
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from pyconsul.system.descriptors import from_reserve
 FULL = (errno.ENOSPC, errno.EDQUOT)
 FORBIDDEN = (errno.EACCES, errno.EPERM)
 TOO_MANY_OPEN = (errno.EMFILE, errno.ENFILE)
-PID_BYTES = 12  # the pid in the lock file is written in place and padded, so that a full disk rarely refuses it
+PID_BYTES = 12  # the pid in the lock file is padded and overwritten in place, so that it rarely needs disk space
 
-Progress = Callable[[int, int], None]  # (bytes done, bytes in all)
+Progress = Callable[[int, int], None]  # (bytes done, bytes total)
 
 
 class Files:
-    """The real file system. Handles are file descriptors. Folders get mode 0700, files 0600."""
+    """The real file system. Handles are file descriptors. Directories get mode 0700, files 0600."""
 
     def make_dir(self, path: Path) -> None:
-        """Creates the folder and its parents, if necessary, and syncs them."""
+        """Creates the directory and its parents, if necessary, and syncs them."""
         if path.is_dir():
             return
         self.make_dir(path.parent)
@@ -36,14 +36,14 @@ class Files:
         self.sync_dir(path.parent)
 
     def names(self, path: Path) -> list[str]:
-        """Names in a folder, sorted."""
+        """The names in a directory, sorted."""
         return sorted(from_reserve(lambda: os.listdir(path)))  # noqa: PTH208 (names are wanted, not paths)
 
     def lock(self, path: Path) -> int | None:
         """Locks the file until the handle is closed, and writes our pid into it. Returns None if another process holds
         it.
         """
-        import fcntl  # not on Windows, where the server in memory runs, too
+        import fcntl  # not on Windows, where the in-memory server also runs
 
         handle = _open(path, os.O_RDWR | os.O_CREAT)
         try:
@@ -57,7 +57,7 @@ class Files:
         try:
             os.pwrite(handle, f"{os.getpid()}\n".encode().rjust(PID_BYTES), 0)
         except OSError as error:
-            # The pid only serves a message to people; the lock itself is held. A full disk must not prevent a start.
+            # The pid is only for an error message; the lock itself is held. A full disk must not prevent a start.
             if error.errno not in FULL:
                 os.close(handle)
                 raise
@@ -119,8 +119,8 @@ class Files:
         os.unlink(path)  # noqa: PTH108
 
     def sync_dir(self, path: Path) -> None:
-        """Returns when all creations, renames and removals in the folder are on disk. A file system that cannot tell,
-        such as a shared folder of a virtual machine, is believed.
+        """Returns when all creations, renames and removals in the directory are on disk. A file system that cannot sync
+        directories, such as a virtual machine's shared folder, is trusted.
         """
         handle = _open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
@@ -132,7 +132,7 @@ class Files:
             os.close(handle)
 
     def unique_id(self) -> bytes:
-        """16 bytes that no other file has; not guessable, because they also salt checksums."""
+        """16 random bytes that identify a file; not guessable, because they also salt checksums."""
         return os.urandom(16)
 
 
@@ -206,11 +206,13 @@ def _reason(error: OSError) -> str:
 def _advice(error: OSError) -> str:
     if error.errno not in FORBIDDEN:
         return "check the disk"
-    return f"{_own_name()} may not do that: run it as root, or as the owner of the folder, or choose another -data-dir"
+    return (
+        f"{_current_user()} may not do that: run it as root, or as the owner of the folder, or choose another -data-dir"
+    )
 
 
-def _own_name() -> str:
-    """The name of the user as whom this process runs."""
+def _current_user() -> str:
+    """The process's effective user, for messages."""
     import pwd  # not on Windows, as above
 
     number = os.geteuid()
@@ -221,11 +223,9 @@ def _own_name() -> str:
 
 
 def replace_file(files: Files, guard: Guard, path: Path, data: bytes) -> None:
-    """Replaces a file by way of a temporary one, so that a crash leaves the old or the new content.
+    """Replaces a file atomically through a temporary one, so that a crash leaves the old or the new content.
 
-    Makes the folder if necessary.
-
-    Raises StorageError or DiskFullError; the old content is kept then.
+    Creates the directory if necessary. Raises StorageError or DiskFullError; the old content is kept then.
     """
     temporary = path.with_name(path.name + ".tmp")
     with guard.change("write", path):
@@ -242,7 +242,7 @@ def replace_file(files: Files, guard: Guard, path: Path, data: bytes) -> None:
             finally:
                 files.close(handle)
         except OSError:
-            with suppress(OSError):  # the first error tells more
+            with suppress(OSError):  # the first error is more useful
                 files.remove(temporary)
             raise
         files.rename(temporary, path)
@@ -250,9 +250,9 @@ def replace_file(files: Files, guard: Guard, path: Path, data: bytes) -> None:
 
 
 def amend_file(files: Files, guard: Guard, path: Path, data: bytes, same: int) -> bool:
-    """Writes ``data`` over a file that is as long and has the ``same`` first bytes, without waiting for the disk.
+    """Overwrites a file in place, without a sync, if it has the same length and the ``same`` first bytes as ``data``.
 
-    After a power cut, each of the other bytes may be the old one. Returns False, and writes nothing, if there is no
+    After a power loss, each of the other bytes may be the old one. Returns False, and writes nothing, if there is no
     such file. Raises StorageError or DiskFullError.
     """
     with guard.change("write", path):

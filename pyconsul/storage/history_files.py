@@ -1,6 +1,6 @@
-"""Pages of the history of keys that need not be in memory (state/history_pages.py), a file each.
+"""Pages of the key history that were spilled to disk (state/history_pages.py), one file each.
 
-Snapshots hold them, too, so nothing is synced, and a start begins with an empty folder.
+Snapshots hold them, too, so nothing is synced, and the directory is emptied at startup.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ class HistoryFiles:
     """May be used by several threads, but only one writes."""
 
     def __init__(self, root: Path, files: Files, guard: Guard) -> None:
-        """Removes what is there. Raises DiskFullError, StorageError."""
+        """Empties the directory. Raises DiskFullError, StorageError."""
         self._root = root
         self._files = files
         self._guard = guard

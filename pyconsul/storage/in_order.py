@@ -1,4 +1,4 @@
-"""Work on small files that may be written from several places, such as the stored services or the gossip keys."""
+"""Serializes IO on small files with several writers, such as persisted services or the gossip keyring."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ _thread = WorkThread("small files")
 
 
 async def in_order(work: Callable[[], Result]) -> Result:
-    """Runs ``work`` in a thread, after all that was given here before. So the last change of a file stays.
+    """Runs ``work`` in a single worker thread, in FIFO order, so that the last write of a file wins.
 
-    It is done even if the caller is cancelled, because a client has hung up.
+    It completes even if the caller is cancelled because a client has disconnected.
     """
     return await asyncio.shield(_thread.run(work))

@@ -1,6 +1,4 @@
-"""Lists the content of a log for people: ``pyconsul debug wal DIR``. Changes and locks nothing, and continues after
-damage.
-"""
+"""Dumps a log for ``pyconsul debug wal DIR``. Changes and locks nothing, and continues after corruption."""
 
 from __future__ import annotations
 
@@ -41,10 +39,13 @@ class SegmentFound(msgspec.Struct, frozen=True, tag="segment"):
 
 
 class RecordFound(msgspec.Struct, frozen=True, tag="record"):
-    """One record. ``kind``: hard-state (``index`` is the commit index, ``note`` the vote and, after a lost disk, term
-    and index of what is forgotten), continue, reset, entry
-    (``note`` is its kind), commit (``index`` is the number of the batch, ``note`` says "closed" for the last one of an
-    orderly end). ``bytes``: length of the payload."""
+    """One record. ``bytes``: the length of its payload. ``kind`` is one of:
+
+    - hard-state: ``index`` is the commit index; ``note`` the vote and, after a disk loss, ``forgotten``.
+    - continue, reset.
+    - entry: ``note`` is its kind.
+    - commit: ``index`` is the batch's sequence number; ``note`` is "closed" for the last one of a clean shutdown.
+    """
 
     path: Path
     offset: int
@@ -56,14 +57,14 @@ class RecordFound(msgspec.Struct, frozen=True, tag="record"):
 
 
 class SnapshotFound(msgspec.Struct, frozen=True, tag="snapshot"):
-    """A snapshot whose checksum is right."""
+    """A snapshot whose checksum is valid."""
 
     path: Path
     info: SnapshotInfo
 
 
 class ProblemFound(msgspec.Struct, frozen=True, tag="problem"):
-    """``torn``: an interrupted write, which the next start removes. Otherwise damage, which prevents the next start."""
+    """``torn``: a torn write, which the next start truncates. Otherwise corruption, which prevents the next start."""
 
     path: Path
     offset: int
@@ -84,8 +85,8 @@ def inspect(path: Path | str, files: Files | None = None) -> Iterator[Found]:
     guard = Guard()
     with guard.reading(path):
         names = segment_names(files.names(path))
-    # The same judge as at start, so that "torn" and "damaged" mean here what they mean there.
-    judge = Replay(path, files)
+    # The same replay as at startup, so that both agree on what is torn and what is corrupt.
+    replay = Replay(path, files)
     for name in names:
         segment = path / name
         with guard.reading(segment):
@@ -93,26 +94,26 @@ def inspect(path: Path | str, files: Files | None = None) -> Iterator[Found]:
         if data is None:
             yield ProblemFound(segment, MAX_FILE_BYTES, "no segment is that large")
             continue
-        judged = _judge(judge, segment, data, name == names[-1])
-        yield from _records(segment, data, judged)
-        if judged is not None and not judged.torn:
-            judge = Replay(path, files)
+        problem = _check_segment(replay, segment, data, name == names[-1])
+        yield from _records(segment, data, problem)
+        if problem is not None and not problem.torn:
+            replay = Replay(path, files)
     yield from _snapshots(path / "snapshots", files, guard)
 
 
-def _judge(judge: Replay, path: Path, data: bytes, is_last: bool) -> ProblemFound | None:
-    """What recovery says about the segment, without keeping its entries."""
+def _check_segment(replay: Replay, path: Path, data: bytes, is_last: bool) -> ProblemFound | None:
+    """The problem that recovery would find in the segment, if any. Does not keep its entries."""
     try:
-        judge.read(path, data, is_last, lambda done: None)
+        replay.read(path, data, is_last, lambda done: None)
     except StorageError as error:
-        return ProblemFound(path, judge.end, str(error))
-    judge.forget_entries()
-    if judge.torn_bytes:
-        return ProblemFound(path, judge.end, f"an unfinished write of {judge.torn_bytes} bytes", torn=True)
+        return ProblemFound(path, replay.end, str(error))
+    replay.forget_entries()
+    if replay.torn_bytes:
+        return ProblemFound(path, replay.end, f"an unfinished write of {replay.torn_bytes} bytes", torn=True)
     return None
 
 
-def _records(path: Path, data: bytes, judged: ProblemFound | None) -> Iterator[Found]:
+def _records(path: Path, data: bytes, problem: ProblemFound | None) -> Iterator[Found]:
     try:
         header = decode_header(data)
         yield SegmentFound(path, header, len(data))
@@ -128,13 +129,13 @@ def _records(path: Path, data: bytes, judged: ProblemFound | None) -> Iterator[F
             note = "closed" if batch.flags & FLAG_CLOSED else ""
             yield RecordFound(path, batch.end - COMMIT_FRAME_BYTES, "commit", 0, batch.sequence, COMMIT_BYTES, note)
     except Damage as damage:
-        if judged is None or not judged.torn:
-            yield ProblemFound(path, damage.offset, judged.text if judged else damage.reason)
+        if problem is None or not problem.torn:
+            yield ProblemFound(path, damage.offset, problem.text if problem else damage.reason)
         else:
-            yield ProblemFound(path, damage.start, judged.text, torn=True)
+            yield ProblemFound(path, damage.start, problem.text, torn=True)
         return
-    if judged is not None:
-        yield judged
+    if problem is not None:
+        yield problem
 
 
 def _snapshots(path: Path, files: Files, guard: Guard) -> Iterator[Found]:

@@ -1,5 +1,6 @@
-"""Large files on the disk that also has the log: they are written and freed piece by piece. A sync of the log waits for
-all that the disk has to catch up with, and at once 100 MB take 0.1 s and more.
+"""Writes and frees large files incrementally, because they share the disk with the log.
+
+An fsync of the log waits for all of the disk's pending IO, and 100 MB at once take 0.1 s and more.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class GentleWriter:
 
 
 def free(files: Files, handle: int) -> None:
-    """Frees most of a file that has no name any more; closing it frees the rest. Raises ``OSError``."""
+    """Truncates an unlinked file step by step; closing it frees the rest. Raises ``OSError``."""
     for size in range(files.size(handle) - FREED_BYTES, 0, -FREED_BYTES):
         files.truncate(handle, size)
         files.sync(handle)

@@ -1,4 +1,4 @@
-"""``raft/peers.json``: recovers a cluster that has lost its majority for good (docs/reference/repair.md)."""
+"""``raft/peers.json``: recovers a cluster that has permanently lost quorum (docs/reference/repair.md)."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ class _Peer(msgspec.Struct):
 
 
 def _peer(item: object) -> _Peer:
-    """Names of fields count in any letter case, and others than these may stand there, as in Consul.
+    """Field names are case-insensitive, and unknown fields are ignored, as in Consul.
 
-    Raises msgspec.ValidationError, also for what reads as the opposite of ``non_voter``.
+    Raises msgspec.ValidationError, also for a field ``voter``, which would be mistaken for ``non_voter``.
     """
     fields = {name.lower(): value for name, value in item.items()} if isinstance(item, dict) else item
     if isinstance(fields, dict) and "voter" in fields:
@@ -56,7 +56,7 @@ def _peer(item: object) -> _Peer:
 
 
 class PeersFile:
-    """The file ``peers.json`` in the folder of the log."""
+    """The file ``peers.json`` in the Raft directory."""
 
     def __init__(self, folder: Path, files: Files) -> None:
         self.path = folder / NAME
@@ -65,7 +65,7 @@ class PeersFile:
         self._guard = Guard()
 
     def explain(self) -> None:
-        """Writes an explanation into the folder, once. Raises StorageError."""
+        """Writes ``peers.info``, unless it exists. Raises StorageError."""
         with self._guard.reading(self.path.parent):
             names = self._files.names(self.path.parent)
         if INFO_NAME not in names:

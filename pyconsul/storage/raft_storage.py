@@ -37,8 +37,8 @@ class Recovered(msgspec.Struct):
     """What was on disk when the storage was opened.
 
     ``entries`` follow the snapshot (or begin at index 1). ``trailing`` are the entries before them that are still
-    stored, the last of them at the snapshot's index; they help slow followers and are empty otherwise.
-    ``torn_bytes``: length of an unfinished write that was cut off. ``damaged``: a snapshot file that was passed over.
+    stored, the last of them at the snapshot's index; they help slow followers and are empty otherwise. ``torn_bytes``:
+    length of a torn write that was truncated. ``damaged``: a corrupt snapshot file that was skipped.
     """
 
     hard_state: HardState
@@ -71,7 +71,7 @@ class RaftStorage:
         progress: Progress | None = None,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> RaftStorage:
-        """Takes the lock, reads everything, cuts off a torn tail. ``progress(done, total)`` counts bytes.
+        """Takes the lock, replays the log, truncates a torn tail. ``progress(done, total)`` counts bytes.
 
         Raises LockedError, CorruptionError, DiskFullError, StorageError.
         """
@@ -92,17 +92,16 @@ class RaftStorage:
     def save(self, hard_state: HardState | None, entries: Sequence[Entry]) -> list[Entry]:
         """Makes both durable in one write and one sync; entries overwrite a stored suffix.
 
-        Returns the large ones without their bytes, which are read from the disk when somebody asks for them.
-
-        More than 64 MiB of entries take several writes (the commit index comes with the last of them).
-        Raises DiskFullError (nothing has changed), StorageError (from then on always).
+        Returns the large entries with ``StoredData``, which reads their bytes from disk on demand. More than 64 MiB of
+        entries take several writes (the commit index comes with the last of them). Raises DiskFullError (nothing has
+        changed), StorageError (from then on always).
         """
         if not entries and (hard_state is None or hard_state == self._wal.hard_state):
             self._guard.check()
             return []
         large: list[Entry] = []
         while len(entries) > 1:
-            fits = _fitting(entries)
+            fits = _entries_per_write(entries)
             if fits == len(entries):
                 break
             stored = self._wal.hard_state
@@ -129,8 +128,9 @@ class RaftStorage:
         yield from self._wal.compact_in_steps(index)
 
     def void_log(self) -> None:
-        """The newest snapshot stands for all entries: other servers must not get those either. It is all that counts,
-        whatever this server may have forgotten. Raises StorageError.
+        """Discards the whole log in favour of the newest snapshot, so that no old entry is replicated any more.
+
+        Also clears ``HardState.forgotten``. Raises StorageError.
         """
         newest = self.snapshots.newest()
         assert newest is not None
@@ -138,7 +138,7 @@ class RaftStorage:
         self._wal.append(structs.replace(self._wal.hard_state, forgotten=NOTHING), ())
 
     def close(self) -> None:
-        """Lets go of the lock. Safe to call twice. Raises StorageError."""
+        """Releases the lock. Idempotent. Raises StorageError."""
         if self._closed:
             return
         self._closed = True
@@ -150,12 +150,12 @@ class RaftStorage:
 
     @property
     def files(self) -> Files:
-        """The file operations for what else is in the folder."""
+        """The file system, for other files in the directory."""
         return self._files
 
     @property
     def failed(self) -> str | None:
-        """Text of the failure after which nothing is written any more; None as long as all is well."""
+        """The message of the fatal error that stopped all writes; None if there was none."""
         return self._guard.failed
 
     @property
@@ -165,7 +165,7 @@ class RaftStorage:
 
     @property
     def last_index(self) -> int:
-        """Index of the last stored entry, or of the snapshot that the log goes on after."""
+        """Index of the last stored entry, or of the snapshot that the log continues after."""
         return self._wal.terms.last_index
 
     def _recover(self, progress: Progress | None, segment_bytes: int) -> None:
@@ -185,12 +185,12 @@ class RaftStorage:
             raise CorruptionError(
                 f"{self.path} holds snapshots but no log, so it is unknown how this server voted; {remedy(self.path)}"
             )
-        kept, damaged = self._verified(found, snapshots_path, names, partial(report, log_bytes))
-        meta = kept[-1][1].meta if kept else None
+        valid, damaged = self._verified(found, snapshots_path, names, partial(report, log_bytes))
+        meta = valid[-1][1].meta if valid else None
         recovered = _join(found, meta)
         recovered.damaged = damaged
         self._wal = Wal(self.path, self._files, self._guard, found, segment_bytes)
-        self.snapshots = SnapshotStore(snapshots_path, self._files, self._guard, kept, self._snapshot_installed)
+        self.snapshots = SnapshotStore(snapshots_path, self._files, self._guard, valid, self._snapshot_installed)
         if meta is not None:
             self._snapshot_installed(meta)
         self.history = HistoryFiles(self.path / HISTORY, self._files, self._guard)
@@ -198,19 +198,19 @@ class RaftStorage:
         report(total, 0)
 
     def _snapshot_installed(self, meta: SnapshotMeta) -> None:
-        """When the stored log does not lead to the snapshot, it is void: the log goes on after the snapshot.
+        """Discards the stored log if it does not contain the snapshot's last entry, and continues after the snapshot.
 
-        If it does, what follows the snapshot stays (Raft dissertation, section 5.1 and figure 5.3).
+        If it does, the entries after the snapshot stay (Raft dissertation, section 5.1 and figure 5.3).
         """
-        if meta.index >= self._wal.terms.base_index and not _leads_to(self._wal.terms, meta):
+        if meta.index >= self._wal.terms.base_index and not _matches_snapshot(self._wal.terms, meta):
             self._wal.reset(meta.index, meta.term)
 
     def _verified(
         self, found: Replay, root: Path, names: list[str], progress: Callable[[int], None]
     ) -> tuple[list[tuple[Path, SnapshotInfo]], Path | None]:
-        """The newest snapshot, verified, and a damaged one that was passed over for it.
+        """The newest valid snapshot, and the path of a newer, corrupt one that was skipped.
 
-        That is allowed only if the log holds everything up to the damaged one and reaches back to the older one, so
+        Skipping is allowed only if the log holds everything up to the corrupt one and reaches back to the older one, so
         that nothing this server ever acknowledged is missing. Raises CorruptionError, StorageError.
         """
         if not names:
@@ -237,7 +237,7 @@ class RaftStorage:
                 info = verify(self._files, older, progress)
         except SnapshotDamage as damage:
             raise error from damage
-        if info.meta.index < found.base_index or not _leads_to(found, info.meta):
+        if info.meta.index < found.base_index or not _matches_snapshot(found, info.meta):
             raise error
         return [(older, info)], path
 
@@ -271,7 +271,7 @@ class _Log(Protocol):
     def term_at(self, index: int) -> int | None: ...
 
 
-def _leads_to(log: _Log, meta: SnapshotMeta) -> bool:
+def _matches_snapshot(log: _Log, meta: SnapshotMeta) -> bool:
     """Whether the log contains, or begins right after, the last entry that the snapshot covers."""
     if meta.index == log.base_index:
         return log.base_term in (UNKNOWN, meta.term)
@@ -287,7 +287,7 @@ def _join(found: Replay, meta: SnapshotMeta | None) -> Recovered:
     last = covered
     if meta is None:
         entries, trailing = found.entries, []
-    elif _leads_to(found, meta):
+    elif _matches_snapshot(found, meta):
         split = covered - found.base_index
         entries, trailing = found.entries[split:], found.entries[:split]
     else:
@@ -312,7 +312,7 @@ def _snapshot_names(files: Files, guard: Guard, path: Path) -> list[str]:
     return sorted((name for name in names if NAME.fullmatch(name)), key=_index_and_term)
 
 
-def _fitting(entries: Sequence[Entry]) -> int:
+def _entries_per_write(entries: Sequence[Entry]) -> int:
     """How many entries go into one write: at least one, and no more than MAX_SAVE_BYTES after it."""
     size = 0
     for count, entry in enumerate(entries):

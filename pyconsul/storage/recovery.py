@@ -1,4 +1,4 @@
-"""Reads the log at the start. Which damage is repaired and which prevents the start: docs/design/storage.md, "After a
+"""Replays the log at startup. Which corruption is repaired and which is fatal: docs/design/storage.md, "After a
 crash".
 """
 
@@ -48,7 +48,7 @@ class Segment(msgspec.Struct):
 
 
 def remedy(root: Path) -> str:
-    """Tells the operator what to do about damage."""
+    """The operator's instructions for a corrupt data directory."""
     return (
         f"restore this server: stop it, move the directory {root} away and start it again: "
         "it gets its data from the leader (a server that is alone needs a backup)"
@@ -56,16 +56,16 @@ def remedy(root: Path) -> str:
 
 
 def segment_names(names: list[str]) -> list[str]:
-    """The segments among the names of a folder, in the order in which they were made."""
+    """The segments among a directory's names, in order of creation."""
     return sorted(name for name in names if name.endswith(SUFFIX))
 
 
 class Replay:
-    """The log as far as it was read.
+    """The log as far as it was replayed.
 
-    ``entries`` are those after ``base_index``, of which ``base_term`` is the term (UNKNOWN: nothing tells it).
-    ``sequence`` is the number of the next batch and ``end`` its offset in the last segment. ``torn_bytes`` were found
-    after ``end``. ``has_base``: a position was seen, so ``base_index`` means something.
+    ``entries`` are those after ``base_index``, whose term is ``base_term`` (possibly UNKNOWN). ``sequence`` is the
+    number of the next batch and ``end`` its offset in the last segment. ``torn_bytes`` were found after ``end``.
+    ``has_base``: a CONTINUE or RESET frame was seen, so ``base_index`` is valid.
     """
 
     def __init__(self, root: Path, files: Files) -> None:
@@ -97,13 +97,13 @@ class Replay:
         return self.entries[index - self.base_index - 1].term
 
     def forget_entries(self) -> None:
-        """Keeps only what is needed to judge the segments that follow."""
+        """Keeps only what is needed to validate the segments that follow."""
         if self.entries:
             self.base_index, self.base_term = self.last_index, self.entries[-1].term
             self.entries.clear()
 
     def read(self, path: Path, data: bytes, is_last: bool, progress: Callable[[int], None]) -> None:
-        """Takes in one segment file. Raises CorruptionError; StorageError when a newer version wrote it."""
+        """Replays one segment file. Raises CorruptionError; StorageError when a newer version wrote it."""
         try:
             header = decode_header(data)
         except UnknownVersion as version:
@@ -131,11 +131,11 @@ class Replay:
                     reported = batch.end
                     progress(reported)
         except Damage as damage:
-            self._judge(path, data, header, is_last, damage)
+            self._classify_damage(path, data, header, is_last, damage)
         if self.end == HEADER_BYTES:
             raise self.corruption(path, self.end, "the first batch is missing")
 
-    def _judge(self, path: Path, data: bytes, header: SegmentHeader, is_last: bool, damage: Damage) -> None:
+    def _classify_damage(self, path: Path, data: bytes, header: SegmentHeader, is_last: bool, damage: Damage) -> None:
         """A torn tail is remembered in ``torn_bytes``; everything else raises CorruptionError."""
         if not is_last:
             why = "a later segment exists, so this was on disk"
@@ -158,7 +158,7 @@ class Replay:
                 if index != last + 1:
                     if index > last or index < 1:
                         raise self.corruption(segment.path, offset, f"entry {index} stands after entry {last}")
-                    self._cut(segment, index)
+                    self._truncate(segment, index)
                     entries = self.entries
                     last_term = entries[-1].term if entries else self.base_term
                 if term > NUMBER_MAX:
@@ -187,7 +187,7 @@ class Replay:
         if not self.has_base:
             raise self.corruption(segment.path, batch.start, "the segment does not say what it continues")
 
-    def _cut(self, segment: Segment, index: int) -> None:
+    def _truncate(self, segment: Segment, index: int) -> None:
         """An entry at ``index`` supersedes what is stored there and after it."""
         if index > self.base_index:
             del self.entries[index - self.base_index - 1 :]
@@ -206,8 +206,8 @@ class Replay:
 
     def _hard_state(self, segment: Segment, hard_state: HardState, offset: int) -> None:
         if hard_state.term > NUMBER_MAX:
-            # Forged: earlier versions took over any term, and no election can follow the last one that can be stored.
-            # Nobody was elected in it, or there were entries of it; so the vote before it is all that binds.
+            # A forged term: earlier versions adopted any term, and no election can follow the largest storable one. No
+            # leader was elected in it, or it would have entries; so only the previous vote is binding.
             hard_state = structs.replace(self.hard_state, commit=hard_state.commit)
         if hard_state.term < self.hard_state.term:
             reason = f"term {hard_state.term} stands after term {self.hard_state.term}"
@@ -216,7 +216,7 @@ class Replay:
 
 
 def supersede(segments: list[Segment], index: int) -> None:
-    """Entries at ``index`` and after it in the given segments are void."""
+    """Marks the entries from ``index`` on as overwritten in these segments."""
     for segment in reversed(segments):
         if segment.last and segment.last < index:
             break
@@ -224,7 +224,7 @@ def supersede(segments: list[Segment], index: int) -> None:
 
 
 def replay(root: Path, files: Files, guard: Guard, progress: Callable[[int], None]) -> Replay:
-    """Reads all segments in ``root``, changing nothing. ``progress`` is told how many bytes are done.
+    """Reads all segments in ``root``, changing nothing. ``progress`` is called with the number of bytes done.
 
     Raises CorruptionError, StorageError.
     """

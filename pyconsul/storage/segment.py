@@ -31,17 +31,17 @@ COMMIT_FRAME_BYTES = FRAME_BYTES + COMMIT_BYTES
 MAX_PAYLOAD_BYTES = 64 << 20
 MAX_BATCH_BYTES = 256 << 20
 MAX_SEGMENT_BYTES = 512 << 20  # the largest size at which a segment may still take one more batch
-RESERVED_BYTES = 1 << 20  # by which a segment is made longer at once, ahead of what is written
+RESERVED_BYTES = 1 << 20  # preallocated at once, ahead of the writes
 MAX_FILE_BYTES = MAX_SEGMENT_BYTES + MAX_BATCH_BYTES + RESERVED_BYTES
 
 # Kinds of frames. 0 is none, so that zeros are never a frame.
-HARD_STATE = 1  # term: term; index: commit index; payload: the vote, and what is forgotten
+HARD_STATE = 1  # term: term; index: commit index; payload: the vote and ``HardState.forgotten``
 COMMIT = 2  # term: number of the batch; index: file offset of its first frame
 CONTINUE = 3  # term, index: of the last entry before this segment
-RESET = 4  # term, index: the log goes on after this entry, which a snapshot covers; all stored entries are void
+RESET = 4  # term, index: the log continues after this entry, which a snapshot covers; all stored entries are dropped
 ENTRY = 16  # 16 + kind of the entry; payload: data
 
-FLAG_CLOSED = 1  # the batch says that the log was closed in good order
+FLAG_CLOSED = 1  # the log was closed cleanly
 
 FrameTuple = tuple[int, int, int, bytes, int]  # kind, term, index, payload, offset in the file
 
@@ -61,7 +61,7 @@ class Damage(Exception):
 
 
 class UnknownVersion(Damage):
-    """Not damage at all: a newer version of pyconsul wrote the file."""
+    """Not corruption: a newer version of pyconsul wrote the file."""
 
 
 class SegmentHeader(msgspec.Struct, frozen=True):
@@ -78,7 +78,7 @@ class SegmentHeader(msgspec.Struct, frozen=True):
 
     @property
     def salt(self) -> int:
-        """Start value of the frames' checksums: a frame of another segment is never valid in this one."""
+        """The seed of the frames' checksums: a frame of another segment is never valid in this one."""
         return crc32(self.id)
 
     def encode(self) -> bytes:
@@ -151,8 +151,8 @@ def encode_batch(
 
 
 def encode_vote(hard_state: HardState) -> bytes:
-    """The payload of a hard state. Versions that do not know ``forgotten`` take it for a part of the vote. That does no
-    harm: they give no other vote in this term, and write the next hard state without it.
+    """The payload of a hard state. Versions without ``forgotten`` read it as part of the vote. That is harmless: they
+    grant no other vote in this term, and write the next hard state without it.
     """
     vote = hard_state.vote.encode(errors="surrogateescape")
     if hard_state.forgotten == NOTHING and b"\0" not in vote:
@@ -161,7 +161,7 @@ def encode_vote(hard_state: HardState) -> bytes:
 
 
 def decode_vote(payload: bytes) -> tuple[str, Position]:
-    """The vote, and what is forgotten."""
+    """Returns the vote and ``HardState.forgotten``."""
     vote, *forgotten = payload.rsplit(b"\0", 2)
     if len(forgotten) == 2 and forgotten[0].isdigit() and forgotten[1].isdigit():
         return vote.decode(errors="surrogateescape"), (int(forgotten[0]), int(forgotten[1]))
@@ -169,15 +169,14 @@ def decode_vote(payload: bytes) -> tuple[str, Position]:
 
 
 def written_bytes(data: bytes) -> int:
-    """Where the zeros begin that were reserved and not written yet. (A batch that was may end in a few zeros, but does
-    not consist of them.)"""
+    """Where the preallocated zeros begin. (A written batch may end in a few zeros, but never consists of them.)"""
     return len(data.rstrip(b"\0"))
 
 
 def read_batches(data: bytes, header: SegmentHeader) -> Iterator[Batch]:
-    """All batches of a segment file. Raises Damage at the first byte that is not as written.
+    """All batches of a segment file. Raises Damage at the first corrupt byte.
 
-    Lengths are compared with what the file holds before anything is taken out of it.
+    Lengths are checked against the file's size before anything is copied.
     """
     salt = header.salt
     size = len(data)

@@ -34,7 +34,7 @@ _decode_meta = msgspec.msgpack.Decoder(SnapshotMeta).decode
 
 
 class SnapshotDamage(Exception):
-    """A snapshot file is not as it was written. ``offset``: where, as far as that is known."""
+    """A snapshot file is corrupt. ``offset``: where, as far as that is known."""
 
     def __init__(self, offset: int, reason: str) -> None:
         super().__init__(reason)
@@ -43,7 +43,7 @@ class SnapshotDamage(Exception):
 
 
 class UnknownSnapshotVersion(SnapshotDamage):
-    """Not damage at all: a newer version of pyconsul wrote the file."""
+    """Not corruption: a newer version of pyconsul wrote the file."""
 
 
 class SnapshotInfo(msgspec.Struct, frozen=True):
@@ -93,7 +93,7 @@ def decode_header(read: Callable[[int, int], bytes], size: int) -> tuple[Snapsho
 
 
 def verify(files: Files, path: Path, progress: Callable[[int], None] | None = None) -> SnapshotInfo:
-    """Reads the whole file. Raises SnapshotDamage, ``OSError``. ``progress`` is told how many bytes are done."""
+    """Reads the whole file. Raises SnapshotDamage, ``OSError``. ``progress`` gets the number of bytes done."""
     steps = verify_in_steps(files, path)
     while True:
         try:
@@ -132,7 +132,7 @@ def verify_in_steps(files: Files, path: Path) -> Generator[int, None, SnapshotIn
 
 
 def read_state(files: Files, path: Path, info: SnapshotInfo) -> Iterator[bytes]:
-    """The state in pieces of at most 1 MiB, whose borders mean nothing. Raises ``OSError``."""
+    """The state in chunks of at most 1 MiB, split at arbitrary offsets. Raises ``OSError``."""
     handle = files.open_read(path)
     try:
         end = info.data_offset + info.data_bytes

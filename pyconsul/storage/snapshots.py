@@ -1,6 +1,6 @@
-"""The snapshots of a server: written here or received in parts, and verified before they replace an older one.
+"""The snapshots of a server: written locally or received in chunks, and verified before they replace an older one.
 
-The newest two are kept, and those protected by ``hold``. A writer may run in another thread than the log: it uses only
+The newest two are retained, and those pinned by ``hold``. A writer may run in another thread than the log: it uses only
 its own file, and a lock protects the list of snapshots.
 """
 
@@ -34,7 +34,7 @@ RECEIVED = "received"
 
 
 class SnapshotWriter:
-    """A snapshot in the making, under a temporary name. Ends by ``commit`` or ``abort``; a failed write aborts it."""
+    """Writes a snapshot under a temporary name. Call ``commit`` or ``abort``; a failed write aborts it."""
 
     def __init__(self, store: SnapshotStore, files: Files, guard: Guard, root: Path, meta: SnapshotMeta) -> None:
         """Raises DiskFullError, StorageError."""
@@ -55,7 +55,7 @@ class SnapshotWriter:
         self._append(encode_header(meta, self._id))
 
     def write(self, data: bytes) -> None:
-        """Adds to the state. Raises DiskFullError (and gives up this snapshot), StorageError."""
+        """Appends to the state. Raises DiskFullError (and aborts this snapshot), StorageError."""
         invariant(self._open, "the snapshot is still being written")
         self._append(data)
         self._data_bytes += len(data)
@@ -63,9 +63,9 @@ class SnapshotWriter:
             self._sync()
 
     def commit(self) -> None:
-        """Syncs, reads everything back, gives the file its name and lets go of older snapshots.
+        """Syncs, verifies, renames the file into place and removes older snapshots.
 
-        Raises DiskFullError (and gives up this snapshot), StorageError.
+        Raises DiskFullError (and aborts this snapshot), StorageError.
         """
         for _ in self.commit_in_steps():
             pass
@@ -123,7 +123,7 @@ class _Incoming:
 
 
 class SnapshotStore:
-    """The folder of snapshots. All of ``found`` (newest last) are verified.
+    """The directory of snapshots. All of ``found`` (newest last) are verified.
 
     ``installed(meta)`` is called when a received snapshot has become the newest one.
     """
@@ -140,41 +140,41 @@ class SnapshotStore:
         self._files = files
         self._guard = guard
         self._installed = installed
-        self._lock = threading.Lock()  # around _kept, held for moments only
-        self._keeping = threading.Lock()  # around a change of the folder; taken before _lock
-        self._kept = found
-        self._held: frozenset[int] = frozenset()
+        self._lock = threading.Lock()  # guards _retained; held only briefly
+        self._directory_lock = threading.Lock()  # guards changes of the directory; taken before _lock
+        self._retained = found
+        self._pinned: frozenset[int] = frozenset()
         self._incoming: _Incoming | None = None
 
     def hold(self, indexes: Collection[int]) -> None:
-        """The snapshots at these indexes stay beside the newest two, until the next call."""
+        """Pins the snapshots at these indexes, besides the newest two, until the next call."""
         with self._lock:
-            self._held = frozenset(indexes)
+            self._pinned = frozenset(indexes)
 
     def create(self, meta: SnapshotMeta) -> SnapshotWriter:
         """Begins a snapshot of the state at ``meta.index``. Raises DiskFullError, StorageError."""
         return SnapshotWriter(self, self._files, self._guard, self.root, meta)
 
     def newest(self) -> tuple[SnapshotMeta, int, Path] | None:
-        """Meta, size of the whole file in bytes (as it travels), path; None: there is none."""
+        """The newest snapshot's meta, file size in bytes (as it is sent) and path; None if there is none."""
         with self._lock:
-            if not self._kept:
+            if not self._retained:
                 return None
-            path, info = self._kept[-1]
+            path, info = self._retained[-1]
         return info.meta, info.size, path
 
     def info(self, index: int) -> tuple[SnapshotMeta, int, Path] | None:
-        """Like ``newest``, for the snapshot at this index; None when it is not kept."""
+        """Like ``newest``, for the snapshot at this index; None if it is not retained."""
         with self._lock:
-            for path, info in self._kept:
+            for path, info in self._retained:
                 if info.meta.index == index:
                     return info.meta, info.size, path
         return None
 
     def read(self, index: int, offset: int, size: int) -> bytes:
-        """Part of the file of the snapshot at ``index``, as ``receive`` takes it; b"" at its end.
+        """A chunk of the file of the snapshot at ``index``, for ``receive``; b"" at its end.
 
-        Raises RetryError when that snapshot is no longer kept (start again with ``newest()``), StorageError.
+        Raises RetryError if that snapshot is no longer retained (start again with ``newest()``), StorageError.
         """
         path, _ = self._find(index)
         with self._guard.reading(path):
@@ -184,9 +184,9 @@ class SnapshotStore:
                 raise _gone(index) from None
 
     def verify(self, index: int) -> None:
-        """Reads the snapshot at ``index`` again. If it is damaged, it is not kept any longer.
+        """Verifies the snapshot at ``index`` again, and drops it if it is corrupt.
 
-        Raises CorruptionError, RetryError when that snapshot is no longer kept, StorageError.
+        Raises CorruptionError, RetryError if that snapshot is no longer retained, StorageError.
         """
         path, _ = self._find(index)
         try:
@@ -194,23 +194,23 @@ class SnapshotStore:
                 verify(self._files, path)
         except SnapshotDamage as damage:
             with self._lock:
-                self._kept = [one for one in self._kept if one[0] != path]
+                self._retained = [one for one in self._retained if one[0] != path]
             raise CorruptionError(f"{path} is damaged at byte {damage.offset}: {damage.reason}") from damage
 
     def state(self, index: int) -> Iterator[bytes]:
-        """The state that was written for the snapshot at ``index``, in pieces whose borders mean nothing.
+        """The state in the snapshot at ``index``, in chunks that are split at arbitrary offsets.
 
-        Raises RetryError when that snapshot is no longer kept, StorageError.
+        Raises RetryError if that snapshot is no longer retained, StorageError.
         """
         path, info = self._find(index)
         with self._guard.reading(path):
             yield from read_state(self._files, path, info)
 
     def receive(self, meta: SnapshotMeta, offset: int, data: bytes) -> int:
-        """Stores a piece of a snapshot file from another server; returns the offset of the piece wanted next.
+        """Stores a chunk of a snapshot file from another server; returns the offset of the next chunk.
 
-        Offset 0, or another ``meta``, starts again. A piece that does not continue what is there is left out.
-        Raises DiskFullError (what came so far is given up), StorageError.
+        Offset 0, or another ``meta``, starts over. A chunk at an unexpected offset is ignored. Raises DiskFullError
+        (the partial file is discarded), StorageError.
         """
         incoming = self._incoming
         if incoming is None or offset == 0 or incoming.meta != meta:
@@ -231,9 +231,9 @@ class SnapshotStore:
         return incoming.size
 
     def finish(self, meta: SnapshotMeta) -> None:
-        """The last piece is there: syncs, verifies, and makes it the newest snapshot.
+        """After the last chunk: syncs, verifies, and installs it as the newest snapshot.
 
-        Raises DecodeError when the bytes are not a snapshot with this ``meta`` (they are given up: the transfer starts
+        Raises DecodeError if the bytes are not a snapshot with this ``meta`` (they are discarded: the transfer starts
         again at offset 0; older snapshots are untouched), DiskFullError, StorageError.
         """
         incoming = self._incoming
@@ -251,7 +251,7 @@ class SnapshotStore:
         self._installed(meta)
 
     def forget(self) -> None:
-        """Gives up what was received so far. Raises StorageError."""
+        """Discards a partly received snapshot. Raises StorageError."""
         if self._incoming is not None:
             incoming, self._incoming = self._incoming, None
             self._files.close(incoming.handle)
@@ -272,10 +272,10 @@ class SnapshotStore:
         if info.meta != meta:
             raise SnapshotDamage(0, f"it says that it is of index {info.meta.index} and term {info.meta.term}")
         # Two of these at once (one written here, one received) must not remove each other's file.
-        with self._keeping:
-            self._keep_verified(temporary, info)
+        with self._directory_lock:
+            self._add_verified(temporary, info)
 
-    def _keep_verified(self, temporary: Path, info: SnapshotInfo) -> None:
+    def _add_verified(self, temporary: Path, info: SnapshotInfo) -> None:
         path = self.root / file_name(info.meta, info.id)
         try:
             with self._guard.change("rename", temporary):
@@ -286,14 +286,17 @@ class SnapshotStore:
         with self._guard.final("sync", self.root):
             self._files.sync_dir(self.root)
         with self._lock:
-            kept = [*(one for one in self._kept if one[0] != path), (path, info)]
-            kept.sort(key=lambda one: (one[1].meta.index, one[1].meta.term))
-            self._kept = [*(one for one in kept[:-KEEP] if one[1].meta.index in self._held), *kept[-KEEP:]]
-            names = {one[0].name for one in self._kept}
+            retained = [*(one for one in self._retained if one[0] != path), (path, info)]
+            retained.sort(key=lambda one: (one[1].meta.index, one[1].meta.term))
+            self._retained = [
+                *(one for one in retained[:-KEEP] if one[1].meta.index in self._pinned),
+                *retained[-KEEP:],
+            ]
+            names = {one[0].name for one in self._retained}
         self._prune(names)
 
     def close(self) -> None:
-        """Gives up what is being received, unless the disk failed. Raises StorageError."""
+        """Discards a partly received snapshot, unless the disk has failed. Raises StorageError."""
         if self._guard.failed is None:
             self.forget()
 
@@ -315,7 +318,7 @@ class SnapshotStore:
 
     def _find(self, index: int) -> tuple[Path, SnapshotInfo]:
         with self._lock:
-            for path, info in self._kept:
+            for path, info in self._retained:
                 if info.meta.index == index:
                     return path, info
         raise _gone(index)

@@ -1,4 +1,4 @@
-"""The data of large log entries stays on disk: the log in memory only knows where. Few ever ask for it again."""
+"""The data of large log entries stays on disk; the log in memory holds only its location. It is rarely read again."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pyconsul.storage.recovery import Segment
 
 LARGE_BYTES = 4096
-"""A few hundred bytes of memory stand for the data, and reading them again takes 0.1 ms."""
+"""From this size on it pays: the reference takes a few hundred bytes of memory, and a read takes 0.1 ms."""
 
 
 class StoredData:

@@ -12,17 +12,17 @@ UNKNOWN = -1  # the term of a base that is no longer stored
 
 
 class Terms:
-    """The shape of the stored log: it holds the entries after ``base_index`` up to ``last_index``.
+    """The terms of the stored log, which holds the entries after ``base_index`` up to ``last_index``.
 
-    ``base_term`` is the term of the entry at ``base_index``, UNKNOWN if nothing on disk tells it.
-    Always: run starts and run terms both grow strictly; the first run starts at ``base_index + 1``.
+    ``base_term`` is the term of the entry at ``base_index``, UNKNOWN if it is no longer on disk. Invariants: the starts
+    and terms of the runs increase strictly; the first run starts at ``base_index + 1``.
     """
 
     def __init__(self, base_index: int = 0, base_term: int = 0) -> None:
         self.reset(base_index, base_term)
 
     def reset(self, base_index: int, base_term: int) -> None:
-        """Forgets everything; the log goes on after the given entry."""
+        """Clears everything; the log continues after the given entry."""
         self.base_index = base_index
         self.base_term = base_term
         self.last_index = base_index
@@ -56,7 +56,7 @@ class Terms:
         invariant(before is None or before <= entries[0].term, "terms do not go back", index=first, before=before)
 
     def place(self, entries: Sequence[Entry]) -> None:
-        """The entries are stored; whatever stood at their first index or after it is gone."""
+        """Records stored entries. They replace everything from their first index on."""
         first = entries[0].index
         while self._starts and self._starts[-1] >= first:
             self._starts.pop()

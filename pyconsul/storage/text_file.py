@@ -1,6 +1,6 @@
 """A short text in its own file, such as the node ID. It is always read and replaced as a whole.
 
-People write some of these files themselves, so it is read as other texts of theirs are.
+Operators may write such files by hand, so they are decoded leniently (codec/text.py).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ TEXT_BYTES_MAX = 4096
 
 
 class TextFile:
-    """A crash leaves the old or the new text. The folder is made when it does not exist."""
+    """A crash leaves the old or the new text. The directory is created if necessary."""
 
     def __init__(self, path: Path, files: Files | None = None) -> None:
         self._path = path
@@ -23,7 +23,7 @@ class TextFile:
         self._guard = Guard()
 
     def read(self) -> str | None:
-        """The text without blanks around it; None if there is no file. Raises StorageError."""
+        """The text, stripped of whitespace; None if there is no file. Raises StorageError."""
         with self._guard.reading(self._path):
             try:
                 data = read_part(self._files, self._path, TEXT_BYTES_MAX + 1)

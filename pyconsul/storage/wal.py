@@ -43,7 +43,7 @@ class Wal:
     """
 
     def __init__(self, root: Path, files: Files, guard: Guard, found: Replay, segment_bytes: int) -> None:
-        """Goes on where ``found`` ends: cuts off the torn tail, syncs, or makes the first segment.
+        """Resumes where ``found`` ends: truncates the torn tail and syncs, or creates the first segment.
 
         Raises StorageError, DiskFullError.
         """
@@ -61,7 +61,7 @@ class Wal:
         self._end = found.end
         self._reserved = found.end
         self._reset: tuple[int, int] | None = None  # (index, term)
-        self._void_to = 0  # index of the last reset
+        self._reset_index = 0  # index of the last reset
         self._handle = CLOSED
         if self.segments:
             self._continue_last(found.torn_bytes)
@@ -69,8 +69,8 @@ class Wal:
             self._new_segment()
 
     def _continue_last(self, torn_bytes: int) -> None:
-        # What was read may so far be in the page cache only (the process was killed, not the machine), and callers
-        # take what is recovered for durable. So it is synced even if nothing was cut off.
+        # The replayed data may be in the page cache only (the process was killed, not the machine), and callers assume
+        # that it is durable. So it is synced even if nothing was truncated.
         path = self.segments[-1].path
         with self._guard.final("open", path):
             self._handle = self._files.open(path)
@@ -84,7 +84,7 @@ class Wal:
         self._protect_last_batch(0)
 
     def _protect_last_batch(self, flags: int) -> None:
-        """Adds an empty batch: from now on damage to the batch before it can be told from a torn write.
+        """Appends an empty batch, so that corruption of the previous batch can be distinguished from a torn write.
 
         On a full disk it is left out, since the log is complete without it. Raises StorageError.
         """
@@ -99,7 +99,7 @@ class Wal:
         Raises DiskFullError (nothing has changed), StorageError (nothing can be written any more), InvariantError.
         """
         self._guard.check()
-        if entries and entries[0].index <= self._void_to:
+        if entries and entries[0].index <= self._reset_index:
             entries = self._beyond_reset(entries)
             if not entries and hard_state is None:
                 return []
@@ -122,7 +122,7 @@ class Wal:
         return self._large(entries)
 
     def _large(self, entries: Sequence[Entry]) -> list[Entry]:
-        """Those among the entries of the last batch. They stand at its end, before the commit frame."""
+        """The large entries of the last batch, with StoredData. Entries come last in it, before the commit frame."""
         found: list[Entry] = []
         at = self._end - COMMIT_FRAME_BYTES
         for entry in reversed(entries):
@@ -134,12 +134,12 @@ class Wal:
         return found
 
     def reset(self, index: int, term: int) -> None:
-        """A snapshot that is on disk covers the entry ``index`` of ``term``, and the stored log does not lead there.
+        """A snapshot on disk covers the entry ``index`` of ``term``, and the stored log does not contain that entry.
 
         Nothing is written yet: until the next batch, recovery comes to the same conclusion from the snapshot.
         """
         self._reset = (index, term)
-        self._void_to = index
+        self._reset_index = index
         self.terms.reset(index, term)
 
     def _beyond_reset(self, entries: Sequence[Entry]) -> Sequence[Entry]:
@@ -149,11 +149,11 @@ class Wal:
         believes to be the log. The snapshot covers those up to its index; they come from the leader that has them
         committed, so the last one they have in common must be the same.
         """
-        common = self._void_to - entries[0].index
+        common = self._reset_index - entries[0].index
         if common < len(entries):
-            term = self.terms.term_at(self._void_to)
+            term = self.terms.term_at(self._reset_index)
             same = term is None or entries[common].term == term
-            invariant(same, "entries agree with the snapshot", index=self._void_to, term=term)
+            invariant(same, "entries agree with the snapshot", index=self._reset_index, term=term)
         return entries[common + 1 :]
 
     def compact_in_steps(self, index: int) -> Iterator[int]:
@@ -172,7 +172,7 @@ class Wal:
             yield segment.last
 
     def close(self) -> None:
-        """Marks the orderly end, unless the disk failed before, and closes the file. Raises StorageError."""
+        """Marks a clean shutdown, unless the disk has failed, and closes the file. Raises StorageError."""
         if self._handle == CLOSED:
             return
         try:
@@ -201,7 +201,7 @@ class Wal:
                     self._reserve(len(batch))
                 write_all(self._files, self._handle, batch, self._end)
         except DiskFullError:
-            self._take_back()
+            self._roll_back()
             raise
         with self._guard.final("sync", segment.path):
             self._files.sync(self._handle)
@@ -211,14 +211,16 @@ class Wal:
             self._reset_is_written()
 
     def _reserve(self, batch_bytes: int) -> None:
-        """Makes room for this batch and many after it: a sync need not store a new size of the file then. Where that
-        cannot be had (the disk is nearly full) batches are simply appended to this segment."""
+        """Preallocates space for this batch and many more, so that a sync need not update the file's size.
+
+        If that fails (the disk is nearly full), batches are simply appended to this segment.
+        """
         size = batch_bytes + min(RESERVED_BYTES, self.segment_bytes)
         given = self._files.reserve(self._handle, self._end, size)
         self._reserved = self._end + size if given else MAX_FILE_BYTES
 
-    def _take_back(self) -> None:
-        """Part of a batch may have been written. The cut is synced, so that no later batch can be followed by rests."""
+    def _roll_back(self) -> None:
+        """Truncates a partly written batch. This is synced, so that no later batch can be followed by leftovers."""
         self._reserved = self._end
         with self._guard.final("cut off an unfinished write to", self.segments[-1].path):
             self._files.truncate(self._handle, self._end)

@@ -1,1 +1,5 @@
-"""Metrics: what is counted and measured, and the formats in which it is told. No IO and no clock."""
+"""Metrics: counters, gauges and samples, and their export formats. No IO and no clock.
+
+``names`` declares every metric, ``metrics.Metrics`` is an agent's registry, ``naming`` applies the configured prefix
+and filters, and ``formats`` renders JSON, Prometheus, statsd and DogStatsD.
+"""

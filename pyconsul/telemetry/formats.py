@@ -1,4 +1,4 @@
-"""Metrics as JSON objects, as Prometheus' text, and as lines for statsd."""
+"""Renders metrics as JSON objects, in Prometheus' text format, and as statsd lines."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 def as_objects(interval: Interval, naming: Naming) -> dict[str, Any]:
-    """An interval as ``/v1/agent/metrics`` shows it."""
+    """An interval as ``/v1/agent/metrics`` returns it."""
 
-    def shown(rows: Sequence[tuple[Metric, Labels, Any]]) -> Iterator[tuple[dict[str, Any], Any]]:
+    def visible(rows: Sequence[tuple[Metric, Labels, Any]]) -> Iterator[tuple[dict[str, Any], Any]]:
         named = [(naming.name_with_host(metric), labels, metric, value) for metric, labels, value in rows]
         for name, labels, metric, value in sorted(named, key=lambda row: row[:2]):
             if naming.shows(metric) and not metric.of_process:
@@ -30,10 +30,10 @@ def as_objects(interval: Interval, naming: Naming) -> dict[str, Any]:
     start = datetime.fromtimestamp(interval.start // INTERVAL_SECONDS * INTERVAL_SECONDS, UTC)
     return {
         "Timestamp": f"{start:%Y-%m-%d %H:%M:%S} +0000 UTC",
-        "Gauges": [{**row, "Value": value} for row, value in shown(interval.gauges)],
+        "Gauges": [{**row, "Value": value} for row, value in visible(interval.gauges)],
         "Points": [],
-        "Counters": [{**row, **_numbers(Summary(n, n, 1, 1, 0, []))} for row, n in shown(interval.counts)],
-        "Samples": [{**row, **_numbers(summary)} for row, summary in shown(interval.samples)],
+        "Counters": [{**row, **_numbers(Summary(n, n, 1, 1, 0, []))} for row, n in visible(interval.counts)],
+        "Samples": [{**row, **_numbers(summary)} for row, summary in visible(interval.samples)],
     }
 
 
@@ -63,8 +63,8 @@ def as_prometheus(metrics: Metrics) -> str:
         if quantile is not None:
             pairs.append(f'quantile="{quantile}"')
         inside = f"{{{','.join(pairs)}}}" if pairs else ""
-        shown = "NaN" if value != value else f"{value:.17g}"
-        series[metric].append(f"{_prometheus_name(naming, metric)}{ending}{inside} {shown}\n")
+        visible = "NaN" if value != value else f"{value:.17g}"
+        series[metric].append(f"{_prometheus_name(naming, metric)}{ending}{inside} {visible}\n")
 
     for metric in series:
         if metric.kind == GAUGE and not metric.labels:
@@ -77,12 +77,12 @@ def as_prometheus(metrics: Metrics) -> str:
             line(metric, labels, count.total)
     for (metric, labels), sample in metrics.samples.items():
         if metric in series and (not labels or sample.idle <= idle_max):
-            for share, value in zip(QUANTILES, sample.quantiles(QUANTILES), strict=True):
-                line(metric, labels, value, quantile=share)
+            for level, value in zip(QUANTILES, sample.quantiles(QUANTILES), strict=True):
+                line(metric, labels, value, quantile=level)
             number, total = sample.totals
             line(metric, labels, total, "_sum")
             line(metric, labels, number, "_count")
-    return "".join(_with_head(naming, metric, lines) for metric, lines in series.items() if lines)
+    return "".join(_with_header(naming, metric, lines) for metric, lines in series.items() if lines)
 
 
 def _gauges_of(interval: Interval | None) -> dict[tuple[Metric, Labels], float]:
@@ -95,7 +95,7 @@ def _prometheus_name(naming: Naming, metric: Metric) -> str:
     return naming.name(metric).translate(_UNSAFE)
 
 
-def _with_head(naming: Naming, metric: Metric, lines: list[str]) -> str:
+def _with_header(naming: Naming, metric: Metric, lines: list[str]) -> str:
     name = _prometheus_name(naming, metric)
     kind = "counter" if name.endswith("_total") else PROMETHEUS_KINDS[metric.kind]
     return f"# HELP {name} {metric.help}\n# TYPE {name} {kind}\n{''.join(lines)}"
@@ -105,7 +105,7 @@ def _with_head(naming: Naming, metric: Metric, lines: list[str]) -> str:
 
 
 def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
-    """Lines for statsd and statsite, which know no labels: their values are further parts of the name."""
+    """Lines for statsd and statsite. They have no labels, so label values are appended to the name."""
 
     def name(metric: Metric, labels: Labels) -> str:
         return ".".join([naming.name_with_host(metric), *labels]).replace(":", "_").replace(" ", "_")
@@ -118,7 +118,7 @@ def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
             yield f"{name(metric, labels)}:{number:.6f}|c"
     for metric, labels, summary in interval.samples:
         if naming.shows(metric):
-            yield from (f"{name(metric, labels)}:{value:.6f}|ms{rate}" for value, rate in _sent(summary))
+            yield from (f"{name(metric, labels)}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
 
 
 def as_dogstatsd(interval: Interval, naming: Naming, tags: Sequence[str]) -> Iterator[str]:
@@ -137,11 +137,11 @@ def as_dogstatsd(interval: Interval, naming: Naming, tags: Sequence[str]) -> Ite
             yield line(metric, labels, number, "c")
     for metric, labels, summary in interval.samples:
         if naming.shows(metric):
-            yield from (line(metric, labels, value, f"ms{rate}") for value, rate in _sent(summary))
+            yield from (line(metric, labels, value, f"ms{rate}") for value, rate in _sampled_values(summary))
 
 
-def _sent(summary: Summary) -> Iterator[tuple[float, str]]:
-    """Values that stand for all, each with its sampling rate, by which the receiver counts them."""
+def _sampled_values(summary: Summary) -> Iterator[tuple[float, str]]:
+    """The retained values, each with the sample rate by which the receiver scales its count."""
     weight = summary.count / sum(times for _, times in summary.kept)
     for value, times in summary.kept:
         events = times * weight

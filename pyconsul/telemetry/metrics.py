@@ -1,7 +1,7 @@
-"""Counts and samples events, and holds gauges, in intervals.
+"""The metrics registry: counters, samples and gauges, aggregated in intervals.
 
-Who counts holds on to a ``Count`` or ``Sample``, and adds to it once for a batch of events, not for each. Whoever owns
-``Metrics`` sets the gauges and calls ``end_interval`` regularly.
+Instrumented code keeps its ``Count`` or ``Sample``, and adds to it once per batch of events. The owner of ``Metrics``
+sets the gauges and calls ``end_interval`` regularly.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ INTERVAL_SECONDS = 10
 RECENT_INTERVALS = 6
 """Quantiles are those of the last minute."""
 KEPT_MAX = 128
-"""Values that a sample keeps of each interval, for its quantiles."""
+"""The most values that a sample retains per interval, for its quantiles."""
 SINGLE_MAX = 1000
-"""So many short times of an interval are all measured."""
+"""``SampledTimer`` times every event up to this many per interval."""
 SHARED = 64
-"""After those, one time in so many is measured, and stands for the others."""
+"""After that, it times one event in this many, weighted accordingly."""
 
 Labels = tuple[str, ...]
 """The values of a metric's labels, in their order."""
 
 
 class Count:
-    """A number of events since the start: add to ``total``."""
+    """A counter of events since the start: add to ``total``."""
 
     __slots__ = ("before", "idle", "total")
 
@@ -40,7 +40,7 @@ class Count:
         self.before = 0
         """What ``total`` was when the current interval began."""
         self.idle = 0
-        """How many intervals nothing has come for."""
+        """The number of intervals since the last event."""
 
 
 Weighed = tuple[float, int]
@@ -48,7 +48,7 @@ Weighed = tuple[float, int]
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """The values of an interval. ``kept``: some of them, evenly chosen."""
+    """The statistics of an interval. ``kept``: an evenly spaced subset of its values."""
 
     count: int
     sum: float
@@ -63,10 +63,21 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 class Sample:
-    """The values of events, such as the times they took."""
+    """The distribution of a value, such as a latency."""
 
     __slots__ = (
-        "_kept", "_max", "_min", "_skip", "_squares", "_step", "_sum", "count", "idle", "recent", "sum", "times",
+        "_max",
+        "_min",
+        "_retained",
+        "_skip",
+        "_squares",
+        "_step",
+        "_sum",
+        "count",
+        "idle",
+        "recent",
+        "sum",
+        "times",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -82,7 +93,7 @@ class Sample:
         """Events of the current interval."""
         self._sum = self._squares = 0.0
         self._min, self._max = math.inf, -math.inf
-        self._kept: list[Weighed] = []
+        self._retained: list[Weighed] = []
         self._step = self._skip = 1
 
     def add(self, value: float, times: int = 1) -> None:
@@ -96,29 +107,29 @@ class Sample:
             self._max = value
         self._skip -= 1
         if not self._skip:
-            self._keep((value, times))
+            self._retain((value, times))
 
-    def _keep(self, value: Weighed) -> None:
-        """Keeps one of ``_step`` values. When there are too many, every second goes, and half as many come."""
-        self._kept.append(value)
-        if len(self._kept) == KEPT_MAX:
-            del self._kept[::2]
+    def _retain(self, value: Weighed) -> None:
+        """Retains one in ``_step`` values. At the limit, drops every second one and doubles the step."""
+        self._retained.append(value)
+        if len(self._retained) == KEPT_MAX:
+            del self._retained[::2]
             self._step *= 2
         self._skip = self._step
 
     def summary(self) -> Summary | None:
-        """What has come in the current interval; None if nothing has."""
+        """The statistics of the current interval; None without events."""
         if not self.times:
             return None
         spread = self._squares - self._sum * self._sum / self.times
         deviation = math.sqrt(max(0.0, spread) / (self.times - 1)) if self.times > 1 else 0.0
-        return Summary(self.times, self._sum, self._min, self._max, deviation, self._kept)
+        return Summary(self.times, self._sum, self._min, self._max, deviation, self._retained)
 
     def end_interval(self) -> None:
         self.idle = 0 if self.times else self.idle + 1
         self.count += self.times
         self.sum += self._sum
-        self.recent.append(self._kept)
+        self.recent.append(self._retained)
         self._begin()
 
     @property
@@ -127,8 +138,8 @@ class Sample:
         return self.count + self.times, self.sum + self._sum
 
     def quantiles(self, shares: Iterable[float]) -> list[float]:
-        """The values below which these shares of the last minute's events are; NaN without events."""
-        values = sorted(value for kept in (*self.recent, self._kept) for value in kept)
+        """These quantiles of the last minute's values; NaN without events."""
+        values = sorted(value for kept in (*self.recent, self._retained) for value in kept)
         total = sum(times for _, times in values)
         return [_quantile(values, share * total) for share in shares]
 
@@ -143,28 +154,28 @@ def _quantile(values: list[Weighed], rank: float) -> float:
 
 
 class ShortTimes:
-    """Times of events so short that measuring each would cost too much. Where there are many, one stands for others."""
+    """A timer for events so short that timing each would cost too much. Under load, it times only a sample of them."""
 
-    __slots__ = ("_now", "_sample", "_waiting")
+    __slots__ = ("_now", "_pending", "_sample")
 
     def __init__(self, sample: Sample, now: Callable[[], float]) -> None:
         self._sample = sample
         self._now = now
-        self._waiting = 0
+        self._pending = 0
 
     def due(self) -> bool:
         """Counts an event. Returns whether its time has to be added."""
-        self._waiting += 1
-        return self._sample.times < SINGLE_MAX or self._waiting >= SHARED
+        self._pending += 1
+        return self._sample.times < SINGLE_MAX or self._pending >= SHARED
 
     def add(self, began: float) -> None:
-        """Adds the time since then. ``began``: as ``now`` told it, in seconds."""
-        self._sample.add((self._now() - began) * 1000, self._waiting)
-        self._waiting = 0
+        """Records the time since ``began``, a value of ``now`` in seconds."""
+        self._sample.add((self._now() - began) * 1000, self._pending)
+        self._pending = 0
 
 
 class Interval(NamedTuple):
-    """What happened in a time that began at ``start`` or a little before (seconds since 1970)."""
+    """The metrics of an interval that began at ``start`` or a little before (seconds since 1970)."""
 
     start: float
     gauges: list[tuple[Metric, Labels, float]]
@@ -173,7 +184,7 @@ class Interval(NamedTuple):
 
 
 class Metrics:
-    """All metrics of one agent, and how they are shown.
+    """All metrics of one agent, and their naming.
 
     ``retention_seconds``: how long Prometheus sees metrics with labels after their last event; 0: it is off.
     """
@@ -195,7 +206,7 @@ class Metrics:
                 self.sample(metric)
 
     def count(self, metric: Metric, *labels: str) -> Count:
-        """The counter of a metric with these labels. Keep it."""
+        """The counter of a metric with these labels. Keep the result, to avoid a lookup per event."""
         found = self.counts.get((metric, labels))
         if found is None:
             found = self.counts[metric, labels] = Count()

@@ -1,7 +1,7 @@
-"""Every metric, declared once: its name as Consul has it, its kind, its labels and what it says.
+"""Every metric, declared once: its name in Consul, its kind, its labels and its help text.
 
-The reference page (docs/reference/metrics.md) is made from this table. Labels take values from fixed sets only, so that
-what a client sends cannot use up memory.
+The reference page (docs/reference/metrics.md) is generated from this table. Labels take values from fixed sets only, so
+that clients cannot exhaust memory through their cardinality.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ GAUGE, COUNTER, SAMPLE = "gauge", "counter", "sample"
 
 
 class Metric(msgspec.Struct, frozen=True, eq=False):
-    """``of_process``: shown to Prometheus only, which knows it without a prefix."""
+    """``of_process``: a standard process metric, exported to Prometheus only and without the prefix."""
 
     name: str
     kind: str
@@ -51,7 +51,7 @@ def _in_state(name: str, what: str, labels: str = "") -> Metric:
 
 
 def _renamed(name: str, help_text: str) -> tuple[Metric, Metric]:
-    """The metric, and the same under its old name, for which older dashboards ask."""
+    """The metric, and the same under its old name, which older dashboards query."""
     return _gauge(name, help_text, "datacenter"), _gauge(f"consul.{name}", f"{help_text} Old name.", "datacenter")
 
 
@@ -110,9 +110,9 @@ REPLICATED = {
         ("config-entries", "config entries"),
     )
 }  # fmt: skip
-"""Whether it goes well, and how far it is."""
+"""Status and index of each kind of replication from the primary datacenter."""
 
-# Writes, from the leader's log to the answer
+# Write latency at the leader, from appending to the log until the result
 KVS_APPLY = _at_leader("kvs.apply", "a write of a key")
 TXN_APPLY = _at_leader("txn.apply", "a transaction")
 SESSION_APPLY = _at_leader("session.apply", "creating or ending a session")
@@ -121,7 +121,7 @@ CATALOG_DEREGISTER = _at_leader("catalog.deregister", "a deregistration")
 PREPARED_QUERY_APPLY = _at_leader("prepared-query.apply", "a change of a prepared query")
 ACL_APPLY = _at_leader("acl.apply", "a change of access control")
 
-# What they take in the state machine
+# Time spent in the state machine
 FSM_KVS = _in_state("fsm.kvs", "a write of a key", "op")
 FSM_TXN = _in_state("fsm.txn", "a transaction")
 FSM_SESSION = _in_state("fsm.session", "creating or ending a session", "op")
@@ -157,7 +157,7 @@ RPC_REQUEST = _counter("rpc.request", "Requests of other agents to this server."
 RPC_CROSS_DC = _counter("rpc.cross-dc", "Calls to servers of other datacenters.", "datacenter")
 RPC_QUERY = _counter("rpc.query", "Reads of the cluster's state at this server.")
 
-# What the cluster holds
+# The size of the state
 STATE_NODES = _renamed("state.nodes", "Nodes in the catalog.")
 STATE_SERVICES = _renamed("state.services", "Services, by name.")
 STATE_INSTANCES = _renamed("state.service_instances", "Instances of services.")

@@ -1,4 +1,4 @@
-"""Which metrics are shown, and under which names: ``telemetry`` in the configuration."""
+"""Which metrics are exported, and under which names: ``telemetry`` in the configuration."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from pyconsul.telemetry.names import GAUGE, Metric
 
 
 class Naming:
-    """``host``: part of the names of gauges; empty: none.
+    """``host``: the hostname in the names of gauges; empty for none.
 
-    ``rules``: ``+prefix`` keeps what begins so, ``-prefix`` drops it. The longest match decides, or else ``keep``.
+    ``rules``: ``prefix_filter``, where ``+prefix`` allows and ``-prefix`` blocks. The longest match wins; without one,
+    ``keep`` (``filter_default``) decides.
     """
 
     def __init__(self, prefix: str = "consul", host: str = "", rules: Sequence[str] = (), keep: bool = True) -> None:
@@ -20,7 +21,7 @@ class Naming:
         self._keep = keep
 
     def name(self, metric: Metric) -> str:
-        """The name with dots, and without that of the host."""
+        """The dotted name, without the hostname."""
         return metric.name if metric.of_process else self._prefix + metric.name
 
     def name_with_host(self, metric: Metric) -> str:

@@ -247,7 +247,7 @@ def stream(data: bytes, turn: Turn) -> None:
             answer = core.serve(NOW, message)
             _rest_of(core, turn)
             if answer is not None:
-                encode_stream(answer, SECURITY, initiator=False, compression=True, rest=turn)
+                encode_stream(answer, SECURITY, initiator=False, compression=True, pause=turn)
             return
 
 

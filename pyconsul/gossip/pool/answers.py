@@ -10,14 +10,14 @@ from pyconsul.gossip.context import QueryAnswer
 
 
 class QueryResult(msgspec.Struct):
-    """``acks``: nodes that received the query. ``responses``: their answers, by node."""
+    """``acks``: nodes that received the query. ``responses``: their payloads, by node."""
 
     acks: list[str]
     responses: dict[str, bytes]
 
 
 class Waiting:
-    """A query in progress. ``enough``: the number of responses after which waiting ends."""
+    """A query in progress. ``enough``: the number of responses that completes it early."""
 
     def __init__(self, enough: int) -> None:
         self.result = QueryResult([], {})
@@ -28,10 +28,10 @@ class Waiting:
         if not self.done.done():
             self.done.set_result(None)
 
-    def take(self, answer: QueryAnswer) -> None:
-        if answer.ack:
-            self.result.acks.append(answer.sender)
+    def take(self, response: QueryAnswer) -> None:
+        if response.ack:
+            self.result.acks.append(response.sender)
             return
-        self.result.responses[answer.sender] = answer.payload
+        self.result.responses[response.sender] = response.payload
         if self.enough and len(self.result.responses) >= self.enough:
             self.finish()

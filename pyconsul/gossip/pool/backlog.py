@@ -1,4 +1,4 @@
-"""A bounded queue of work that is done in turns of the event loop, in the order of its arrival."""
+"""A bounded FIFO queue of work that is done in time slices of the event loop."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ T = TypeVar("T")
 
 
 class Backlog(Generic[T]):
-    """``add`` calls ``handle`` at once as long as the turn has time left. ``size_max``: bytes that may wait."""
+    """``add`` calls ``handle`` at once while the time slice lasts. ``size_max``: the most bytes in the queue."""
 
     def __init__(self, clock: Clock, handle: Callable[[T], None], size_max: int) -> None:
-        self._turns = Turns(clock)
+        self._time_slices = Turns(clock)
         self._handle = handle
         self._size_max = size_max
         self._working = False
         self.size = 0
 
     def add(self, item: T, size: int) -> bool:
-        """False: there is no room, the item is lost. One without a size always has room."""
+        """Returns False if the queue is full and the item is dropped. An item of size 0 is always accepted."""
         if self.size + size > self._size_max:
             return False
         self.size += size
-        if self._working or self._turns.is_over():
-            self._turns.later(partial(self._work, item, size))
+        if self._working or self._time_slices.is_over():
+            self._time_slices.later(partial(self._work, item, size))
         else:
             self._work(item, size)
         return True

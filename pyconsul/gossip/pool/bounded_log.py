@@ -1,4 +1,4 @@
-"""Limits log messages that peers can trigger, and logs how many were suppressed."""
+"""Rate-limits log messages that peers can trigger, and logs how many were suppressed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class BoundedLog:
         self._burst = burst
         self._began: float | None = None
         self._left = 0
-        self._kept_back = 0
+        self._suppressed = 0
 
     def __call__(self, text: str) -> None:
         now = self._clock.monotonic()
@@ -27,12 +27,12 @@ class BoundedLog:
             self._began = now
             self._left = self._burst
         if not self._left:
-            self._kept_back += 1
+            self._suppressed += 1
             return
         self._left -= 1
-        if self._kept_back:
-            text += f" ({self._kept_back} more were not logged)"
-            self._kept_back = 0
+        if self._suppressed:
+            text += f" ({self._suppressed} more were not logged)"
+            self._suppressed = 0
         self._write(text)
 
 

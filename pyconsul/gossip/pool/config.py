@@ -25,7 +25,7 @@ _BUILD = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
 
 def reconnect_timeout_by_tag(member: Member, default: float) -> float:
-    """How long a failed member is remembered: members of Consul clusters can state this in a tag."""
+    """How long until a failed member is reaped. Consul's agents can override it with a tag."""
     text = member.tags.get(RECONNECT_TAG)
     if not text:
         return default
@@ -94,17 +94,19 @@ def address_filter(networks: Sequence[str]) -> Callable[[bytes], bool] | None:
 
 
 def scarecrow() -> tuple[str, bytes]:
-    """Keeps Consul's servers from taking ours for theirs.
+    """The sentinel member, which keeps Consul's servers from merging with this cluster.
 
-    Agents of Consul may join our servers, but the servers of both could not work together. Consul joins with nobody who
-    has had a member in a partition.
+    Consul's client agents may join our servers, but the servers of the two cannot work together. Consul refuses to
+    merge with a cluster that has had a member in an admin partition.
     """
     return "pyconsul", encode_tags({"ap": "default"})
 
 
 def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
     """Consul's rules for the LAN pool: all members share the datacenter, none has a segment, and node IDs are unique.
-    And all servers are ours."""
+
+    In addition, all servers must be pyconsul's.
+    """
 
     def check(members: Sequence[Member]) -> str | None:
         by_id: dict[str, str] = {}
@@ -124,8 +126,8 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
                 if theirs != datacenter:
                     return f"Member '{member.name}' part of wrong datacenter '{theirs}'"
             if member.status != FAILED and member.tags.get("role") == SERVER_ROLE and not is_ours(member):
-                # The two speak different languages between servers, so neither could count on the other. Those that
-                # are gone do not come into our pool.
+                # The two use different protocols between servers, so they cannot form a quorum. Failed ones do not
+                # enter our pool.
                 return f"Member '{member.name}' is a server of Consul, not of pyconsul"
             theirs = member.tags.get("segment", "")
             if theirs:

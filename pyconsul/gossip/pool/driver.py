@@ -42,14 +42,14 @@ from pyconsul.system.tasks import Tasks
 
 DATAGRAMS_MAX = 1024 * 1024
 EVENTS_MAX = 1024 * 1024
-"""Bytes that wait for the next turns of the event loop; what is beyond is dropped, as a full socket would do."""
+"""The most bytes queued for later time slices; the excess is dropped, as by a full socket buffer."""
 EVENT_OVERHEAD = 512
 
 NOT_RUNNING = "gossip is not running"
 
 
 class CoreDriver:
-    """``on_event`` is called in order for every event that the application should know of."""
+    """``on_event`` is called in order for every event that is meant for the application."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class CoreDriver:
         self._broadcasts: dict[int, asyncio.Future[None]] = {}
         self._queries: dict[int, Waiting] = {}
         self._datagrams = Backlog(clock, self._handle, DATAGRAMS_MAX)
-        self._events = Backlog(clock, self._tell, EVENTS_MAX)
+        self._events = Backlog(clock, self._deliver, EVENTS_MAX)
 
     def start(self) -> None:
         self.running = True
@@ -86,19 +86,19 @@ class CoreDriver:
         self.flush()
 
     async def stop(self) -> None:
-        """Ends what is in progress. May be called repeatedly."""
+        """Cancels everything in progress. Idempotent."""
         self.running = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
         await self._tasks.stop()
-        for waiting in self._queries.values():
-            waiting.finish()
+        for pending in self._queries.values():
+            pending.finish()
         for future in self._broadcasts.values():
             future.cancel()
 
     def enter(self) -> GossipCore:
-        """The core, told what time it is. Raises CallerError when gossip has stopped."""
+        """Returns the core, with its time updated. Raises CallerError if gossip has stopped."""
         if not self.running:
             raise CallerError(NOT_RUNNING, 500)
         self.core.context.enter(self._clock.monotonic())
@@ -122,13 +122,13 @@ class CoreDriver:
 
     async def answers(self, query_id: int, enough: int) -> QueryResult:
         """Waits until the query's timeout, or until there are ``enough`` responses (0: always the timeout)."""
-        waiting = self._queries[query_id] = Waiting(enough)
+        pending = self._queries[query_id] = Waiting(enough)
         self.flush()
         try:
-            await waiting.done
+            await pending.done
         finally:
             self._queries.pop(query_id, None)
-        return waiting.result
+        return pending.result
 
     # --- datagrams and the timer -------------------------------------------------------------------------------
 
@@ -180,12 +180,12 @@ class CoreDriver:
         try:
             while effects := self.core.effects():
                 for effect in effects:
-                    self._carry_out(effect)
+                    self._execute(effect)
         finally:
             self._flushing = False
         self._schedule()
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _execute(self, effect: Effect) -> None:
         if isinstance(effect, Datagram):
             if len(effect.address) in (4, 16):
                 self._udp.send(effect.data, address_text(effect.address), effect.port)
@@ -197,7 +197,7 @@ class CoreDriver:
                 self._log.bad(f"serf: dropped user event {effect.name!r}: too many at once")
         elif isinstance(effect, OpenStream):
             if self.running:
-                self._tasks.start(self.exchanges.ask_quietly(effect))
+                self._tasks.start(self.exchanges.try_request(effect))
         elif isinstance(effect, Record):
             if self._records is not None:
                 self._records.add(effect)
@@ -206,23 +206,23 @@ class CoreDriver:
             if future is not None and not future.done():
                 future.set_result(None)
         elif isinstance(effect, QueryAnswer):
-            waiting = self._queries.get(effect.query_id)
-            if waiting is not None:
-                waiting.take(effect)
+            pending = self._queries.get(effect.query_id)
+            if pending is not None:
+                pending.take(effect)
         elif isinstance(effect, QueryDone):
-            waiting = self._queries.get(effect.query_id)
-            if waiting is not None:
-                waiting.finish()
+            pending = self._queries.get(effect.query_id)
+            if pending is not None:
+                pending.finish()
         elif isinstance(effect, KeyringChanged):
             self._tasks.start(self._save_keyring(effect.keys))
 
-    def _tell(self, event: GossipEvent) -> None:
+    def _deliver(self, event: GossipEvent) -> None:
         try:
             self._on_event(event)
         except PeerError as error:
             self._log.bad(f"serf: refused {event.kind} {event.name!r}: {error}")
         except Exception:
-            # The application's fault must not cost the other effects: gossip would stop answering.
+            # An error in the application must not lose the other effects: gossip would stop responding.
             self._log.write("serf", logging.ERROR, f"serf: failed to handle {event.kind}: {traceback.format_exc()}")
 
     async def _save_keyring(self, keys: Sequence[bytes]) -> None:

@@ -1,4 +1,4 @@
-"""Exchanges over TCP: one message in each direction, begun by this member or by another."""
+"""Exchanges over TCP, such as push/pull: one message in each direction, initiated by this member or by a peer."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ class Exchanges:
         self._timeout = timeout
         self._log = log
         self._flush = flush
-        self._turns = Turns(clock)
+        self._time_slices = Turns(clock)
 
-    async def ask(self, effect: OpenStream) -> None:
-        """Sends the message and gives the answer to the core. Raises PeerError."""
+    async def request(self, effect: OpenStream) -> None:
+        """Sends the message and passes the reply to the core. Raises PeerError."""
         core = self._core
         try:
             with self._streams.open(initiator=True) as stream:
@@ -52,19 +52,19 @@ class Exchanges:
                 message = await exchange(host, effect.port, data, stream.read, timeout)
                 core.stream_reply(self._clock.monotonic(), effect.id, message)
         finally:
-            core.stream_failed(self._clock.monotonic(), effect.id)  # no effect after an answer
+            core.stream_failed(self._clock.monotonic(), effect.id)  # no effect after a reply
             self._flush()
 
-    async def ask_quietly(self, effect: OpenStream) -> None:
-        """Like ``ask``, but only logs a failure."""
+    async def try_request(self, effect: OpenStream) -> None:
+        """Like ``request``, but only logs a failure."""
         try:
-            await self.ask(effect)
+            await self.request(effect)
         except PeerError as error:
             target = join_host_port(address_text(effect.address), effect.port)
             self._log.write("memberlist", logging.DEBUG, f"memberlist: stream to {target} failed: {error}")
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answers another member."""
+        """Serves a stream that a peer has opened."""
         core = self._core
         peer = peer_of(writer.transport) or "?"
 
@@ -78,15 +78,15 @@ class Exchanges:
                     try:
                         message = await stream.read(reader)
                         if isinstance(message, PushPull):
-                            await self._turns.next()  # the answer has all members: 20 ms for 5,000 of them
-                        answer = core.serve(self._clock.monotonic(), message)
+                            await self._time_slices.next()  # the reply has all members: 20 ms for 5,000 of them
+                        reply = core.serve(self._clock.monotonic(), message)
                         self._flush()
                     except DecodeError as error:
                         failed(error)
                         silent = not isinstance(error, StreamError) or error.silent
-                        answer = None if silent else Err(str(error)).encode()
-                    if answer is not None:
-                        writer.write(await stream.encode(answer))
+                        reply = None if silent else Err(str(error)).encode()
+                    if reply is not None:
+                        writer.write(await stream.encode(reply))
                         await writer.drain()
             except (EOFError, OSError, TimeoutError, PeerError) as error:
                 if stream.started:

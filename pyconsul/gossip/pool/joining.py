@@ -1,4 +1,4 @@
-"""Finds other members: by addresses that people gave, or by those known from before a restart."""
+"""Joins a cluster: through given addresses, or through the members in the snapshot after a restart."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.resolve import Resolved, resolve
 from pyconsul.system.clock import Clock, Random
 
-UNMET_MAX = 8
-"""Members that a rejoin asks although one has answered already. Gossip tries the rest from time to time."""
+MISSING_MAX = 8
+"""How many missing members a rejoin contacts after its first success. Reconnect tries the rest later."""
 
 
 class Joining:
-    """``enter`` gives the core, or raises CallerError when the pool has stopped. ``port``: of addresses without one."""
+    """``enter`` returns the core, or raises CallerError if the pool has stopped. ``port``: the default port."""
 
     def __init__(
         self,
@@ -57,48 +57,49 @@ class Joining:
         return joined, errors
 
     async def rejoin(self) -> bool:
-        """Joins through members known from before the restart. Returns whether one answered.
+        """Joins through members known from before the restart. Returns whether one responded.
 
-        Usually the first answer tells of all others. Those that it does not tell of are asked too: after a restart of
+        Usually the first push/pull lists all others. Those that it does not list are contacted too: after a restart of
         several members, each may otherwise find only one that knows as little as itself.
         """
         core = self._enter()
         known = list(core.restored_nodes.items())
         self._random.shuffle(known)
-        joined, unmet = False, 0
+        joined, missing = False, 0
         for name, address in known:
             if joined:
-                met = core.serf.members.get(name)
-                if met is not None and met.status == ALIVE:
+                current = core.serf.members.get(name)
+                if current is not None and current.status == ALIVE:
                     continue
-                unmet += 1
-                if unmet > UNMET_MAX:
+                missing += 1
+                if missing > MISSING_MAX:
                     break
-            self._tell(logging.INFO, f"Attempting re-join to previously known node: {name}: {address}")
+            self._write_log(logging.INFO, f"Attempting re-join to previously known node: {name}: {address}")
             try:
                 targets = await resolve(address, self._port)
             except PeerError:
                 continue
             if await self._join_one(targets[0], ignore_old_events=False, is_known=True) is None:
-                self._tell(logging.INFO, f"Re-joined to previously known node: {name}: {address}")
+                self._write_log(logging.INFO, f"Re-joined to previously known node: {name}: {address}")
                 joined = True
         if core.restored_any and not joined:
-            self._tell(logging.WARNING, "Failed to re-join any previously known node")
+            self._write_log(logging.WARNING, "Failed to re-join any previously known node")
         return joined
 
     async def _join_one(self, target: Resolved, ignore_old_events: bool, is_known: bool = False) -> str | None:
         core = self._enter()
         effect = core.open_join(self._clock.monotonic(), target.packed, target.port, ignore_old_events, is_known)
         try:
-            await self._exchanges.ask(effect)
+            await self._exchanges.request(effect)
         except PeerError as error:
             return str(error)
         if not is_known and any(
             member.status == ALIVE and not is_ours(member) for member in core.serf.members.values()
         ):
-            # Agents of Consul refuse what strangers are told. These have no servers of Consul, or we had refused them.
+            # Consul's agents reject the sentinel member, so repeat without it. This cluster has no Consul servers, or
+            # our merge check would have rejected it.
             return await self._join_one(target, ignore_old_events, is_known=True)
         return None
 
-    def _tell(self, level: int, text: str) -> None:
+    def _write_log(self, level: int, text: str) -> None:
         self._log.write("serf", level, f"serf: {text}")

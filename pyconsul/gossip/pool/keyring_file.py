@@ -1,4 +1,4 @@
-"""The file of gossip keys: a JSON list of base64 texts, the primary key first, readable by its owner only."""
+"""The keyring file: a JSON list of base64 strings, the primary key first, readable by its owner only."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SIZE_MAX = 64 * 1024
 
 
 def load_keyring(path: Path) -> list[bytes] | None:
-    """The keys, None when there is no such file. Raises ConfigError (damaged; no key is shown), StorageError."""
+    """The keys; None if there is no file. Raises ConfigError if it is invalid (never quoting a key), StorageError."""
     try:
         data = read_part(Files(), path, SIZE_MAX)
     except FileNotFoundError:
@@ -27,7 +27,7 @@ def load_keyring(path: Path) -> list[bytes] | None:
     try:
         texts, where = parse_json(text_of(data)), ""
     except ConfigError as error:
-        texts, where = None, str(error).partition("\n\t")[2]  # the first line may show a letter of a key
+        texts, where = None, str(error).partition("\n\t")[2]  # the first line may reveal a character of a key
     if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):
         why = f" ({where})" if where else ""
         raise ConfigError(f"{path} is not a JSON list of keys{why}: restore it, or remove it and start with -encrypt")

@@ -28,8 +28,8 @@ class KeyringReport(msgspec.Struct):
     """The result of a key operation.
 
     ``messages``: errors by node. ``keys``, ``primary_keys``: how many nodes have each key (in base64). ``nodes``: alive
-    members; ``responses``: how many of them answered; ``failures``: how many of these failed. ``error``: empty if all
-    members did what was asked.
+    members; ``responses``: how many of them responded; ``failures``: how many of these failed. ``error``: empty if all
+    members succeeded.
     """
 
     messages: dict[str, str]
@@ -45,9 +45,9 @@ async def run_key_query(pool: GossipPool, operation: KeyOperation, key: bytes, r
     """Raises CallerError if the query cannot be sent."""
     nodes = sum(member.status == ALIVE for member in pool.members())
     options = QueryOptions(relay_factor=relay_factor)
-    answers = await pool.query(_QUERIES[operation], KeyRequest(key).encode(), options, enough=nodes)
+    result = await pool.query(_QUERIES[operation], KeyRequest(key).encode(), options, enough=nodes)
     report = KeyringReport({}, {}, {}, nodes)
-    for node, payload in answers.responses.items():
+    for node, payload in result.responses.items():
         report.responses += 1
         _count(report, node, payload)
     if report.failures:

@@ -1,4 +1,4 @@
-"""The file of known gossip members: lines of text that are appended; now and then the whole file is replaced.
+"""Serf's snapshot file: lines of text that are appended, and compacted now and then by replacing the file.
 
 pyconsul/gossip/known_members.py decides what the lines mean. All methods block: call them from a thread.
 """
@@ -25,7 +25,7 @@ class MemberSnapshotFile:
 
     @classmethod
     def open(cls, path: Path, files: Files | None = None) -> tuple[MemberSnapshotFile, list[str]]:
-        """Opens or creates the file; returns its complete lines too. A last line without end is cut off."""
+        """Opens or creates the file; also returns its complete lines. A torn last line is dropped."""
         files = files or Files()
         try:
             files.make_dir(path.parent)
@@ -61,7 +61,7 @@ class MemberSnapshotFile:
             raise StorageError(f"cannot write {self._path}: {error.strerror}") from error
 
     def rewrite(self, lines: Sequence[str]) -> None:
-        """Replaces the file as a whole, or not at all."""
+        """Replaces the file atomically."""
         data = _encode(lines)
         temporary = self._path.with_name(self._path.name + ".compact")
         files = self._files

@@ -1,4 +1,4 @@
-"""A gossip pool as the agent uses it: it starts and ends, joins and leaves, and sends events and queries."""
+"""A gossip pool as the agent uses it: it starts and stops, joins and leaves, and sends events and queries."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class GossipPool:
         ring = self._security.ring
         return format_key(ring.primary) if ring is not None and ring.keys else ""
 
-    # --- life --------------------------------------------------------------------------------------------------
+    # --- lifecycle ---------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
         """Binds UDP and TCP to the same port and becomes the first member. Raises ConfigError or StorageError."""
@@ -159,7 +159,7 @@ class GossipPool:
             await records.close()
 
     def _enter(self) -> CoreDriver:
-        """The driver, whose core knows what time it is. Raises CallerError when gossip does not run."""
+        """Returns the driver, with the core's time updated. Raises CallerError if gossip is not running."""
         if self._driver is None:
             raise CallerError(NOT_RUNNING, 500)
         self._driver.enter()
@@ -171,7 +171,7 @@ class GossipPool:
     def _snapshot_failed(self, text: str) -> None:
         self._log.write("serf", logging.ERROR, f"serf: Failed to update snapshot: {text}")
 
-    # --- what the agent asks for -------------------------------------------------------------------------------
+    # --- the agent's interface ---------------------------------------------------------------------------------
 
     @property
     def local_address(self) -> str:
@@ -200,21 +200,23 @@ class GossipPool:
         return None if self._driver is None else self._driver.core.serf.members.get(name)
 
     def rivals(self) -> dict[str, tuple[str, str]]:
-        """Names that two agents have: the addresses of the member and of the other one, which is none."""
+        """The node names that two agents claim, each with the member's address and that of the rejected agent."""
         serf = None if self._driver is None else self._driver.core.serf
         if serf is None or not serf.rivals:
             return {}
-        met = {name: endpoint_text(member.address, member.port) for name, member in serf.members.items()}
-        found = {name: (met[name], rival) for name, rival in serf.rivals.items() if rival not in met.values()}
+        addresses = {name: endpoint_text(member.address, member.port) for name, member in serf.members.items()}
+        found = {
+            name: (addresses[name], other) for name, other in serf.rivals.items() if other not in addresses.values()
+        }
         return {name: (self._short(one), self._short(other)) for name, (one, other) in found.items()}
 
     @property
     def join_address(self) -> str:
-        """What others need to join this member."""
+        """The address through which others can join this member."""
         return self._short(join_host_port(self._address, self._port))
 
     def _short(self, address: str) -> str:
-        """An address without the port that ``join`` takes anyway."""
+        """The address without the default port."""
         return address.removesuffix(f":{self.config.default_port}")
 
     async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
@@ -233,7 +235,7 @@ class GossipPool:
         return bool(self._enter().core.restored_nodes)
 
     async def rejoin(self) -> bool:
-        """Joins through members known from before the restart. Returns whether one answered."""
+        """Joins through members known from before the restart. Returns whether one responded."""
         self._enter()
         return await self._joining.rejoin()
 
@@ -244,9 +246,9 @@ class GossipPool:
         driver.flush()
 
     async def leave(self, told: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Announces that this member leaves, and waits until the others have heard it. The pool keeps running.
+        """Leaves gracefully: broadcasts the leave, and waits for it to propagate. The pool keeps running.
 
-        ``told``: awaited as soon as some have.
+        The callback is awaited as soon as the broadcast was sent.
         """
         if self._left or not self.running:
             return
@@ -319,7 +321,7 @@ class GossipPool:
         return Coordinate() if self._driver is None else self._driver.core.serf.coordinates.own
 
     def coordinates(self) -> dict[str, Coordinate]:
-        """The last known network coordinates of this member and of those that answered a probe."""
+        """The last known network coordinates of this member and of those that acked a probe."""
         if self._driver is None:
             return {}
         return {**self._driver.core.serf.coordinates.others, self.config.name: self.coordinate()}

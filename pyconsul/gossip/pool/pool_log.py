@@ -1,4 +1,4 @@
-"""The log of one gossip pool. What peers can cause to be logged is limited, and cannot contain control characters."""
+"""The log of one gossip pool. Messages that peers can trigger are rate-limited, and control characters are escaped."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class PoolLog:
         self._loggers = {part: logger.getChild(f"{part}.{pool}") for part in ("serf", "memberlist")}
         self._lines: dict[tuple[str, int], BoundedLog] = {}
         self.bad = BoundedLog(clock, partial(self.write, "memberlist", logging.ERROR))
-        """The log of what is wrong with messages of peers."""
+        """The rate-limited log for invalid messages from peers."""
 
     def write(self, part: str, level: int, text: str) -> None:
         self._loggers[part].log(level, "%s", printable(text))

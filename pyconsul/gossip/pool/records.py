@@ -1,4 +1,4 @@
-"""Writes the file of known members: lines are collected for a moment, then a thread appends them."""
+"""Writes Serf's snapshot file: lines are batched for a moment, then a thread appends them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
 RECORDS_MAX = 10_000  # a disk that hangs must not fill the memory; the oldest lines matter least
 
 GATHER_SECONDS = 0.05
-"""Not longer: a server that is killed soon after it joined has to find the others again."""
+"""The batching delay. Short, because a server that is killed soon after it joined has to find the others again."""
 
 
 class RecordWriter:
@@ -30,7 +30,7 @@ class RecordWriter:
 
     def add(self, record: Record) -> None:
         if record.rewrite:
-            self._records.clear()  # the new content says all that these would have said
+            self._records.clear()  # the rewrite supersedes them
         self._records.append(record)
         if len(self._records) > RECORDS_MAX:
             self._records.pop(0)
@@ -39,7 +39,7 @@ class RecordWriter:
 
     async def _write_later(self) -> None:
         await asyncio.sleep(self._interval)
-        # Shielded: who wants everything written at once cancels the waiting, not a write under way.
+        # Shielded: ``flush`` cancels the delay, but not a write in progress.
         await asyncio.shield(self._write())
 
     async def _write(self) -> None:

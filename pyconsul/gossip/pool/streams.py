@@ -1,7 +1,7 @@
 """Encodes and decodes the messages of gossip streams.
 
-Long messages are processed in one thread for all streams. It pauses as long as it works, because Python runs only one
-thread at a time and the event loop would have to wait. The memory of all streams together is limited.
+Long messages are processed in one thread for all streams. It sleeps as long as it works, to release the GIL for the
+event loop. The memory of all streams together is limited.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ T = TypeVar("T")
 
 CHUNK = 64 * 1024
 SHORT = 2 * 1024
-"""Bytes that are done at once."""
-REST_SECONDS = 0.001
+"""Messages up to this size are processed on the event loop."""
+PAUSE_SECONDS = 0.001
 HELD_MAX = 32 * 1024 * 1024
 HELD_ALWAYS = 256 * 1024
-"""Bytes that a stream may hold even when others have taken all: the state of a thousand members."""
+"""Bytes that a stream may buffer even when others have used up the limit: the state of a thousand members."""
 
 
 class GossipStreams:
@@ -51,23 +51,23 @@ class GossipStream:
         self._streams = streams
         self._initiator = initiator
         self._decoder = StreamDecoder(streams.security, not initiator)
-        self._held = 0
+        self._buffered = 0
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._streams.held -= self._held
+        self._streams.held -= self._buffered
 
     @property
     def started(self) -> bool:
         """Whether the other side has sent anything."""
         return self._decoder.started
 
-    def _hold(self, size: int) -> None:
-        self._held += size
+    def _reserve(self, size: int) -> None:
+        self._buffered += size
         self._streams.held += size
-        if self._held > max(HELD_ALWAYS, HELD_MAX - self._streams.held):
+        if self._buffered > max(HELD_ALWAYS, HELD_MAX - self._streams.held):
             raise StreamError("the streams of this pool use too much memory", silent=True)
 
     async def read(self, reader: asyncio.StreamReader) -> StreamMessage:
@@ -76,22 +76,22 @@ class GossipStream:
             data = await reader.read(CHUNK)
             if not data:
                 raise EOFError
-            self._hold(len(data))
-            short = self._held <= SHORT
+            self._reserve(len(data))
+            short = self._buffered <= SHORT
             feed = partial(self._decoder.feed, data)
-            message = feed() if short else await self._in_thread(partial(feed, _rest))
+            message = feed() if short else await self._in_thread(partial(feed, _pause))
             if message is not None:
                 return message
 
     async def encode(self, message: bytes) -> bytes:
         """The bytes to send. Raises StreamError."""
-        self._hold(len(message))
+        self._reserve(len(message))
         encode = partial(encode_stream, message, self._streams.security, self._initiator, self._streams.compression)
-        return encode() if len(message) <= SHORT else await self._in_thread(partial(encode, _rest))
+        return encode() if len(message) <= SHORT else await self._in_thread(partial(encode, _pause))
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._streams.thread, work)
 
 
-def _rest() -> None:
-    time.sleep(REST_SECONDS)
+def _pause() -> None:
+    time.sleep(PAUSE_SECONDS)

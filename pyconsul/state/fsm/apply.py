@@ -18,11 +18,11 @@ from pyconsul.state.store import Store
 from pyconsul.system.invariant import invariant
 
 TIDY_KEYS = 8192
-"""Freeing so many takes a few milliseconds."""
+"""Keys freed per ``tidy`` call; this takes a few milliseconds."""
 
 
 def from_newer_version(index: int) -> StorageError:
-    """Without the entry, this server would end up with another state than the others."""
+    """The error for an unreadable entry. Skipping it would make this server's state diverge from the others."""
     return StorageError(f"entry {index} of the log is unknown to this version: start the newer version that wrote it")
 
 
@@ -32,10 +32,10 @@ class StateMachine:
     def __init__(self, store: Store) -> None:
         self.store = store
         self.applied: defaultdict[type[Command[Any]], int] = defaultdict(int)
-        """How many commands of each kind were applied, for whoever measures. It may be emptied."""
+        """How many commands of each type were applied, for metrics. The reader may clear it."""
         self._watches = store.watches
-        self._signature = b""
-        """The signature of the last entry that had one, and what it says: when, and by whom."""
+        self._header = b""
+        """The last audit header seen. ``_by`` is its parsed form: time and author."""
         self._by = UNSIGNED
 
     @property
@@ -46,8 +46,8 @@ class StateMachine:
     def apply(self, index: int, command: Command[R], data: bytes = b"") -> R | ApplyError:
         """Returns the command's result, or the error if it is refused. Wakes the affected watches first.
 
-        ``data``: of its entry in the log, which may tell who wrote it, and which release. Raises StorageError if the
-        command has data that this version cannot read.
+        ``data``: the raw log entry, which may identify its author and the release that wrote it. Raises StorageError if
+        the command has data that this version cannot read.
         """
         store = self.store
         if command.tells_release and data and store.format <= SECOND:
@@ -67,9 +67,9 @@ class StateMachine:
             raise from_newer_version(index) from error
         history = store.history
         if history.notes:
-            if not self._signature or not data.startswith(self._signature):  # most often, it is that of the last one
+            if not self._header or not data.startswith(self._header):  # usually the same as the last
                 self._by = signature_of(data)
-                self._signature = data[: len(data) - len(without_signature(data))]
+                self._header = data[: len(data) - len(without_signature(data))]
             at, by = self._by
             history.take(index + store.shift, at, by)
         if store.successor is not None:
@@ -80,7 +80,7 @@ class StateMachine:
         return result
 
     def apply_bytes(self, index: int, data: bytes) -> object:
-        """``apply`` of an entry's data. Raises StorageError, with nothing changed, if this version cannot read it."""
+        """Decodes and applies an entry. Raises StorageError, with nothing changed, if this version cannot read it."""
         try:
             command = commands.decode(data)
         except DecodeError as error:
@@ -115,7 +115,7 @@ class StateMachine:
         self.store.replace(read_snapshot(chunks, self.store.parts))
 
     def tidy(self) -> None:
-        """Does a few milliseconds of the work that large deletes have left. Call it regularly."""
+        """Does a few milliseconds of the cleanup that large deletes have deferred. Call it regularly."""
         left = TIDY_KEYS
         while left > 0 and (freed := self.store.kv.tidy()):
             left -= freed
@@ -124,6 +124,6 @@ class StateMachine:
     def dismantle(self) -> Iterator[None]:
         """Frees the memory in steps of a few milliseconds, because freeing a million entries at once takes long.
 
-        Nobody may use the state machine or its store any more.
+        The state machine and its store must not be used afterwards.
         """
         return self.store.kv.dismantle()

@@ -1,10 +1,10 @@
 """The commands in the log: their fields, and how they change the state.
 
 Each command is stored as a msgpack array with an integer tag. Never reuse a tag, and never change a command's fields or
-what it does: what needs that is a new command. Old logs keep the old one. A new command is a class here, a name in
+behaviour: add a new command instead. Old logs keep the old one. A new command is a class here, a name in
 ``AnyCommand``, and a line in ``since.py``. The records in commands may get new fields at their end, with a default;
-``since.py`` tells them, too. A leader writes what is new only when all servers know it. A server that does not know a
-command stops, because it would end up with another state than the others.
+``since.py`` declares those, too. A leader uses a new command or field only when all servers support it. A server stops
+at an unknown command, because its state would diverge from the others.
 """
 
 from collections.abc import Callable
@@ -40,25 +40,26 @@ class Command(msgspec.Struct, Generic[R], array_like=True, frozen=True, gc=False
     """Base of all commands. ``R``: the type of the result."""
 
     def apply(self, index: int, store: Store) -> R:
-        """Changes the state; ``index`` is that of the log entry. Raises ApplyError, the refusals of each docstring.
+        """Changes the state; ``index`` is that of the log entry. Raises ApplyError, as each command's docstring lists.
 
-        The same entries give the same state and results on every server: nothing here looks at clocks, randomness,
-        configuration, or the order of a set.
+        It must be deterministic: nothing here depends on clocks, randomness, configuration, or the order of a set.
         """
         raise NotImplementedError
 
     tells_release: ClassVar[bool] = False
-    """Whether its entries may show which release wrote them (state/fsm/first_release.py)."""
+    """Whether its entries may reveal which release wrote them (state/fsm/first_release.py)."""
 
     signed: ClassVar[bool] = False
-    """Whether its entries tell who wrote them, for the history of keys (state/fsm/signature.py)."""
+    """Whether its entries carry an audit header, for the key history (state/fsm/audit_header.py)."""
 
     refusable: ClassVar[bool] = False
-    """Whether ``refusal`` has to be asked, at a leader that knows all lock-delays."""
+    """Whether the leader must call ``refusal`` first, once it knows all lock-delays."""
 
     def refusal(self, is_delayed: Callable[[bytes], bool]) -> R | None:
-        """The result when the leader need not write it to the log; None: it must. ``is_delayed``: whether a key cannot
-        be acquired now (lock-delay), which only the leader knows."""
+        """The result if the leader can reject the command without logging it; None if it must be logged.
+
+        ``is_delayed``: whether a key is under lock-delay, which only the leader knows.
+        """
         return None
 
 
@@ -89,7 +90,7 @@ class KVCas(Command[bool], frozen=True, tag=2):
 
 
 class KVLock(Command[bool], frozen=True, tag=3):
-    """Acquire. Result: bool. Refusals: missing session, invalid session."""
+    """Acquires a lock. Result: bool. Errors: missing session, invalid session."""
 
     key: bytes
     value: bytes
@@ -105,7 +106,7 @@ class KVLock(Command[bool], frozen=True, tag=3):
 
 
 class KVUnlock(Command[bool], frozen=True, tag=4):
-    """Release. Result: bool. Refusal: missing session."""
+    """Releases a lock. Result: bool. Error: missing session."""
 
     key: bytes
     value: bytes
@@ -151,7 +152,7 @@ class KVDeleteTree(Command[bool], frozen=True, tag=7):
 
 
 class SessionCreate(Command[str], frozen=True, tag=16):
-    """Result: the session's id. Refusals: Missing node registration, Missing check …, Check … critical."""
+    """Result: the session's ID. Errors: Missing node registration, Missing check …, Check … critical."""
 
     session: Session
 
@@ -160,7 +161,7 @@ class SessionCreate(Command[str], frozen=True, tag=16):
 
 
 class SessionDestroy(Command[bool], frozen=True, tag=17):
-    """Destroyed by a client or by the end of its TTL. Result: True (also when there is none)."""
+    """Destroys a session, on request or when its TTL expires. Result: True (also when there is none)."""
 
     id: str
     signed = True
@@ -204,7 +205,7 @@ class Deregister(Command[bool], frozen=True, tag=33):
 
 
 class Txn(Command[TxnResult], frozen=True, tag=48):
-    """All or nothing. Result: a TxnResult (records.txn)."""
+    """An atomic transaction. Result: a TxnResult (model/txn.py)."""
 
     ops: list[TxnOp]
     refusable = tells_release = signed = True
@@ -218,7 +219,7 @@ class Txn(Command[TxnResult], frozen=True, tag=48):
 
 
 class TombstoneReap(Command[bool], frozen=True, tag=64):
-    """Drops the traces of deletes up to and including ``index``. Result: True. Moves no index."""
+    """Reaps the tombstones up to and including ``index``. Result: True. Changes no index."""
 
     index: int
 
@@ -241,7 +242,7 @@ class AutopilotConfigSet(Command[bool], frozen=True, tag=65):
 
 
 class CoordinateBatch(Command[bool], frozen=True, tag=66):
-    """Network coordinates by node: (node, vec, error, adjustment, height). Result: True. Moves no KV index."""
+    """Network coordinates by node: (node, vec, error, adjustment, height). Result: True. Changes no KV index."""
 
     updates: list[tuple[str, list[float], float, float, float]]
 
@@ -251,9 +252,9 @@ class CoordinateBatch(Command[bool], frozen=True, tag=66):
 
 
 class FormatSet(Command[bool], frozen=True, tag=67):
-    """From here on, the log and the state may hold what came with this data format (formats.py). Result: True.
+    """Upgrades the data format (formats.py) of the log and the state from this entry on. Result: True.
 
-    ``release``: the first version that reads it. Earlier ones stop here.
+    ``release``: the first version that reads the format. Earlier ones stop here.
     """
 
     number: int
@@ -267,9 +268,9 @@ class FormatSet(Command[bool], frozen=True, tag=67):
 
 
 class HistoryKeep(Command[bool], frozen=True, tag=68):
-    """From here on, the past of keys is kept, or no more. Result: True.
+    """Turns the key history on or off, or trims it. Result: True.
 
-    ``up_to``: all changes up to this index are dropped; ``at``: when that was, in milliseconds since 1970.
+    ``up_to``: all changes up to this index are dropped; ``at``: the time of that index, in milliseconds since 1970.
     """
 
     on: bool
@@ -287,7 +288,7 @@ class HistoryKeep(Command[bool], frozen=True, tag=68):
 
 
 class HistoryForget(Command[bool], frozen=True, tag=69):
-    """Drops the past of a key, or of all that start with it. Result: True."""
+    """Purges the history of a key, or of a prefix. Result: True."""
 
     key: bytes
     recurse: bool
@@ -298,9 +299,9 @@ class HistoryForget(Command[bool], frozen=True, tag=69):
 
 
 class AuthoritySet(Command[bool], frozen=True, tag=80):
-    """Replaces the certificate authority for services. Result: bool (False: somebody else was faster).
+    """Replaces the Connect CA by check-and-set. Result: bool (False: a concurrent write won).
 
-    ``expected``: its ModifyIndex so far, 0: there is none yet.
+    ``expected``: its current ModifyIndex; 0 if there is no CA yet.
     """
 
     authority: Authority
@@ -335,8 +336,9 @@ class ConfigEntryDelete(Command[bool], frozen=True, tag=82):
 
 
 class AclSet(Command[AclRecord], frozen=True, tag=83):
-    """Creates or replaces a record of access control. Result: as it is stored. Refusals: a name or secret in use, an
-    unknown auth method."""
+    """Creates or replaces an ACL record. Result: the stored record. Errors: name or secret in use, unknown auth
+    method.
+    """
 
     record: AclRecord
 
@@ -345,7 +347,7 @@ class AclSet(Command[AclRecord], frozen=True, tag=83):
 
 
 class AclDelete(Command[bool], frozen=True, tag=84):
-    """Deletes records of a table (state.acl), as far as they are there. Result: True."""
+    """Deletes records of an ACL table (state/acl.py), ignoring missing ones. Result: True."""
 
     table: str
     keys: list[str]
@@ -356,8 +358,9 @@ class AclDelete(Command[bool], frozen=True, tag=84):
 
 
 class AclBootstrap(Command[AclRecord], frozen=True, tag=85):
-    """Makes the first management token. Result: the token. Refusal: there was one, made at another index than
-    ``reset_index``."""
+    """Creates the initial management token. Result: the token. Error: already bootstrapped, at another index than
+    ``reset_index``.
+    """
 
     token: Token
     reset_index: int = 0
@@ -367,8 +370,9 @@ class AclBootstrap(Command[AclRecord], frozen=True, tag=85):
 
 
 class PreparedQuerySet(Command[bool], frozen=True, tag=86):
-    """Creates a prepared query, or replaces one. Result: bool (False: there is none to replace). Refusals: a name in
-    use, an unknown session."""
+    """Creates or replaces a prepared query. Result: bool (False: there is none to replace). Errors: name in use,
+    unknown session.
+    """
 
     query: PreparedQuery
     is_new: bool
@@ -392,8 +396,10 @@ class PreparedQueryDelete(Command[bool], frozen=True, tag=87):
 
 
 class RestorePiece(Command[bool], frozen=True, tag=112):
-    """A piece of a new state. The first one, with ``number`` 0, begins it. ``rows``: of the part ``kind`` (fsm/
-    state_stream.py). Result: bool (False: another snapshot is being restored, or none)."""
+    """A chunk of a snapshot restore; ``number`` 0 starts it. ``rows``: rows of the part ``kind`` (state_stream.py).
+
+    Result: bool (False: another restore is in progress, or none).
+    """
 
     id: str
     number: int
@@ -417,9 +423,9 @@ class RestorePiece(Command[bool], frozen=True, tag=112):
 
 
 class RestoreEnd(Command[bool], frozen=True, tag=113):
-    """All pieces are there: the new state replaces the old one. ``pieces`` 0: it is given up.
+    """Completes a restore: the new state replaces the old one. ``pieces`` 0 aborts it instead.
 
-    ``index``, ``key_index``: as in ``Restoring.finish``. Result: as for RestorePiece.
+    ``index``, ``key_index``: as in ``PendingRestore.finish``. Result: as for RestorePiece.
     """
 
     id: str
@@ -464,7 +470,7 @@ def decode(data: bytes) -> AnyCommand:
 
 
 def _result_type(command: type[Command[Any]]) -> Any:
-    """What stands in the brackets behind ``Command`` in its definition."""
+    """The type argument of ``Command`` in the class's definition."""
     (base,) = command.__orig_bases__  # type: ignore[attr-defined]
     return get_args(base)[0]
 
@@ -475,7 +481,7 @@ def _result_decoder(command: type[Command[Any]]) -> msgspec.msgpack.Decoder[Any]
 
 
 def decode_result(command: Command[R], data: bytes) -> R:
-    """The result of this command, as another server has sent it. Raises DecodeError."""
+    """Decodes this command's result from another server's reply. Raises DecodeError."""
     try:
         result: R = _result_decoder(type(command)).decode(data)
     except msgspec.MsgspecError as error:

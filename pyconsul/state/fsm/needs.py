@@ -1,4 +1,4 @@
-"""Which data format a command needs, by what ``since.py`` declares."""
+"""Computes which data format a command requires, from the declarations in ``since.py``."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ V = TypeVar("V")
 
 
 class Need(NamedTuple):
-    """``what``: the part of a request that needs the format; may be empty."""
+    """``what``: the part of a request that requires the format; may be empty."""
 
     format: int
     what: str
 
 
 class Field(NamedTuple):
-    """A field that a record got later. ``needed`` False: it is dispensable."""
+    """A field that was added to a record later. ``needed`` False: it is dispensable."""
 
     name: str
     since: int
@@ -35,8 +35,8 @@ class Field(NamedTuple):
     needed: bool
 
 
-class Look(NamedTuple):
-    """Where values of a type may have something newer than ``FIRST``: in ``later`` fields, or ``inside`` of others."""
+class Layout(NamedTuple):
+    """Where a type may hold data newer than ``FIRST``: in its ``later`` fields, or nested in the ``inside`` fields."""
 
     format: int
     later: Sequence[Field]
@@ -45,7 +45,7 @@ class Look(NamedTuple):
 
 @cache
 def newest(kind: Any, dispensable: bool = False) -> int:
-    """The largest format that a value of this type may need; ``dispensable``: or of anything that it may have."""
+    """The newest format that a value of this type may require. ``dispensable``: count dispensable fields, too."""
     if kind is c.RestorePiece:
         return max(*PARTS.values(), *(newest(record, dispensable) for record in FIELDS))
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct):
@@ -53,62 +53,62 @@ def newest(kind: Any, dispensable: bool = False) -> int:
     if issubclass(kind, c.Command):
         own = [COMMANDS[kind]]
     else:
-        own = [min(FIELDS[kind]), *(field.since for field in _later(kind) if field.needed or dispensable)]
+        own = [min(FIELDS[kind]), *(field.since for field in _later_fields(kind) if field.needed or dispensable)]
     if kind is KVOp:
         own += VERBS.values()
     return max(*own, *(newest(field.type, dispensable) for field in msgspec.structs.fields(kind)))
 
 
 def needed(command: c.Command[Any]) -> Need:
-    """What a server has to read for this very command."""
-    return max(_needs(command), key=lambda need: need.format)
+    """The format that a server must support to read this command, given its values."""
+    return max(_requirements(command), key=lambda need: need.format)
 
 
-def _needs(value: object) -> Iterator[Need]:
+def _requirements(value: object) -> Iterator[Need]:
     if isinstance(value, list):
         for item in value:
-            yield from _needs(item)
+            yield from _requirements(item)
     if not isinstance(value, msgspec.Struct):
         return
-    look = _look(type(value))
-    yield Need(look.format, "")
-    for field in look.later:
+    layout = _layout(type(value))
+    yield Need(layout.format, "")
+    for field in layout.later:
         if field.needed and getattr(value, field.name) != field.default:
             yield Need(field.since, field.name)
-    for name in look.inside:
-        yield from _needs(getattr(value, name))
+    for name in layout.inside:
+        yield from _requirements(getattr(value, name))
     if isinstance(value, KVOp):
         yield Need(VERBS.get(value.verb, FIRST), value.verb)
     elif isinstance(value, c.RestorePiece):
         yield Need(PARTS[value.kind], "")
-        yield from _needs(_rows(value))
+        yield from _requirements(_rows(value))
 
 
 def without_dispensable(value: V, number: int) -> V:
-    """The same for servers that know formats up to this one."""
+    """The value with its dispensable fields reset, for servers that support formats up to ``number``."""
     if isinstance(value, list):
         return [without_dispensable(item, number) for item in value]  # type: ignore[return-value]
     if not isinstance(value, msgspec.Struct):
         return value
-    look = _look(type(value))
+    layout = _layout(type(value))
     changed: dict[str, object] = {
-        field.name: field.default for field in look.later if not field.needed and field.since > number
+        field.name: field.default for field in layout.later if not field.needed and field.since > number
     }
-    changed |= {name: without_dispensable(getattr(value, name), number) for name in look.inside}
+    changed |= {name: without_dispensable(getattr(value, name), number) for name in layout.inside}
     if isinstance(value, c.RestorePiece):
         (changed["rows"],) = encode_rows(without_dispensable(_rows(value), number))
     return msgspec.structs.replace(value, **changed) if changed else value
 
 
 @cache
-def _look(kind: type[msgspec.Struct]) -> Look:
+def _layout(kind: type[msgspec.Struct]) -> Layout:
     inside = [field.name for field in msgspec.structs.fields(kind) if newest(field.type, True) > FIRST]
     if issubclass(kind, c.Command):
-        return Look(COMMANDS[kind], (), inside)
-    return Look(min(FIELDS[kind]), _later(kind), inside)
+        return Layout(COMMANDS[kind], (), inside)
+    return Layout(min(FIELDS[kind]), _later_fields(kind), inside)
 
 
-def _later(record: type[msgspec.Struct]) -> list[Field]:
+def _later_fields(record: type[msgspec.Struct]) -> list[Field]:
     counts, dispensable = FIELDS[record], DISPENSABLE.get(record, ())
     return [
         Field(

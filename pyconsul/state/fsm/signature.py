@@ -1,10 +1,10 @@
-"""Who wrote an entry of the log, and when: it stands before the command, for the history of keys.
+"""The audit header: who wrote a log entry, and when. It precedes the command, for the key history.
 
-    0xC1 · milliseconds since 1970 (8 bytes) · length (2 bytes) · records.history.Author in msgpack · command
+    0xC1 · milliseconds since 1970 (8 bytes) · length (2 bytes) · model.history.Author in msgpack · command
 
-Numbers are big-endian. No msgpack begins with 0xC1, so entries without a signature begin with their command. The
-leader's clock counts. There are signatures as long as the history is kept, so all servers know them: what begins it
-(``HistoryKeep``) is not written before.
+Numbers are big-endian. No msgpack value begins with 0xC1, so entries without a header begin with their command. The
+time is the leader's. Headers are written only while the history is on, and ``HistoryKeep`` turns it on only when all
+servers support them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ UNSIGNED = (0, b"")
 
 
 def signature(by: bytes, at: int) -> bytes:
-    """Belongs before a command."""
+    """Encodes a header, to be put before a command."""
     return _pack(MARK, at, len(by)) + by
 
 
@@ -28,7 +28,7 @@ def signed(command: bytes, by: bytes, at: int) -> bytes:
 
 
 def signature_of(data: bytes) -> tuple[int, bytes]:
-    """When it was written, and by whom; (0, b"") if that is unknown."""
+    """The entry's time and author; (0, b"") if it has no header."""
     if not data or data[0] != MARK:
         return UNSIGNED
     _, at, length = _unpack(data)
@@ -43,10 +43,10 @@ def without_signature(data: bytes) -> bytes:
 
 
 def signed_like(command: bytes, data: bytes) -> bytes:
-    """Another command, or another layout of it, with the signature of ``data``."""
+    """Prefixes the command with the header of the entry ``data``."""
     return data[: len(data) - len(without_signature(data))] + command
 
 
 def signed_at(data: bytes, at: int) -> bytes:
-    """The same with another time, if there is one."""
+    """Replaces the time in the entry's header, if it has one."""
     return data[:1] + at.to_bytes(8, "big") + data[9:] if data and data[0] == MARK else data

@@ -26,9 +26,9 @@ MAGIC = b"pyconsul-state\n"
 FIRST_VERSION = 1
 CHUNK_BYTES_MAX = 64 * 1024
 FRAME_BYTES_MAX = 256 * 1024 * 1024  # a frame holds at least one row, and a row may be large
-_FRAME_BYTES_WANTED = 48 * 1024
+_FRAME_BYTES_TARGET = 48 * 1024
 _ROWS_MAX = 512
-_PACKING_LEVEL = 1
+_COMPRESSION_LEVEL = 1
 _FRAME_HEAD = struct.Struct(">IB")
 
 _HEAD, _END = 0, 1
@@ -61,7 +61,7 @@ def write_snapshot(contents: Contents) -> Iterator[bytes]:
     yield MAGIC + _frame(_HEAD, _encode(_Head(version, contents.index, contents.kv_index, counts)))
     for kind, rows in contents.rows.items():
         for payload in _payloads(rows):
-            yield from _cut(_frame(kind, payload))
+            yield from _chunks(_frame(kind, payload))
     yield _frame(_END, _encode([]))
 
 
@@ -72,7 +72,7 @@ def _payloads(rows: Iterable[Any]) -> Iterator[bytes]:
     for row in rows:
         _encode_into(row, encoded, -1)
         count += 1
-        if len(encoded) >= _FRAME_BYTES_WANTED or count == _ROWS_MAX:
+        if len(encoded) >= _FRAME_BYTES_TARGET or count == _ROWS_MAX:
             yield _ARRAY_HEAD.pack(_ARRAY, count) + encoded
             encoded.clear()
             count = 0
@@ -84,7 +84,7 @@ def _frame(kind: int, payload: bytes) -> bytes:
     return _FRAME_HEAD.pack(len(payload), kind) + payload
 
 
-def _cut(frame: bytes) -> Iterator[bytes]:
+def _chunks(frame: bytes) -> Iterator[bytes]:
     if len(frame) <= CHUNK_BYTES_MAX:
         yield frame
         return
@@ -96,7 +96,7 @@ def _cut(frame: bytes) -> Iterator[bytes]:
 
 
 def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Contents:
-    """The contents, wherever the stream is cut. Raises DecodeError: not a snapshot, damaged, cut short, too new."""
+    """Decodes chunks of any size. Raises DecodeError if the stream is no snapshot, corrupt, truncated or too new."""
     frames = _frames(chunks)
     kind, payload = next(frames, (_END, b""))
     if kind != _HEAD:
@@ -118,7 +118,7 @@ def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Content
     if next(frames, None) is not None:
         raise DecodeError("the state snapshot has data after its end")
     for kind, table in tables.items():
-        if head.rows.get(kind, 0) != len(table) and kind != HISTORY:  # whose rows are made when it is their turn
+        if head.rows.get(kind, 0) != len(table) and kind != HISTORY:  # whose rows are generated lazily
             raise DecodeError(
                 f"the state snapshot has {len(table)} rows of kind {kind} instead of {head.rows.get(kind, 0)}"
             )
@@ -132,8 +132,8 @@ def _format_of(head: _Head) -> int:
 
 
 def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:
-    """Rows of one kind in pieces, for ``decode_rows``. Packed, because they go to the disks of all servers."""
-    return (zlib.compress(payload, _PACKING_LEVEL) for payload in _payloads(rows))
+    """Rows of one kind in chunks, for ``decode_rows``. Compressed, because they go to the disks of all servers."""
+    return (zlib.compress(payload, _COMPRESSION_LEVEL) for payload in _payloads(rows))
 
 
 def decode_rows(payload: bytes, part: Part) -> list[Any]:
@@ -158,7 +158,7 @@ def _decoded(decoder: Any, payload: bytes, what: str) -> Any:
 
 
 def _frames(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:
-    """(kind, payload) of each frame. A length from the stream is only believed up to FRAME_BYTES_MAX."""
+    """(kind, payload) of each frame. A length from the stream is only trusted up to FRAME_BYTES_MAX."""
     buffer = bytearray()
     at = 0
     begun = False

@@ -230,10 +230,10 @@ def test_a_long_state_goes_as_it_is() -> None:
 def test_long_work_rests() -> None:
     rests: list[int] = []
     state = b"".join(index.to_bytes(3, "big") for index in range(20_000))
-    data = encode_stream(encode_user_stream(state), plain(), True, compression=True, rest=lambda: rests.append(1))
+    data = encode_stream(encode_user_stream(state), plain(), True, compression=True, pause=lambda: rests.append(1))
     assert len(rests) >= len(state) // 2048
     rests.clear()
-    assert StreamDecoder(plain(), True).feed(data, rest=lambda: rests.append(1)) == User(state)
+    assert StreamDecoder(plain(), True).feed(data, pause=lambda: rests.append(1)) == User(state)
     assert len(rests) >= len(data) // 2048
 
 

@@ -255,7 +255,7 @@ def test_storage_that_forgets_something_is_found_out(forgotten: str, monkeypatch
     elif forgotten == "hard state":
         monkeypatch.setattr(Wal, "_new_segment", _new_segment_without_hard_state(Wal._new_segment))
     else:
-        monkeypatch.setattr(Replay, "_cut", nothing)
+        monkeypatch.setattr(Replay, "_truncate", nothing)
     with pytest.raises((AssertionError, StorageError)):
         stop_everywhere(Forgetful, "nothing unsynced kept", POINTS)
 
