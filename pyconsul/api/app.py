@@ -1,4 +1,4 @@
-"""The HTTP application of an agent: finds the endpoint of a request. HTTP reference, "Order of processing"."""
+"""The HTTP application of an agent: routes a request to its endpoint. HTTP reference, "Order of processing"."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class App:
         self.encoder = AnswerEncoder(api.clock)
         self.measure = RequestTimes(api.metrics).take
         self._router = Router(routes)
-        self._flags = Flags()
+        self._flag_queries = Flags()
         self._exceeded = api.metrics.count(CLIENT_RPC_EXCEEDED)
         self.configure(api.config)
 
@@ -71,7 +71,7 @@ class App:
         self.settings = ServerSettings(
             max_header_bytes=http.max_header_bytes, http_max_conns_per_client=limits.http_max_conns_per_client
         )
-        self._pages = PageRules(pages_allowed(settings))
+        self._cross_site = PageRules(pages_allowed(settings))
         self._blocked = tuple(prefix.encode() for prefix in http.block_endpoints)
         self._rate: RateLimit | None = None
         if not math.isinf(limits.rpc_rate):
@@ -81,26 +81,26 @@ class App:
         self.body_max = body_max(limits, self.api.other_body_max)
         always = header_lines(http.response_headers)
         policy = settings.acl.policy_in_force.encode()
-        of_api = always + b"Vary: Accept-Encoding\r\nX-Consul-Default-Acl-Policy: %b\r\n" % policy
+        api_head = always + b"Vary: Accept-Encoding\r\nX-Consul-Default-Acl-Policy: %b\r\n" % policy
         if settings.translate_wan_addrs:
-            of_api += b"X-Consul-Translate-Addresses: true\r\n"
-        self._style, self._pretty = Style(of_api, settings.dev), Style(of_api, True)
-        self._style_elsewhere = Style(always, settings.dev)
+            api_head += b"X-Consul-Translate-Addresses: true\r\n"
+        self._style, self._pretty = Style(api_head, settings.dev), Style(api_head, True)
+        self._style_unrouted = Style(always, settings.dev)
 
-    # From a request to an answer
+    # Request handling
 
     def handle(self, request: Request) -> Answer:
-        """Answers a request. Never raises: an exception of the handler becomes an error response."""
+        """Handles a request. Never raises: an exception of the handler becomes an error response."""
         try:
             path, _, raw_query = request.target.partition(b"?")
-            if PERCENT in path or ASTERISK in path or _is_unclean(path):  # it may not yet be as routes know it
-                usual = self._usual(request, path)
-                if isinstance(usual, Response):
-                    return usual
-                path = usual
+            if PERCENT in path or ASTERISK in path or _is_unclean(path):  # it may need normalizing
+                normalized = self._normalize(request, path)
+                if isinstance(normalized, Response):
+                    return normalized
+                path = normalized
             found = self._router.find(path)
             if found is None:
-                return self._elsewhere(request, path)
+                return self._unrouted(request, path)
             route, argument = found
             request.style = self._style
             query = self._query(request, raw_query) if raw_query else NO_QUERY
@@ -119,39 +119,45 @@ class App:
 
     def _query(self, request: Request, raw: bytes) -> Query:
         """Raises CallerError."""
-        query = self._flags.find(raw)
+        query = self._flag_queries.find(raw)
         if query is None:
             try:
                 query = Query.parse(raw) or NO_QUERY
             except DecodeError as error:
                 raise CallerError("", 500) from error
-            self._flags.keep(raw, query)
+            self._flag_queries.keep(raw, query)
         if query.pretty:
             request.style = self._pretty
         return query
 
-    # Requests that are not for everybody
+    # Access restrictions
 
     def _restricted(
         self, request: Request, path: bytes, route: Route, endpoint: Endpoint | None, argument: bytes, query: Query
     ) -> Answer:
-        """Answers if neither the configuration nor the page that sent the request is against it."""
+        """Serves the request unless blocked endpoints, allowed networks, the rate limit or cross-site rules forbid
+        it.
+        """
         if self._blocked and path.startswith(self._blocked):
             return text_response(403, BLOCKED)
         if endpoint is None:
             return route.without_endpoint(request.method)
         serve = partial(endpoint.serve, self.api, request, argument, query)
         if not request.from_page:
-            return self._refusal(request, endpoint) or serve()
+            return self._rejection(request, endpoint) or serve()
         token = token_of(query, request.headers)
 
-        def judge() -> Answer:
-            return self._refusal_of_page(request, token) or self._refusal(request, endpoint) or serve()
+        def check_and_serve() -> Answer:
+            return self._cross_site_rejection(request, token) or self._rejection(request, endpoint) or serve()
 
-        ask = self.api.ahead_of_judging(token, None)
-        return judge() if ask is None else after(ask, self.turns, lambda _: judge(), endpoint.failed_head)
+        prepare = self.api.ahead_of_judging(token, None)
+        return (
+            check_and_serve()
+            if prepare is None
+            else after(prepare, self.turns, lambda _: check_and_serve(), endpoint.failed_head)
+        )
 
-    def _refusal(self, request: Request, endpoint: Endpoint) -> Response | None:
+    def _rejection(self, request: Request, endpoint: Endpoint) -> Response | None:
         if request.method not in READ_METHODS and not may_write(self._networks, request.peer):
             return text_response(403, RESTRICTED)
         if self._rate is not None and not endpoint.by_agent and not self._rate.take(self.api.clock.monotonic()):
@@ -159,24 +165,24 @@ class App:
             return Response(429, b"", endpoint.failed_head)
         return None
 
-    def _refusal_of_page(self, request: Request, token: str) -> Response | None:
-        refusal = "" if self.api.is_closed_without(token) else self._pages.refusal(request.method, request.headers)
+    def _cross_site_rejection(self, request: Request, token: str) -> Response | None:
+        refusal = "" if self.api.is_closed_without(token) else self._cross_site.refusal(request.method, request.headers)
         return text_response(403, refusal) if refusal else None
 
-    # Paths that no route has
+    # Paths without a route
 
-    def _usual(self, request: Request, path: bytes) -> bytes | Response:
-        """The path as routes know it, or the answer to a request for another one."""
-        if request.target == b"*" and request.method == b"OPTIONS":  # load balancers ask so whether it lives
-            request.style = self._style_elsewhere
+    def _normalize(self, request: Request, path: bytes) -> bytes | Response:
+        """The normalized path; or the response, such as a redirect, if the request is not to be routed."""
+        if request.target == b"*" and request.method == b"OPTIONS":  # a health check of load balancers
+            request.style = self._style_unrouted
             return Response(200)
         if not path.startswith(b"/"):
             path = _path_of_absolute(path)
         path = unescape(path)
         if not self.api.config.disable_http_unprintable_char_filter and not to_text(path).isprintable():
             return Response(400)
-        if self._is_ui(path):  # before // is made one slash: keys may hold it, and the page's paths hold keys
-            return self._elsewhere(request, path)
+        if self._is_ui(path):  # before // is collapsed: keys may contain it, and paths of the UI contain keys
+            return self._unrouted(request, path)
         cleaned = _clean(path)
         if cleaned == path:
             return path
@@ -184,15 +190,15 @@ class App:
             cleaned += b"/"
         return _redirect(request, cleaned)
 
-    def _elsewhere(self, request: Request, path: bytes) -> Response:
-        """The web page, and what is at no place of the API."""
-        request.style = self._style_elsewhere
-        response = self._found_elsewhere(request, path)
+    def _unrouted(self, request: Request, path: bytes) -> Response:
+        """Serves paths outside the API: the web UI, redirects, and 404."""
+        request.style = self._style_unrouted
+        response = self._unrouted_response(request, path)
         if response.status == 301:
             request.style = PLAIN
         return response
 
-    def _found_elsewhere(self, request: Request, path: bytes) -> Response:
+    def _unrouted_response(self, request: Request, path: bytes) -> Response:
         api = self.api
         if api.ui_handler is not None and self._is_ui(path):
             return api.ui_handler(request, path[len(api.ui_path) :])
@@ -217,7 +223,7 @@ class App:
         return (
             self.api.ui_handler is not None
             and path.startswith(self.api.ui_path)
-            and not path.startswith(b"/v1/")  # the page may be at the root
+            and not path.startswith(b"/v1/")  # the UI may be at the root
             and self._ui_enabled()
         )
 

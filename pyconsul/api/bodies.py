@@ -21,7 +21,7 @@ def read_body(call: Call) -> bytes:
 class Body:
     """A JSON object with a known set of fields.
 
-    ``required``: the mandatory fields, for the OpenAPI description. ``refusal``: the text before an error message.
+    ``required``: the mandatory fields, for the OpenAPI description. ``error_prefix``: precedes decoding errors.
     ``optional``: a request without Content-Length has no body.
     """
 

@@ -1,8 +1,7 @@
-"""Reads with ``cached``. HTTP reference, "Parameters of reads".
+"""Agent caching: reads with ``?cached``. HTTP reference, "Parameters of reads".
 
-A server has the whole state in memory, kept fresh by replication: that is its cache. What was asked before is answered
-from it as it is, without a word from the leader, and ``X-Cache`` tells so. Only the results of prepared queries stay as
-they were.
+A server has the whole state in memory, and replication keeps it fresh: that is its cache. A repeated request is served
+from it as a stale read, and ``X-Cache`` reports a hit. Only for prepared queries are the responses themselves cached.
 """
 
 from __future__ import annotations
@@ -16,44 +15,44 @@ QUESTIONS_MAX = 10_000
 
 
 class AskedBefore:
-    """The questions of late, by their hashes; the oldest are forgotten first."""
+    """Hashes of the cache keys of recent requests. The oldest are evicted first."""
 
-    __slots__ = ("_questions",)
+    __slots__ = ("_hashes",)
 
     def __init__(self) -> None:
-        self._questions: dict[int, None] = {}
+        self._hashes: dict[int, None] = {}
 
-    def is_repeated(self, question: Hashable) -> bool:
-        """Whether the same was asked before; from now on it was."""
-        known_as = hash(question)
-        if known_as in self._questions:
+    def is_repeated(self, key: Hashable) -> bool:
+        """Records the key, and returns whether it was seen before."""
+        hashed = hash(key)
+        if hashed in self._hashes:
             return True
-        if len(self._questions) >= QUESTIONS_MAX:
-            del self._questions[next(iter(self._questions))]
-        self._questions[known_as] = None
+        if len(self._hashes) >= QUESTIONS_MAX:
+            del self._hashes[next(iter(self._hashes))]
+        self._hashes[hashed] = None
         return False
 
 
 class KeptAnswers:
-    """Bodies of answers by question and rights, with the time when they were made."""
+    """Response bodies with their creation time, by request and permissions."""
 
     BYTES_MAX = 2 * 1024 * 1024
     SECONDS_MAX = 3 * 24 * 3600.0
 
     def __init__(self, clock: Clock) -> None:
         self._now = clock.monotonic
-        self._kept: Kept[tuple[bytes, float]] = Kept(self.BYTES_MAX)
+        self._cache: Kept[tuple[bytes, float]] = Kept(self.BYTES_MAX)
 
-    def find(self, question: Hashable, version: Hashable, age_allowed: float) -> tuple[bytes, float] | None:
+    def find(self, key: Hashable, version: Hashable, max_age: float) -> tuple[bytes, float] | None:
         """The body and its age in seconds."""
-        body, made = self._kept.find(question, version) or (b"", 0.0)
-        age = self._now() - made
-        return (body, age) if body and age < min(age_allowed, self.SECONDS_MAX) else None
+        body, created = self._cache.find(key, version) or (b"", 0.0)
+        age = self._now() - created
+        return (body, age) if body and age < min(max_age, self.SECONDS_MAX) else None
 
-    def keep(self, question: Hashable, version: Hashable, body: bytes) -> None:
-        self._kept.keep(question, version, (body, self._now()), len(body) + len(repr(question)))
+    def keep(self, key: Hashable, version: Hashable, body: bytes) -> None:
+        self._cache.keep(key, version, (body, self._now()), len(body) + len(repr(key)))
 
 
 def cache_head(hit: bool, age_ms: int) -> bytes:
-    """The headers that tell where an answer came from."""
+    """The headers ``X-Cache`` and ``Age``."""
     return b"X-Cache: HIT\r\nAge: %d\r\n" % (age_ms // 1000) if hit else b"X-Cache: MISS\r\n"

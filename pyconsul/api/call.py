@@ -1,6 +1,6 @@
-"""What somebody asks of an endpoint: the only argument of its handler.
+"""One call of an endpoint: the only argument of its handler.
 
-``Endpoint.serve`` makes one of an HTTP request, ``Endpoint.ask`` of typed values, for callers that speak no HTTP.
+``Endpoint.serve`` builds it from an HTTP request, ``Endpoint.invoke`` from typed values, for RPC.
 """
 
 from __future__ import annotations
@@ -29,42 +29,43 @@ Guard = Callable[["Call"], None]
 NOTHING = cast(dict[Any, Any], MappingProxyType({}))
 """Shared by all calls, so nobody may write to it."""
 UNCHECKED = Resolved("", MANAGE_ALL)
-"""Everybody while access control is off, and whoever asks for what anybody may have."""
+"""The permissions of all calls while ACLs are disabled, and of calls to endpoints that need none."""
 
 
 class Terms:
-    """On which terms an endpoint answers. They hold again when an answer is made after a wait."""
+    """How an endpoint authorizes calls. The rules are applied again when a blocking query returns."""
 
     guard: Guard | None = None
-    """None: anybody may ask."""
+    """None: no permission is needed."""
 
     shows_all = False
-    """The right is not about single nodes, services or sessions: whoever has it sees them all here."""
+    """The permission is not per node, service or session, so the results need no ACL filter."""
 
     failed_head = b""
-    """Headers of an answer that says why the call could not be carried out."""
+    """Header lines for error responses."""
 
     keeps_access = False
-    """A read that waited shows what its token could see when it came, as in Consul; by default, what it may see now."""
+    """A blocking query is filtered with the permissions it had on arrival, as in Consul; by default, with current
+    ones.
+    """
 
     def admit(self, call: Call) -> None:
-        """Finds out who asks, and whether they may. Raises CallerError."""
+        """Resolves the token and runs the guard. Raises CallerError."""
         if self.guard is not None:
             call.access = call.who_asks()
             self.guard(call)
 
 
 class Call(msgspec.Struct, eq=False):
-    """One question or change.
+    """One read or write.
 
-    - ``argument``: the part of the path that the route leaves open, percent-decoded; may hold any bytes.
-    - ``query``: the parameters. Those that all reads have are in ``options``.
-    - ``body``: None if it was too long to read. ``announced``: its Content-Length, None if there was none.
-      ``stream``: the body, for endpoints that read it piece by piece.
+    - ``argument``: the path parameter, percent-decoded; may hold any bytes.
+    - ``query``: the query parameters. Those common to all reads are parsed into ``options``.
+    - ``body``: None if it was too long to read. ``content_length``: None if the header was missing.
+    - ``stream``: the body, for endpoints that stream it.
     - ``headers``: by name in lower case. ``peer``: the address of the client, empty for a Unix socket.
-    - ``given``, ``choice``: the fields of a JSON body, and the search with ``filter`` (None: there is no filter), both
-      set by ``Endpoint.enter``.
-    - ``access``: who asks, and what they may do.
+    - ``fields``: the decoded JSON body. ``record_filter``: the compiled ``filter``, if any. ``dispatch`` sets both.
+    - ``access``: the resolved token, with its permissions.
     """
 
     api: Api
@@ -78,18 +79,18 @@ class Call(msgspec.Struct, eq=False):
     peer: str = ""
     stream: AsyncIterator[bytes] | None = None
     secret: str | None = None
-    """What ``token`` found; None: nobody has looked yet."""
+    """Caches ``token``; None until it is first read."""
     given: dict[str, Any] = NOTHING
     choice: Choice[Any] | None = None
     access: Resolved = UNCHECKED
     forwarded: bool = False
-    """Another server had a part in it, which errors tell."""
+    """Another server took part in the call, which changes the text of errors."""
 
-    # What was asked
+    # The request
 
     @property
     def question(self) -> tuple[Hashable, ...]:
-        """Where it is the same, the same is asked."""
+        """Equal for calls that select the same data."""
         return self.terms, self.argument, self.query.wanted
 
     @property
@@ -98,17 +99,17 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def datacenter(self) -> str:
-        """Empty for the own one."""
+        """Empty for the local datacenter."""
         return self.query.datacenter
 
     @property
     def filter(self) -> str:
-        """An expression that chooses among the records of the answer."""
+        """The filter expression for the records of the response."""
         return self.query.get("filter")
 
     @property
     def near(self) -> str:
-        """The node from which distances are measured; ``_agent`` is that of the agent that was asked."""
+        """The node from which distances are measured; ``_agent`` means this agent's node."""
         near = self.query.get("near")
         return self.api.backend.node_name if near == "_agent" else near
 
@@ -121,7 +122,7 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def judged_token(self) -> str:
-        """The secret whose rights count: without a token, the agent's default stands in."""
+        """The secret that is resolved: the request's token, or else the agent's default token."""
         return self.token or self.api.tokens.default
 
     def header(self, name: bytes) -> str:
@@ -138,22 +139,22 @@ class Call(msgspec.Struct, eq=False):
             yield piece
 
     def chosen(self, records: Iterable[T]) -> Iterable[T]:
-        """Those for which the expression in ``filter`` is true. Raises CallerError if it is too expensive."""
+        """The records that match ``filter``. Raises CallerError if the expression is too expensive."""
         return records if self.choice is None else self.choice.among(records)
 
-    # Who asks
+    # Authorization
 
     def who_asks(self) -> Resolved:
-        """Looks up the token, or the one that stands in for it. Raises CallerError if it is unknown."""
+        """Resolves the effective token. Raises CallerError if it is unknown."""
         return self.api.who_has(self.token)
 
     def admit(self) -> None:
-        """Raises CallerError if whoever asks may not."""
+        """Raises CallerError if the token lacks the permission."""
         if self.api.resolver is not None:
             self.terms.admit(self)
 
     def failed(self, error: PyconsulError) -> Response:
-        """The answer that says why the call could not be carried out."""
+        """The error response for this call."""
         error.forwarded = error.forwarded or self.forwarded
         return error_response(error, head=self.terms.failed_head)
 

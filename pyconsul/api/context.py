@@ -33,7 +33,7 @@ from pyconsul.telemetry.metrics import Metrics
 Refusal = TypeVar("Refusal", bound=PyconsulError)
 
 Ask = Callable[[Callable[[Any], None]], None]
-"""Calls its argument when something is known, with an error if it will never be."""
+"""An asynchronous step. It calls its argument with the result, or with an error."""
 
 NO_PATH = "No path to datacenter"
 
@@ -41,7 +41,7 @@ KEPT_BYTES_MAX = 32 * 1024 * 1024
 
 
 class KeptBody(msgspec.Struct, frozen=True, gc=False):
-    """An encoded answer. ``left_out``: there is more than the token may see."""
+    """An encoded response body. ``filtered_by_acls``: the ACL filter removed results."""
 
     index: int
     body: bytes
@@ -64,8 +64,8 @@ class AgentBackend(Backend, Protocol):
 class Api:
     """The context that every handler gets.
 
-    A reload may replace ``config`` at any time. ``ui_handler`` serves the web page: it gets a request and what
-    follows ``ui_path`` in its path. ``ui_path`` begins and ends with a slash.
+    A reload may replace ``config`` at any time. ``ui_handler`` serves the web UI: it gets a request and what follows
+    ``ui_path`` in its path. ``ui_path`` begins and ends with a slash.
     """
 
     def __init__(
@@ -88,77 +88,82 @@ class Api:
         self.metrics = metrics or Metrics()
         self.turns = Turns(clock)
         self.kept: Kept[KeptBody] = Kept(KEPT_BYTES_MAX)
-        """Lists that are asked for again before they change."""
+        """Encoded lists, cached until their data changes."""
         self.asked_before = AskedBefore()
         self.kept_answers = KeptAnswers(clock)
         self.resolver: Resolver | None = None
-        """Knows all tokens; None while access control is off."""
+        """Resolves ACL tokens; None while ACLs are disabled."""
         self.learn: Callable[[str], Ask | None] | None = None
-        """What has to be done before ``resolver`` can judge a secret, where not all tokens are here; None: nothing."""
+        """Where tokens are remote: returns the step that fetches one for ``resolver``, or None if it is cached."""
         self.authors: dict[tuple[Resolved, str, str], bytes] = {}
-        """Who has changed keys (keys/authors.py)."""
+        """Cache of encoded audit headers (keys/authors.py)."""
         self.tokens = OwnTokens()
-        """The agent's own."""
+        """The agent's own tokens."""
         self.logs: AgentLog | None = None
-        """The agent's log, for those who watch it; None in a server without one."""
+        """The agent's log, for ``/v1/agent/monitor``; None in a server without one."""
         self.elsewhere: Callable[[Any, str], Answer] | None = None
-        """Answers calls that are for other datacenters; None where no others are known."""
+        """Forwards a call to a remote datacenter; None without WAN federation."""
         self.others: Others | None = None
-        """Where to search for what is not here."""
+        """Queries remote datacenters, for failover, the keyring and usage."""
         self.ui_handler: Callable[[Request, bytes], Response] | None = None
         self.ui_path = b"/ui/"
 
     def who_has(self, token: str) -> Resolved:
-        """What a token, or without one the agent's own, may do. Raises CallerError if it is unknown."""
+        """Resolves a token, or the agent's default token if it is empty. Raises CallerError if it is unknown."""
         assert self.resolver is not None
         return self.resolver.resolve(token or self.tokens.default)
 
     def is_closed_without(self, token: str) -> bool:
-        """Whether a request may do only what its own token allows."""
+        """Whether the request has only the permissions of its own token, so a cross-site request gains nothing."""
         if self.resolver is None:
             return False
-        return token not in ("", ANONYMOUS_SECRET) or not self._is_open(self.resolver)
+        return token not in ("", ANONYMOUS_SECRET) or not self._allows_anonymous(self.resolver)
 
-    def _is_open(self, resolver: Resolver) -> bool:
+    def _allows_anonymous(self, resolver: Resolver) -> bool:
         """Whether anything is allowed without a token."""
         if self.config.acl.policy_in_force == "allow" or self.tokens.default:
             return True
         try:
             authorizer = resolver.resolve("").authorizer
-        except CallerError:  # no server has told a client agent
+        except CallerError:  # a client agent that has not reached a server yet
             return True
         return authorizer in (ALLOW_ALL, MANAGE_ALL) or bool(authorizer.rules)
 
     def ahead_of_judging(self, token: str, mode: ReadMode | None) -> Ask | None:
-        """What has to be waited for before a token is looked up: a state as new as ``mode`` wants. None: nothing."""
+        """The step to wait for before a token is resolved; None if there is none.
+
+        It fetches a remote token, or waits until the state is as fresh as ``mode`` requires.
+        """
         if mode is not None and self.is_primary_unknown:
-            return partial(self._catch_up_and_learn, token, mode)
+            return partial(self._catch_up_and_fetch, token, mode)
         if self.learn is not None:
-            ask = self.learn(token or self.tokens.default)
-            if ask is not None or mode is None:
-                return ask
+            prepare = self.learn(token or self.tokens.default)
+            if prepare is not None or mode is None:
+                return prepare
         if mode is None:
             return None
         return None if self.consensus.read_now(mode) is not None else partial(self.consensus.read_then, mode)
 
-    def _catch_up_and_learn(self, token: str, mode: ReadMode, done: Callable[[Any], None]) -> None:
+    def _catch_up_and_fetch(self, token: str, mode: ReadMode, done: Callable[[Any], None]) -> None:
         def caught_up(result: Any) -> None:
-            ask = None if isinstance(result, PyconsulError) else self.ahead_of_judging(token, None)
-            if ask is None:
+            prepare = None if isinstance(result, PyconsulError) else self.ahead_of_judging(token, None)
+            if prepare is None:
                 done(result)
             else:
-                ask(done)
+                prepare(done)
 
         self.consensus.read_then(mode, caught_up)
 
     def as_leader(self, error: Refusal) -> Refusal:
-        """Marks a refusal that needs no leader: it reads as if the leader had been asked."""
+        """Marks an error that was found locally as forwarded, so that it reads like Consul's, which the leader
+        returns.
+        """
         error.forwarded = error.forwarded or not self.consensus.is_leader
         return error
 
     @property
     def primary(self) -> str:
-        """The datacenter that access control and config entries belong to; empty if it is this one."""
+        """The primary datacenter, which owns ACLs and config entries; empty if it is this one."""
         return primary_of(self.config, self.consensus.store)
 
     @property
@@ -168,11 +173,11 @@ class Api:
 
     @property
     def primary_of_tokens(self) -> str:
-        """The same for tokens: a secondary datacenter may have a copy of them, and local ones."""
+        """Like ``primary``, but empty with token replication: then this datacenter has copies, and local tokens."""
         return "" if self.config.acl.enable_token_replication else self.primary
 
     def pass_on(self, call: Any, datacenter: str) -> Answer:
-        """Has another datacenter answer. Raises CallerError (500) if it is not known."""
+        """Forwards the call to a remote datacenter. Raises CallerError (500) if that is unknown."""
         if self.elsewhere is None:
             raise CallerError(NO_PATH, 500)
         return self.elsewhere(call, datacenter)

@@ -1,7 +1,7 @@
 """Endpoints: what they declare, and the checks that every call passes before its handler runs.
 
-A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and rights, so handlers need not
-(HTTP reference, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
+A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and ACLs, so handlers need not (HTTP
+reference, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
 """
 
 from __future__ import annotations
@@ -35,23 +35,24 @@ SlowHandler = Callable[[Call], Coroutine[Any, Any, Answer]]
 Asker = Callable[[Call], Question]
 AnyHandler = Union[Handler, SlowHandler, Asker]  # noqa: UP007
 Check = Callable[[Call], None]
-"""Raises CallerError for a query that is wrong, or an argument that is missing: nobody asks it about a call that has an
-argument and wants nothing more (``Query.wanted``)."""
+"""Raises CallerError for an invalid query or a missing path argument. It may be skipped for a call that has an argument
+and no ``Query.selectors``.
+"""
 
 BAD_FILTER = "Failed to create boolean expression evaluator: "
 
 BYTES = "bytes"
-"""A body that is taken as it is."""
+"""A raw body."""
 
 DIVIDED = ("key:", "session:", "node:", "service:", "query:")
-"""Rights to what Consul Enterprise keeps in namespaces and partitions."""
+"""Permissions on resources that Consul Enterprise keeps in namespaces and partitions."""
 
 STREAM = "stream"
-"""A body of any length that is taken as it comes, by ``Call.pieces``."""
+"""A streamed body of any length, read with ``Call.pieces``."""
 
 
 def needs(missing: str, status: int = 400) -> Check:
-    """A check that refuses calls without an argument in the path."""
+    """A validator that rejects calls without a path argument."""
 
     def check(call: Call) -> None:
         if not call.argument:
@@ -63,34 +64,33 @@ def needs(missing: str, status: int = 400) -> Check:
 class Endpoint(Terms):
     """One method of a path.
 
-    - ``right``: the permissions that a call needs, as ``key:read``, separated by spaces. Empty: none.
-    - ``of``: names the resource on which ``right`` is needed. ``guard``: decides in another way (guards.py).
+    - ``permission``: the ACL permissions that a call needs, such as ``key:read``, separated by spaces. Empty: none.
+    - ``resource``: names the resource that ``permission`` applies to. ``guard``: custom authorization (guards.py).
     - ``parameters``: the query parameters, separated by spaces.
-    - ``answers``: the schema of the JSON response, None if it has no body.
-    - ``others``: further status codes that are not errors of the client.
+    - ``response_schema``: the schema of the JSON response, None if it has no body.
+    - ``statuses``: further status codes that are not errors of the client.
     - ``text``: the response may be plain text.
-    - ``filters``: of the records that ``filter`` chooses from; None: the endpoint has no such parameter.
-    - ``divided``: a namespace or a partition is refused. By default this holds for rights in DIVIDED.
-      Other endpoints ignore them.
+    - ``filters``: the selectors that ``filter`` may use; None: the endpoint has no such parameter.
+    - ``namespaced``: rejects a namespace or partition, which others ignore. The default for permissions in NAMESPACED.
     """
 
     PARAMETERS = ""
-    """Those that all endpoints of the class take."""
+    """The parameters that all endpoints of the class take."""
 
     by_agent = False
-    """The agent that is asked answers by itself, also one that is no server."""
+    """Every agent handles it locally, client agents too."""
 
     passed_on = False
-    """A client agent sends the request to a server."""
+    """A client agent forwards the request to a server."""
 
     consistency = False
-    """The parameters of reads are looked at."""
+    """The read options are parsed: consistency mode, ``index`` and ``wait``."""
 
     measured_as = ("", "")
-    """The method and the path as metrics name them."""
+    """The method and the path, as labels of metrics."""
 
     judges_late = False
-    """The token is looked at when the answer is made, with the same state."""
+    """The token is resolved when the response is built, against the same state."""
 
     def __init__(
         self,
@@ -130,15 +130,15 @@ class Endpoint(Terms):
         begin = cast(SlowHandler, handler)
 
         def answer(call: Call) -> Answer:
-            call.api.turns.end()  # it begins its work in the next one
+            call.api.turns.end()  # the task starts in the next time slice
             return in_task(begin(call))
 
         return answer
 
-    # The two ways in
+    # The two entry points
 
     def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
-        """Answers an HTTP request. May raise any exception that ``error_response`` accepts."""
+        """Handles an HTTP request. May raise any exception that ``error_response`` accepts."""
         return self.enter(
             Call(
                 api,
@@ -169,7 +169,7 @@ class Endpoint(Terms):
         peer: str = "",
         more: Iterable[tuple[str, str]] = (),
     ) -> Answer:
-        """Answers a caller that speaks no HTTP. ``more``: further parameters. Never raises."""
+        """Handles a call that does not come over HTTP. ``more``: further parameters. Never raises."""
         named = [pair for pair in (("dc", datacenter), ("filter", filter), ("near", near)) if pair[1]]
         pairs = [(name.encode(), value.encode("utf-8", "surrogateescape")) for name, value in (*named, *more)]
         query = NO_QUERY if not pairs and options is DEFAULT_OPTIONS else Query(pairs, options)
@@ -181,7 +181,7 @@ class Endpoint(Terms):
             return error_response(error)
 
     def enter(self, call: Call) -> Answer:
-        """Checks a call and has it answered. May raise any exception that ``error_response`` accepts."""
+        """Validates and authorizes a call, then runs the handler. May raise what ``error_response`` accepts."""
         query, headers = call.query, call.headers
         if (
             query.wanted
@@ -203,7 +203,7 @@ class Endpoint(Terms):
         return self._let_in(call)
 
     def _examine(self, call: Call) -> Answer | None:
-        """Refuses a call that is not well-formed, and passes on one that is for another datacenter."""
+        """Rejects a malformed call, and forwards one for a remote datacenter. None: handle it here."""
         if self.consistency:
             call.options = read_options(call)
         if self._check is not None:
@@ -226,14 +226,14 @@ class Endpoint(Terms):
         return None
 
     def _let_in(self, call: Call) -> Answer:
-        """Looks at the token with a state that is as new as the call, which a follower has to wait for."""
+        """Resolves the token against a state as fresh as the call, which a follower has to wait for."""
         ask = call.api.ahead_of_judging(call.token, self.mode(call))
         if ask is None:
             return self._admitted(call)
         return after(ask, call.api.turns, lambda _: self._admitted(call), self.failed_head)
 
     def _answer_known(self, call: Call) -> Answer:
-        """Answers when the token is known, so that it can be judged at any later time."""
+        """Fetches the token first, so that it can be resolved at any later time without waiting."""
         mode = self.mode(call) if call.api.is_primary_unknown else None
         ask = call.api.ahead_of_judging(call.token, mode)
         return self.answer(call) if ask is None else after(ask, call.api.turns, lambda _: self.answer(call))
@@ -249,7 +249,7 @@ class Endpoint(Terms):
         return error_response(error if self.by_agent else api.as_leader(error), head=self.failed_head)
 
     def mode(self, call: Call) -> ReadMode | None:
-        """How new the state must be in which the token is looked up; None: what this server has will do."""
+        """The consistency mode for resolving the token; None: the local state will do."""
         return call.options.mode
 
     def datacenter(self, call: Call) -> str:
@@ -258,10 +258,10 @@ class Endpoint(Terms):
 
 
 class OfPrimary(Endpoint):
-    """An endpoint whose subject belongs to the primary datacenter: others pass calls on to it."""
+    """An endpoint whose data the primary datacenter owns: secondary datacenters forward calls to it."""
 
     def owner(self, call: Call) -> str:
-        """Who has to answer if it is not this datacenter; empty: it answers what it is asked."""
+        """The datacenter that the call must be forwarded to; empty if ``dc`` decides as usual."""
         return call.api.primary
 
     def datacenter(self, call: Call) -> str:
@@ -283,7 +283,7 @@ class OfPrimary(Endpoint):
 
 
 class Everywhere(Endpoint):
-    """An endpoint whose answer does not depend on the datacenter. It works without a leader."""
+    """An endpoint whose response does not depend on the datacenter. It works without a leader."""
 
     def datacenter(self, call: Call) -> str:
         return ""
@@ -293,7 +293,7 @@ class Everywhere(Endpoint):
 
 
 class Local(Everywhere):
-    """An endpoint that every agent answers by itself. Datacenter, consistency mode and namespace are ignored."""
+    """An endpoint that every agent handles locally. Datacenter, consistency mode and namespace are ignored."""
 
     by_agent = True
 
@@ -305,11 +305,11 @@ class Write(Endpoint):
 
 
 class PrimaryWrite(OfPrimary, Write):
-    """Changes what belongs to the primary datacenter."""
+    """Changes data that the primary datacenter owns."""
 
 
 class KeyWrite(Write):
-    """A write that also checks the parameters of reads, as Consul does."""
+    """A write that also validates the read options, as Consul does."""
 
     consistency = True
 
@@ -325,20 +325,20 @@ class Read(Endpoint):
 
 
 class OwnRead(Read):
-    """Always about the agent's own datacenter, whichever ``dc`` names."""
+    """Always reads the local datacenter; ``dc`` is ignored."""
 
     def datacenter(self, call: Call) -> str:
         return ""
 
 
 class PageRead(Read):
-    """A read for the web page."""
+    """A read for the web UI."""
 
     failed_head = FAILED_READ_HEAD
 
 
 class BlockingRead(Read):
-    """A read that can wait for a change. Its handler returns a Question instead of a response."""
+    """A read that supports blocking queries. Its handler returns a ``StateQuery`` instead of a response."""
 
     PARAMETERS = f"{Read.PARAMETERS} index wait"
     failed_head = FAILED_READ_HEAD
@@ -352,8 +352,8 @@ class BlockingRead(Read):
 class Route:
     """A path with its methods, in the order of the ``Allow`` header.
 
-    In ``/v1/kv/{key}``, everything after the last slash is the argument ``key``; it may be empty. A path may go on
-    behind its argument: ``ending``.
+    In ``/v1/kv/{key}``, everything after the last slash is the argument ``key``; it may be empty. ``ending`` is a fixed
+    suffix after the argument.
     """
 
     __slots__ = ("allow", "argument", "ending", "endpoints", "path")
@@ -374,7 +374,7 @@ class Route:
         return self.path.decode() + (f"{{{self.argument}}}" if self.argument else "") + self.ending.decode()
 
     def without_endpoint(self, method: bytes) -> Response:
-        """The answer to OPTIONS, and to methods that the path does not have."""
+        """The response to OPTIONS, and to methods that the path does not have."""
         allow = b"Allow: %b\r\n" % self.allow
         if method == b"OPTIONS":
             return Response(200, b"", allow)

@@ -24,8 +24,8 @@ RAFT_PREFIX = "raft apply failed: "
 APPLY_PREFIX = "apply failed: "
 INTERNAL = "internal error"
 
-# 503 says what no Consul client can learn from a 500: nothing was done, and it is a matter of load, of room on the disk
-# or of an upgrade. All else that is temporary has Consul's 500, which clients take as a reason to try again.
+# 503 says what no Consul client can learn from a 500: nothing was done, because of overload, a full disk or an upgrade.
+# All other transient errors have Consul's 500, which clients retry.
 STATUS: tuple[tuple[type[PyconsulError], int], ...] = (
     (ApplyError, 500),
     (NoLeaderError, 500),

@@ -1,7 +1,7 @@
-"""Who may ask for what: guards decide about a request, by the token that it carries.
+"""ACL enforcement: a guard authorizes a call by its token.
 
-An endpoint declares a right and ``of``, which names the resource, or a guard of its own. Lists have ``filtered``: they
-leave out what the token may not see.
+An endpoint declares a permission and its ``resource``, or a guard of its own. Lists have the guard ``filtered``: the
+ACL filter removes what the token may not read.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pyconsul.acl.rules import UNNAMED
 from pyconsul.api.call import Call, Guard
 
 NameOf = Callable[[Call], str | bytes | None]
-"""The name of the resource that a right is needed on; None: there is none, so everybody may ask."""
+"""Returns the name of the resource to authorize; None: there is none, so the call is allowed."""
 
 
 def argument(call: Call) -> bytes:
@@ -24,7 +24,7 @@ def own_node(call: Call) -> str:
 
 
 def given(field: str) -> NameOf:
-    """A field of the body."""
+    """The resource is named by a field of the body."""
 
     def name(call: Call) -> str:
         value: str = call.given.get(field, "")
@@ -34,17 +34,17 @@ def given(field: str) -> NameOf:
 
 
 def filtered(call: Call) -> None:
-    """Everybody may ask. The answer has only what the token may see (sight.py)."""
+    """Allows every call. The ACL filter removes what the token may not read (sight.py)."""
 
 
 def by_handler(call: Call) -> None:
-    """The handler looks at the rights itself, when it knows what they are needed on."""
+    """The handler authorizes the call itself, once it knows the resources."""
 
 
 def guard_for(right: str, of: NameOf | None, may_filter: bool) -> Guard | None:
-    """None: anybody may. ``may_filter``: without ``of``, the answer is filtered.
+    """The guard for a permission; None if none is needed. ``may_filter``: without a resource, results are filtered.
 
-    Raises ValueError if it is not clear on what the right is needed.
+    Raises ValueError if the resource is not clear.
     """
     if not right:
         return None

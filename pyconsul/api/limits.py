@@ -1,4 +1,4 @@
-"""What clients may ask of the HTTP API: sizes, rates, and from where they may write."""
+"""Limits of the HTTP API: body sizes, the rate limit, and the networks that may write."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from pyconsul.codec.duration import HOUR, SECOND
 from pyconsul.config.sections import Limits
 
 OTHER_BODY_MAX = 2_097_152
-"""JSON bodies of endpoints that have no limit of their own."""
+"""For JSON bodies of endpoints that have no limit of their own."""
 
 UNREAD_BODY_MAX = 262_144
-"""A refused body of up to so many bytes is still read, so that the connection can be kept."""
+"""A rejected body of up to this size is still read, so that the connection can be kept alive."""
 
 SEE_LIMIT = "See https://www.consul.io/docs/agent/config/config-files#"
 """Followed by the name of a limit."""

@@ -41,8 +41,8 @@ def route(groups: Groups) -> Route:
     return Route("/v1/openapi.json", GET=Local(openapi, "This description", "", answers=ANY_OBJECT))
 
 
-NAMES_ONE = ("id", "accessor", "method")
-"""Arguments of paths that also exist without one."""
+IN_OPERATION_ID = ("id", "accessor", "method")
+"""Path arguments whose path also exists without them. They become part of the ``operationId``."""
 
 
 def description(groups: Groups) -> dict[str, Any]:
@@ -84,7 +84,9 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
         schema, text = PARAMETERS[name]
         parameters.append({"name": name, "in": "query", "description": text, "schema": schema})
     path = route.path.decode().removeprefix("/v1").lstrip("/")
-    words = path + (f"by/{route.argument}" if route.argument in NAMES_ONE else "") + route.ending.decode().lstrip("/")
+    words = (
+        path + (f"by/{route.argument}" if route.argument in IN_OPERATION_ID else "") + route.ending.decode().lstrip("/")
+    )
     operation: dict[str, Any] = {
         "tags": [group],
         "summary": endpoint.summary,

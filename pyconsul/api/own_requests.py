@@ -1,4 +1,4 @@
-"""Requests of the agent itself to its own API, without a connection."""
+"""In-process requests: the agent calls its own API without a connection."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.net.http.response import Answer, Response, StreamedResponse
 
 
 async def response_of(answer: Answer) -> Response:
-    """Waits for it if necessary. If the caller is cancelled, nobody needs it any more."""
+    """Awaits a deferred response. Cancelling the caller cancels the request."""
     if isinstance(answer, Response):
         return answer
     future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
@@ -23,8 +23,9 @@ async def response_of(answer: Answer) -> Response:
 
 
 async def read(app: App, target: str, token: str) -> tuple[Response, list[bytes]]:
-    """The response to a GET request, and its body in parts: if it is JSON, each of them is a value, and several are
-    lists that belong together.
+    """The response to a GET request, and its body in chunks.
+
+    For JSON, each chunk is a complete value. Several chunks are lists to be concatenated.
     """
     headers = {b"x-consul-token": token.encode("utf-8", "surrogateescape")} if token else {}
     response = await response_of(app.handle(Request(b"GET", target.encode(), headers)))

@@ -18,15 +18,15 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.server.backend import ReadMode
 
-_is_whole = re.compile(r"[+-]?[0-9]+").fullmatch
+_is_integer = re.compile(r"[+-]?[0-9]+").fullmatch
 
 TENANTS = (
     ("ns", "X-Consul-Namespace", b"x-consul-namespace", "Namespaces"),
     ("partition", "X-Consul-Partition", b"x-consul-partition", "Partitions"),
 )
-"""What divides a cluster of Consul Enterprise: parameter, header, as it is found, name."""
+"""Consul Enterprise's tenancy: query parameter, header, header in lower case, name of the feature."""
 TENANT_NAMES = frozenset(parameter for parameter, *_ in TENANTS)
-TENANT_HEADERS = frozenset(found_as for _, _, found_as, _ in TENANTS)
+TENANT_HEADERS = frozenset(lower_header for _, _, lower_header, _ in TENANTS)
 STALE_AND_CONSISTENT = "Cannot specify ?stale with ?consistent, conflicting semantics."
 CACHED_AND_CONSISTENT = "Cannot specify ?cached with ?consistent, conflicting semantics."
 
@@ -92,19 +92,19 @@ def refuse_tenants(call: Call) -> None:
     headers, query = call.headers, call.query
     if TENANT_NAMES.isdisjoint(query.names) and TENANT_HEADERS.isdisjoint(headers):
         return
-    for parameter, header, found_as, name in TENANTS:
-        if headers.get(found_as):
+    for parameter, header, lower_header, name in TENANTS:
+        if headers.get(lower_header):
             raise CallerError(f'Invalid header: "{header}" - {name} are a Consul Enterprise feature')
         if query.raw(parameter):
             raise CallerError(f'Invalid query parameter: "{parameter}" - {name} are a Consul Enterprise feature')
 
 
 def age_allowed(cache_control: str) -> float:
-    """How old a kept answer may be, in seconds; 0: it has to be fetched again. Raises CallerError for a bad number."""
+    """The oldest acceptable cached response, in seconds; 0: revalidate. Raises CallerError for a bad number."""
     allowed = math.inf
     for directive in cache_control.lower().split(","):
         name, has_value, number = directive.strip().partition("=")
-        if has_value and name in ("max-age", "stale-if-error") and not _is_whole(number):
+        if has_value and name in ("max-age", "stale-if-error") and not _is_integer(number):
             raise CallerError("Invalid Cache-Control header.")
         if name == "must-revalidate":
             allowed = 0
@@ -114,5 +114,5 @@ def age_allowed(cache_control: str) -> float:
 
 
 def cached_as(call: Call) -> Hashable:
-    """The question by which a kept answer is found: where it is the same, the same is asked."""
+    """The cache key for ``?cached``. It ignores ``passing``."""
     return call.terms, call.argument, frozenset(pair for pair in call.query.wanted if pair[0] != b"passing")

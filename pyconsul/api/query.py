@@ -21,7 +21,7 @@ _is_bad = re.compile(rb";|%(?![0-9A-Fa-f]{2})").search
 PARAMETERS_MAX = 10_000
 
 HOW = frozenset((b"cached", b"consistent", b"index", b"max_stale", b"pretty", b"stale", b"token", b"wait"))
-"""Parameters that say how, not what, to answer."""
+"""Parameters that say how to respond, not which data to select."""
 
 
 class ReadOptions(msgspec.Struct, frozen=True, gc=False):
@@ -43,14 +43,14 @@ class Query:
     def __init__(self, pairs: list[tuple[bytes, bytes]], options: ReadOptions | None = None) -> None:
         self.pairs = pairs
         self.options = options
-        """What ``read_options`` made of it, where nothing but the query counted."""
+        """Caches the result of ``read_options``, if it depends on the query alone."""
         self.wanted = tuple([pair for pair in pairs if pair[0] not in HOW])
-        """The parameters that say what to answer: where they are the same, the same is asked."""
+        """The parameters that select the data. They are part of cache keys."""
         self._first: dict[str, bytes] = {}
         for name, value in pairs:
             self._first.setdefault(to_text(name), value)
         self.datacenter = self.get("datacenter") or self.get("dc")
-        """"" is the own one."""
+        """Empty for the local datacenter."""
         self.pretty = "pretty" in self._first
 
     @classmethod
@@ -106,13 +106,13 @@ class Flags:
     There are few different ones, and almost every read with a query uses one of them.
     """
 
-    KEPT_MAX = KEPT_BYTES = 64
+    ENTRIES_MAX = QUERY_BYTES_MAX = 64
 
     def __init__(self) -> None:
-        self._kept: dict[bytes, Query] = {}
-        self.find = self._kept.get
-        """The query of these bytes, if it is kept."""
+        self._cache: dict[bytes, Query] = {}
+        self.find = self._cache.get
+        """The cached query for these bytes, or None."""
 
     def keep(self, raw: bytes, query: Query) -> None:
-        if query and b"=" not in raw and len(raw) <= self.KEPT_BYTES and len(self._kept) < self.KEPT_MAX:
-            self._kept[raw] = query
+        if query and b"=" not in raw and len(raw) <= self.QUERY_BYTES_MAX and len(self._cache) < self.ENTRIES_MAX:
+            self._cache[raw] = query

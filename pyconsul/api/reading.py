@@ -1,7 +1,7 @@
-"""Reads of the cluster's state. HTTP reference, "Parameters of reads" and "Blocking queries".
+"""Runs queries against the state store. HTTP reference, "Parameters of reads" and "Blocking queries".
 
-A read that waited is answered from the current state. That is correct for every consistency mode, because this state is
-newer than the request.
+A blocking query is served from the current state when it wakes. That is correct for every consistency mode, because
+this state is newer than the request.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 FAILED_READ_HEAD = b"X-Consul-Index: 1\r\nX-Consul-Knownleader: false\r\nX-Consul-Lastcontact: 0\r\n"
-"""The headers of reads other than keys that failed while they were executed."""
+"""The headers of reads that fail during execution, except for KV reads."""
 
 HEAD_WITH_LEADER = (
     b"X-Consul-Index: %d\r\nX-Consul-Knownleader: true\r\nX-Consul-Lastcontact: 0\r\n"
     b"X-Consul-Query-Backend: blocking-query\r\n"
 )
-"""Nearly all reads are answered by, or right after, the leader."""
+"""Nearly all reads are served by the leader, or right after contact with it."""
 
 
 class Question(Protocol):
-    """What a read asks for. It can be evaluated repeatedly."""
+    """A query against the state store. It can be evaluated repeatedly."""
 
     def index(self, store: Store) -> int:
         """The current index of the result, to compare with the ``index`` parameter. May raise ApplyError."""
@@ -53,36 +53,36 @@ def read_head(index: int, meta: ReadMeta) -> bytes:
     )
 
 
-def answer_read(call: Call, question: Question) -> Answer:
-    """Answers a read, now or later."""
+def answer_read(call: Call, query: Question) -> Answer:
+    """Runs a query once its consistency mode allows. With ``index``, it may block."""
     api, mode = call.api, call.options.mode
     try:
         meta = api.consensus.read_now(mode)
     except PyconsulError as error:
         return call.failed(error)
-    reading = Reading(call, question)
+    reading = Reading(call, query)
     if meta is None:
         return after(partial(api.consensus.read_then, mode), api.turns, reading.begin, call.terms.failed_head)
     return reading.begin(meta)
 
 
 class Reading:
-    """A read in progress: the call and its question.
+    """A query in progress, with its call.
 
-    ``meta`` is set once the consistency mode allows an answer.
+    ``meta`` is set once the consistency mode allows a response.
     """
 
-    __slots__ = ("api", "call", "epoch", "meta", "question")
+    __slots__ = ("api", "call", "epoch", "meta", "query")
     meta: ReadMeta
     epoch: object
 
-    def __init__(self, call: Call, question: Question) -> None:
+    def __init__(self, call: Call, query: Question) -> None:
         self.api = call.api
         self.call = call
-        self.question = question
+        self.query = query
 
     def begin(self, meta: ReadMeta) -> Answer:
-        """The response, or a Wait if the read has to wait for a change."""
+        """The response, or a ``BlockedRequest`` if the query has to block."""
         self.meta, self.call.forwarded = meta, meta.forwarded
         try:
             self.call.admit()
@@ -98,19 +98,19 @@ class Reading:
     def has_news(self) -> bool:
         call, store = self.call, self.api.consensus.store
         if store.epoch is not self.epoch:
-            return True  # a restored state has smaller indexes
+            return True  # a snapshot was restored, so indexes may have gone back
         if not call.terms.shows_all:
             store = seen_by(call.access, store)
         try:
-            return self.question.index(store) > call.options.index
+            return self.query.index(store) > call.options.index
         except PyconsulError:
-            return True  # which the answer tells
+            return True  # the response will carry the error
 
     def watch(self, wake: Wake) -> Watched:
-        return self.question.watch(self.api.consensus.store, wake)
+        return self.query.watch(self.api.consensus.store, wake)
 
     def answer(self) -> Answer:
-        """The response after waiting, with headers of the current moment."""
+        """The response after blocking, with up-to-date headers."""
         now = self.api.consensus.read_now(ReadMode.STALE)
         if now is not None:
             stale = self.call.options.mode is ReadMode.STALE
@@ -120,25 +120,25 @@ class Reading:
     def _answer(self) -> Answer:
         sight = Sight(self.call.access)
         try:
-            response = self.question.answer(self._store(sight), self.meta)
+            response = self.query.answer(self._store(sight), self.meta)
         except PyconsulError as error:
             return self.call.failed(error)
         if isinstance(response, StreamedResponse):
-            return in_task(self._begun(response, sight))
+            return in_task(self._start_stream(response, sight))
         if not isinstance(response, Response):
-            return in_task(self._finished(response))
+            return in_task(self._await_response(response))
         if sight.left_out:
             response.head += sight.head
         return response
 
-    async def _finished(self, making: Coroutine[Any, Any, Response]) -> Response:
+    async def _await_response(self, pending: Coroutine[Any, Any, Response]) -> Response:
         try:
-            return await making
+            return await pending
         except PyconsulError as error:
             return self.call.failed(error)
 
-    async def _begun(self, response: StreamedResponse, sight: Sight) -> Response:
-        """Only with the first piece is it known whether something is left out, or the read fails."""
+    async def _start_stream(self, response: StreamedResponse, sight: Sight) -> Response:
+        """Awaits the first chunk: only then is it known whether the read fails or the ACL filter removes results."""
         pieces, first = response.pieces, b""
         try:
             while not first:
@@ -155,7 +155,7 @@ class Reading:
         return store if sight.is_whole or self.call.terms.shows_all else SeenStore(store, sight)
 
 
-async def _with_first(first: bytes, others: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _with_first(first: bytes, rest: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
     yield first
-    async for piece in others:
+    async for piece in rest:
         yield piece

@@ -1,7 +1,7 @@
-"""Measures how long requests over HTTP take, by method and path.
+"""Measures the latency of HTTP requests, by method and path.
 
-Answers go out together at the end of an iteration of the event loop. Then the clock is read once for all of them, and
-neighbours that also came together are one measurement.
+Responses are flushed together at the end of an iteration of the event loop. The clock is read once for all of them, and
+consecutive requests with the same endpoint and arrival time are recorded as one sample with a count.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC, RPC_QUERY
 
 
 class RequestTimes:
-    """Takes the endpoints whose answers went out, and when their requests came."""
+    """``take`` gets the requests whose responses were flushed, with their arrival times."""
 
     __slots__ = ("_measured", "_metrics")
 
@@ -45,7 +45,7 @@ class RequestTimes:
             count.total += times
 
     def _metrics_of(self, endpoint: Endpoint) -> tuple[Sample, list[Count]]:
-        """The time of its requests, and what else counts them."""
+        """The latency sample of an endpoint, and the counters that its requests increment."""
         counts = []
         if isinstance(endpoint, Read):
             counts.append(self._metrics.count(RPC_QUERY))

@@ -11,8 +11,7 @@ PREFIX_SLASHES_MAX = 7
 
 
 class Router:
-    """Finds routes: first by exact path, then by the longest matching prefix, of several with the same one by the
-    ending."""
+    """Finds routes by exact path, else by the longest matching prefix. Routes with the same prefix differ by suffix."""
 
     def __init__(self, routes: Iterable[Route]) -> None:
         self._exact: dict[bytes, Route] = {}

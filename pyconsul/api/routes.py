@@ -47,7 +47,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
     "Operator": (*keyring.ROUTES, *operator.ROUTES, *snapshot.ROUTES, *usage.ROUTES),
     "Profiles": profiles.ROUTES,
 }
-"""As the OpenAPI description sorts them."""
+"""The routes by their tag in the OpenAPI description."""
 
 GROUPS["Agent"] += (openapi.route(GROUPS),)
 ROUTES = tuple(route for routes in GROUPS.values() for route in routes)

@@ -1,6 +1,6 @@
-"""What a token may see: lists leave out the rest.
+"""The ACL filter: removes from results what a token may not read.
 
-Reads of the cluster's state get a ``SeenStore``, so their handlers need not think of this.
+Queries get a ``FilteredStore``, so their handlers need not filter.
 """
 
 from __future__ import annotations
@@ -34,36 +34,38 @@ FILTERED_HEAD = b"X-Consul-Results-Filtered-By-Acls: true\r\n"
 
 
 def filtered_head(access: Resolved, left_out: bool) -> bytes:
-    """Tells that something was left out, but only those who sent a token."""
+    """The header that reports filtered results. Anonymous requests do not get it."""
     return FILTERED_HEAD if left_out and access.accessor_id != ANONYMOUS_ID else b""
 
 
 class Sight:
-    """Made for one answer. ``is_whole``: the token may see everything. ``left_out``: there was something that it may
-    not see."""
+    """The filter for one response.
 
-    __slots__ = ("_decided", "access", "is_whole", "left_out")
+    ``allows_all``: the token may read everything. ``filtered_by_acls``: something was removed.
+    """
+
+    __slots__ = ("_decisions", "access", "is_whole", "left_out")
 
     def __init__(self, access: Resolved) -> None:
         self.access = access
         self.is_whole = access.authorizer is MANAGE_ALL
         self.left_out = False
-        self._decided: dict[tuple[str, str | bytes], bool] = {}
-        """Thousands of records may be on the same nodes."""
+        self._decisions: dict[tuple[str, str | bytes], bool] = {}
+        """Caches decisions: thousands of records may be on the same nodes."""
 
     def sees(self, right: str, name: str | bytes) -> bool:
-        decided = self._decided.get((right, name))
-        if decided is None:
-            decided = self._decided[right, name] = self.access.allows(right, name)
-            self.left_out |= not decided
-        return decided
+        allowed = self._decisions.get((right, name))
+        if allowed is None:
+            allowed = self._decisions[right, name] = self.access.allows(right, name)
+            self.left_out |= not allowed
+        return allowed
 
     def only(self, rows: Iterable[T], right: str, name_of: Callable[[T], str | bytes]) -> list[T]:
-        """The rows that the token may see."""
+        """The rows that the token may read."""
         return [row for row in rows if self.sees(right, name_of(row))]
 
     def keys(self, prefix: bytes, entries: Slice[T]) -> Slice[T]:
-        """As ``only``, for all keys that begin with the prefix. Quick for any number of them."""
+        """Like ``only``, for all keys with the prefix. Fast for any number of them."""
         found = entries.within(self.access.authorizer.readable(prefix))
         self.left_out |= len(found) < len(entries)
         return found
@@ -73,11 +75,11 @@ class Sight:
         return filtered_head(self.access, self.left_out)
 
     def rows(self, rows: Sequence[T]) -> list[T]:
-        """Rows of a table as they are shown, without those that are hidden."""
-        shown = map(_OF_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
+        """The readable rows of a table, redacted where necessary."""
+        shown = map(_FILTER_BY_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
         return [row for row in shown if row is not None]
 
-    # Rows of tables: as they are shown, None if they are hidden
+    # Per table: the row, perhaps redacted; None if the token may not read it
 
     def node(self, node: Node) -> Node | None:
         return node if self.sees("node:read", node.node) else None
@@ -86,7 +88,7 @@ class Sight:
         return coordinate if self.sees("node:read", coordinate.node) else None
 
     def service(self, service: Service) -> Service | None:
-        """Whoever lists instances looks up their nodes too, which may be hidden."""
+        """Checks only the service. Queries for instances look up the node too, which is filtered then."""
         return service if self.sees("service:read", service.service) else None
 
     def check(self, check: Check) -> Check | None:
@@ -97,7 +99,7 @@ class Sight:
         return session if self.sees("session:read", session.node) else None
 
     def prepared_query(self, query: PreparedQuery) -> PreparedQuery | None:
-        """Those without a name, whose ID is a secret, are only listed for administrators."""
+        """Unnamed queries, whose ID is a secret, are listed only with ``acl:write``."""
         if self.access.allows("acl:write"):
             return query
         if query.resource is None:
@@ -110,14 +112,16 @@ class Sight:
         return entry if not right or self.sees(right, entry.name) else None
 
     def sources(self, intentions: ConfigEntry) -> list[dict[str, Any]]:
-        """Who may read the intentions of a source, but not of the destination, sees the rules for this source."""
+        """The readable sources: all if the token may read the destination's intentions, else those it may read by
+        name.
+        """
         sources: list[dict[str, Any]] = intentions.fields["Sources"]
         if self.config_entry(intentions) is not None:
             return sources
         return self.only(sources, right_to_read(INTENTIONS), lambda source: source["Name"])
 
 
-_OF_TYPE: dict[type, Callable[[Sight, Any], Any]] = {
+_FILTER_BY_TYPE: dict[type, Callable[[Sight, Any], Any]] = {
     Node: Sight.node,
     Coordinate: Sight.coordinate,
     Service: Sight.service,
@@ -129,15 +133,15 @@ _OF_TYPE: dict[type, Callable[[Sight, Any], Any]] = {
 
 
 class SeenStore(Store):
-    """The store, for reading only, with what a token may see of catalog, sessions and config entries."""
+    """A read-only view of the store, with the ACL filter applied to catalog, sessions, queries and config entries."""
 
     def __init__(self, store: Store, sight: Sight) -> None:
         self.applied_index = store.applied_index
         self.epoch = store.epoch
         self.viewer = sight.access.authorizer
         self.watches = store.watches
-        self.kv = store.kv  # its readers look at each key by themselves, see kv.py
-        self.authority = store.authority  # its roots are public
+        self.kv = store.kv  # KV reads filter the keys themselves, see kv.py
+        self.authority = store.authority  # the CA roots are public
         self.whole = store
         self.sight = sight
 
@@ -152,11 +156,11 @@ class SeenStore(Store):
 
     @property
     def has_hidden(self) -> bool:
-        """Whether something was left out so far."""
+        """Whether the filter has removed anything so far."""
         return self.sight.left_out
 
     def services_by_id(self, node: str) -> list[Service]:
-        """Those services of a node whose ID, not name, a rule lets the token see."""
+        """The services of a node, filtered by their ID instead of their name."""
         return self.sight.only(self.whole.catalog.services_of_node(node), "service:read", lambda service: service.id)
 
     @cached_property
@@ -179,10 +183,10 @@ class SeenStore(Store):
 
 
 def without_token(query: PreparedQuery) -> PreparedQuery:
-    """The query as all but administrators see it: the token that it is executed with is a secret."""
+    """Redacts the token that the query is executed with, for readers without ``acl:write``."""
     return msgspec.structs.replace(query, token=HIDDEN) if query.token else query
 
 
 def seen_by(access: Resolved, store: Store) -> Store:
-    """The store as this token may see it."""
+    """The store, filtered for this token."""
     return store if access.authorizer is MANAGE_ALL else SeenStore(store, Sight(access))

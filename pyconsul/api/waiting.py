@@ -1,4 +1,4 @@
-"""Answers that come later: after a change, when another server has said something, or at the end of a coroutine."""
+"""Deferred responses: to blocking queries, after an asynchronous step, or from a coroutine."""
 
 from __future__ import annotations
 
@@ -27,94 +27,97 @@ class Watched(Protocol):
 
 
 class News(Protocol):
-    """What a call may wait for."""
+    """A query that can block until its result changes."""
 
     def has_news(self) -> bool: ...
 
     def watch(self, wake: Wake) -> Watched:
-        """Calls ``wake`` once, after the next change that may count as news."""
+        """Calls ``wake`` once, after the next change that may affect the result."""
 
     def answer(self) -> Answer: ...
 
 
 class Wait(Deferred):
-    """Waits until there is news or the time runs out.
+    """Blocks until the result of the query changes or the timeout expires.
 
-    It is one small object with a timer and a watch, not a task, so ten thousand idle ones need no processor time. Until
-    ``_finish`` or ``cancel`` is called, there is a timer, and either a registered watch or a pending call of ``_look``.
+    It is one small object with a timer and a watch, not a task, so ten thousand idle ones need no CPU time. Until
+    ``_finish`` or ``cancel`` is called, there is a timer, and either a registered watch or a pending call of
+    ``_recheck``.
     """
 
-    __slots__ = ("_call", "_news", "_over", "_timer", "_watched")
+    __slots__ = ("_call", "_finished", "_query", "_timer", "_watch")
 
-    def __init__(self, call: Call, news: News, seconds: float) -> None:
+    def __init__(self, call: Call, query: News, seconds: float) -> None:
         super().__init__()
         self._call = call
-        self._news = news
-        self._over = False
-        self._watched = news.watch(self._woken)
+        self._query = query
+        self._finished = False
+        self._watch = query.watch(self._woken)
         self._timer = asyncio.get_running_loop().call_later(seconds, call.api.turns.later, self._finish)
 
     def cancel(self) -> None:
-        self._end()
+        self._stop_waiting()
         super().cancel()
 
     @property
     def waits_for_news(self) -> bool:
-        return not self._over
+        return not self._finished
 
     def hurry(self) -> None:
         self._finish()
 
     def _woken(self) -> None:
-        # Called while a change is told to all who watch, perhaps thousands: the answers are made in turns.
-        self._call.api.turns.later(self._look)
+        # One change may wake thousands of watchers, so the responses are built in time slices.
+        self._call.api.turns.later(self._recheck)
 
-    def _look(self) -> None:
-        if self._over:
+    def _recheck(self) -> None:
+        if self._finished:
             return
-        if self._news.has_news():
+        if self._query.has_news():
             self._finish()
         else:
-            self._watched = self._news.watch(self._woken)
+            self._watch = self._query.watch(self._woken)
 
     def _finish(self) -> None:
-        if self._over:
+        if self._finished:
             return
-        self._end()
+        self._stop_waiting()
         api = self._call.api
-        ask = api.ahead_of_judging(self._call.token, None) if api.resolver is not None else None
-        self.follow(self._judged() if ask is None else after(ask, api.turns, lambda _: self._judged()))
+        prepare = api.ahead_of_judging(self._call.token, None) if api.resolver is not None else None
+        self.follow(
+            self._reauthorize() if prepare is None else after(prepare, api.turns, lambda _: self._reauthorize())
+        )
 
-    def _judged(self) -> Answer:
-        """By now the token may be gone, or may do less."""
+    def _reauthorize(self) -> Answer:
+        """The token may have been revoked, or have lost permissions, while the query blocked."""
         call = self._call
         if call.access is not UNCHECKED:
             try:
                 if call.terms.keeps_access:
-                    call.who_asks()  # the token must still be there
+                    call.who_asks()  # the token must still exist
                 else:
                     call.admit()
             except PyconsulError as error:
                 return call.failed(error)
-        return self._news.answer()
+        return self._query.answer()
 
-    def _end(self) -> None:
-        self._over = True
-        self._watched.cancel()
+    def _stop_waiting(self) -> None:
+        self._finished = True
+        self._watch.cancel()
         self._timer.cancel()
 
 
 def wait_seconds(api: Api, wait_ns: int) -> float:
-    """How long to wait. Includes a random extra time, so that many readers do not return at the same moment."""
+    """The timeout of a blocking query. Includes jitter, so that many queries do not return at the same moment."""
     config = api.config
     seconds = min(wait_ns / SECOND if wait_ns > 0 else config.default_query_seconds, config.max_query_seconds)
     return seconds + api.random.uniform(0, seconds / BLOCKING_JITTER_FRACTION)
 
 
-def after(ask: Ask, turns: Turns, answer: Callable[[Any], Answer], failed_head: bytes = b"") -> Deferred:
-    """The answer that can be made when another server has said something, such as how new the state must be.
+def after(prepare: Ask, turns: Turns, answer: Callable[[Any], Answer], failed_head: bytes = b"") -> Deferred:
+    """Responds after an asynchronous step, such as fetching the read index from the leader.
 
-    ``answer`` makes it of what ``ask`` found out. It may have to wait for a change.
+    ``respond`` gets the result of ``prepare``. It may itself return a deferred response.
     """
     cancelled = False
 
@@ -124,13 +127,13 @@ def after(ask: Ask, turns: Turns, answer: Callable[[Any], Answer], failed_head: 
 
     deferred = Deferred(cancel)
 
-    def told(found: object) -> None:
+    def on_result(found: object) -> None:
         if turns.is_over():
-            turns.later(partial(answer_now, found))
+            turns.later(partial(respond_now, found))
         else:
-            answer_now(found)
+            respond_now(found)
 
-    def answer_now(found: object) -> None:
+    def respond_now(found: object) -> None:
         if cancelled:
             return
         if isinstance(found, PyconsulError):
@@ -142,12 +145,12 @@ def after(ask: Ask, turns: Turns, answer: Callable[[Any], Answer], failed_head: 
             made = error_response(error)
         deferred.follow(made)
 
-    ask(told)
+    prepare(on_result)
     return deferred
 
 
 def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:
-    """What a coroutine returns. An exception becomes an error response."""
+    """Runs a coroutine as a task and responds with its result. An exception becomes an error response."""
 
     async def run() -> None:
         try:
@@ -159,7 +162,7 @@ def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:
     def stop() -> None:
         task.cancel()
         if getcoroutinestate(coroutine) == CORO_CREATED:
-            coroutine.close()  # the task has not begun, and never will: Python would complain
+            coroutine.close()  # the task never started: avoids Python's "never awaited" warning
 
     task = asyncio.get_running_loop().create_task(run())
     deferred = Deferred(stop)

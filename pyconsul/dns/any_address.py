@@ -1,6 +1,6 @@
-"""UDP on all addresses of a host, with answers from the address that was asked.
+"""UDP on a wildcard address: answers are sent from the address that the question was sent to (``IP_PKTINFO``).
 
-The system would choose the one that is next to the client, and resolvers drop such answers.
+The kernel would choose the source address by its routes, and resolvers drop such answers.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from typing import Any
 ANY = ("0.0.0.0", "::")
 IS_SUPPORTED = sys.platform == "linux"
 READS_MAX = 32
-"""Datagrams that are taken in one iteration of the event loop, as many as uvloop takes of other sockets."""
+"""Datagrams read per iteration of the event loop, as many as uvloop reads from other sockets."""
 QUESTION_MAX = 65_535
 IP_PKTINFO = 8
 """From Linux' headers; the module ``socket`` has no name for it."""
 INFO_SPACE = socket.CMSG_SPACE(20) if IS_SUPPORTED else 0
 
 Control = tuple[int, int, bytes]
-"""What goes with a datagram: level, kind and value."""
+"""Ancillary data of a datagram: level, type and value."""
 
 
 class AnyAddressTransport(asyncio.DatagramTransport):
-    """For a socket that is bound to one of ANY. The addresses that ``protocol`` gets end with the asked one, and are
-    only good for ``sendto``. Answers that cannot be sent at once are lost, as UDP allows.
+    """For a socket that is bound to one of ANY. The addresses that ``protocol`` gets end with the local address, and
+    are only good for ``sendto``. Answers that cannot be sent at once are dropped, as UDP allows.
     """
 
     def __init__(self, sock: socket.socket, protocol: asyncio.DatagramProtocol) -> None:
@@ -44,10 +44,10 @@ class AnyAddressTransport(asyncio.DatagramTransport):
     def _read(self) -> None:
         for _ in range(READS_MAX):
             try:
-                data, [asked], _, client = self._socket.recvmsg(QUESTION_MAX, INFO_SPACE)
-            except OSError:  # there are no more
+                data, [received], _, client = self._socket.recvmsg(QUESTION_MAX, INFO_SPACE)
+            except OSError:  # nothing more to read
                 return
-            self._protocol.datagram_received(data, (*client, _source(asked)))
+            self._protocol.datagram_received(data, (*client, _source(received)))
 
     def sendto(self, data: Any, addr: Any = None) -> None:
         try:
@@ -65,12 +65,12 @@ class AnyAddressTransport(asyncio.DatagramTransport):
 
 
 @lru_cache
-def _source(asked: Control) -> tuple[Control]:
-    """What was received about the asked address, as it is sent. The interface is left to the system, except for
-    link-local addresses, which several may have.
+def _source(received: Control) -> tuple[Control]:
+    """Turns received packet info into that for the answer. The kernel chooses the interface, except for link-local
+    addresses, which several interfaces may have.
     """
-    level, kind, info = asked
-    if level == socket.IPPROTO_IP:  # interface, address, and the one in the datagram, which may be that of a broadcast
+    level, kind, info = received
+    if level == socket.IPPROTO_IP:  # interface, local address, and destination address, which may be a broadcast
         info = bytes(4) + info[4:8] + bytes(4)
     elif not info.startswith(b"\xfe\x80"):
         info = info[:16] + bytes(4)

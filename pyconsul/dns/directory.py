@@ -1,4 +1,4 @@
-"""Where the DNS interface finds answers: in the state of this server, or, for a client agent, at a server."""
+"""Where the DNS interface gets its data: from this server's state or, on a client agent, from a server."""
 
 from __future__ import annotations
 
@@ -27,9 +27,12 @@ Done = Callable[[Reply | PyconsulError], None]
 
 
 class Asked(msgspec.Struct, array_like=True, frozen=True):
-    """``domain``: of the name, as it was spelled; "" for names below ``arpa``. ``settings``: of the asked agent.
-    ``secret``, ``node``: the token and the node of a client agent that passes a question on. ``client``: the address of
-    who asks, or that of its network. ``most``: more answers are not needed."""
+    """A DNS question with its context. Client agents send it to servers.
+
+    ``domain``: as the question spells it; "" for names below ``arpa``. ``settings``: of the agent that received it.
+    ``secret``, ``node``: the token and the node of a client agent that forwards it. ``client``: the client's address or
+    subnet. ``most``: the maximum number of answers needed.
+    """
 
     name: str
     type: int
@@ -41,8 +44,8 @@ class Asked(msgspec.Struct, array_like=True, frozen=True):
     most: int = 4096
 
 
-class _UnlearnedError(Exception):
-    """The token of a prepared query has to be asked for first."""
+class _TokenNotCachedError(Exception):
+    """The token of a prepared query has to be fetched first."""
 
     def __init__(self, ask: Callable[[Callable[[PyconsulError | None], None]], None]) -> None:
         super().__init__()
@@ -51,15 +54,18 @@ class _UnlearnedError(Exception):
 
 class Directory(Protocol):
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
-        """Another one as soon as a node changes, or what may be seen of it. None: this has to be asked for."""
+        """A cache version that changes with any node and with ACLs. None: answers cannot be served from a cache."""
 
-    def ask(self, asked: Asked, done: Done) -> None:
+    def ask(self, request: Asked, done: Done) -> None:
         """Calls ``done`` once, perhaps at once."""
 
 
 class OwnDirectory:
-    """The state of this server. ``node``: its own one. ``see`` gives what a token may see, by its secret, and may raise
-    PyconsulError. ``default``: the secret for questions that bring none. ``learn``: as that of a ``Resolver``."""
+    """Answers from this server's state. ``node``: its own node.
+
+    ``see`` returns the store filtered for a token's secret, and may raise PyconsulError. ``default``: the secret for
+    questions without one. ``learn``: fetches a remote token, as for a ``Resolver``.
+    """
 
     def __init__(
         self,
@@ -75,77 +81,79 @@ class OwnDirectory:
     ) -> None:
         self._consensus = consensus
         self._node = node
-        self._see = see or (lambda secret: consensus.store)
+        self._filtered_store = see or (lambda secret: consensus.store)
         self._default = default
-        self._learn: Learn = learn or (lambda secret: None)
+        self._fetch_token: Learn = learn or (lambda secret: None)
         self._datacenter = datacenter
         self._clock = clock
         self._random = random
         self._services = Services()
-        self._others = others
+        self._remote = others
         self._tasks = Tasks()
 
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
         secret = self._default()
-        if not self._is_new_enough(settings) or self._learn(secret) is not None:
+        if not self._is_fresh_enough(settings) or self._fetch_token(secret) is not None:
             return None
         try:
-            viewer = self._see(secret).viewer
+            viewer = self._filtered_store(secret).viewer
         except PyconsulError:
             return None
         store = self._consensus.store
         return store.epoch, store.catalog.nodes_index, viewer
 
-    def _is_new_enough(self, settings: DnsSettings) -> bool:
-        """Whether this server may answer without a word from the leader."""
+    def _is_fresh_enough(self, settings: DnsSettings) -> bool:
+        """Whether this server may answer without contacting the leader."""
         meta = self._consensus.read_now(ReadMode.STALE if settings.allow_stale else ReadMode.DEFAULT)
         return meta is not None and meta.last_contact_ms <= settings.max_stale * 1000
 
-    def ask(self, asked: Asked, done: Done) -> None:
-        ask = self._learn(self._secret(asked))
+    def ask(self, request: Asked, done: Done) -> None:
+        ask = self._fetch_token(self._secret(request))
         if ask is None:
-            self._ask(asked, done)
+            self._ask(request, done)
         else:
-            ask(lambda error: self._ask(asked, done) if error is None else done(error))
+            ask(lambda error: self._ask(request, done) if error is None else done(error))
 
-    def _ask(self, asked: Asked, done: Done) -> None:
-        if self._is_new_enough(asked.settings):
-            self._answer(asked, done, LongSearches())
+    def _ask(self, request: Asked, done: Done) -> None:
+        if self._is_fresh_enough(request.settings):
+            self._answer(request, done, LongSearches())
             return
 
         def allowed(result: ReadMeta | PyconsulError) -> None:
             if isinstance(result, PyconsulError):
                 done(result)
             else:
-                self._answer(asked, done, LongSearches())
+                self._answer(request, done, LongSearches())
 
         self._consensus.read_then(ReadMode.DEFAULT, allowed)
 
-    def _answer(self, asked: Asked, done: Done, long: LongSearches) -> None:
+    def _answer(self, request: Asked, done: Done, searches: LongSearches) -> None:
         try:
-            reply = self._reply(asked, long)
+            reply = self._reply(request, searches)
         except Unfinished as search:
-            self._go_on(search.steps, lambda: self._answer(asked, done, long))
-        except _UnlearnedError as unlearned:
-            unlearned.ask(lambda error: self._answer(asked, done, long) if error is None else done(error))
+            self._run_steps(search.steps, lambda: self._answer(request, done, searches))
+        except _TokenNotCachedError as missing:
+            missing.ask(lambda error: self._answer(request, done, searches) if error is None else done(error))
         except ElsewhereError as error:
-            others, wanted = self._others, error.wanted
+            others, wanted = self._remote, error.wanted
             if others is None or not others.knows(wanted.datacenter):
                 done(error.missing)
             else:
-                self._tasks.start(self._answer_for(asked, _found_by(others, wanted, self._secret(asked)), done))
+                self._tasks.start(
+                    self._answer_from_remote(request, _remote_lookup(others, wanted, self._secret(request)), done)
+                )
         except NothingHereError as error:
-            assert self._others is not None
-            far = self._others.fail_over(error.query, self._secret(asked), asked.most)
-            self._tasks.start(self._answer_for(asked, far, done))
+            assert self._remote is not None
+            failing_over = self._remote.fail_over(error.query, self._secret(request), request.most)
+            self._tasks.start(self._answer_from_remote(request, failing_over, done))
         else:
             done(reply)
 
-    def _secret(self, asked: Asked) -> str:
-        return asked.secret or self._default()
+    def _secret(self, request: Asked) -> str:
+        return request.secret or self._default()
 
-    async def _answer_for(self, asked: Asked, search: Awaitable[FoundElsewhere | None], done: Done) -> None:
-        """Answers with what other datacenters know."""
+    async def _answer_from_remote(self, request: Asked, search: Awaitable[FoundElsewhere | None], done: Done) -> None:
+        """Answers with the result from a remote datacenter."""
         try:
             found = await search
         except PyconsulError as error:
@@ -153,63 +161,63 @@ class OwnDirectory:
             return
         if found is None:
             found = FoundElsewhere([], self._datacenter)
-        only_passing = asked.settings.only_passing
+        only_passing = request.settings.only_passing
         found = found._replace(instances=[each for each in found.instances if is_healthy(each.checks, only_passing)])
         zone = Zone(
             OneNode(found),
-            asked.settings,
+            request.settings,
             found.datacenter,
-            asked.domain,
+            request.domain,
             self._random,
             self._clock.wall(),
             Search(lambda wanted: found.instances, lambda name: Found(found.instances, found.service, found.ttl)),
-            asked.most,
+            request.most,
         )
-        # Nothing here tells when it changes there.
-        done(msgspec.structs.replace(zone.answer_for(asked.name, asked.type), is_of_node=False))
+        # Not cacheable: a remote change would not invalidate it.
+        done(msgspec.structs.replace(zone.answer_for(request.name, request.type), is_of_node=False))
 
-    def _go_on(self, steps: Iterator[bytes], then: Callable[[], None]) -> None:
-        """Takes one step in each iteration of the loop."""
+    def _run_steps(self, steps: Iterator[bytes], then: Callable[[], None]) -> None:
+        """Runs one step per iteration of the event loop."""
         loop = asyncio.get_running_loop()
         if next(steps, None) is None:
             loop.call_soon(then)
         else:
-            loop.call_soon(self._go_on, steps, then)
+            loop.call_soon(self._run_steps, steps, then)
 
-    def _reply(self, asked: Asked, long: LongSearches) -> Reply | PyconsulError:
-        domain = asked.domain or asked.settings.domain
-        secret = self._secret(asked)
+    def _reply(self, request: Asked, searches: LongSearches) -> Reply | PyconsulError:
+        domain = request.domain or request.settings.domain
+        secret = self._secret(request)
         try:
-            store = self._see(secret)
+            store = self._filtered_store(secret)
             zone = Zone(
                 store.catalog,
-                asked.settings,
+                request.settings,
                 self._datacenter,
                 domain,
                 self._random,
                 self._clock.wall(),
                 Search(
-                    lambda wanted: self._services.healthy(store, wanted, asked.settings.only_passing, long),
-                    lambda name: self._execute(name, asked, secret, long),
+                    lambda wanted: self._services.healthy(store, wanted, request.settings.only_passing, searches),
+                    lambda name: self._execute(name, request, secret, searches),
                 ),
-                asked.most,
+                request.most,
             )
-            return zone.answer(asked.name, asked.type) if asked.domain else zone.reverse(asked.name)
+            return zone.answer(request.name, request.type) if request.domain else zone.reverse(request.name)
         except PyconsulError as error:
             return error
 
-    def _execute(self, name: str, asked: Asked, secret: str, long: LongSearches) -> Found | None:
-        """What a prepared query finds; None if there is none of this name."""
+    def _execute(self, name: str, request: Asked, secret: str, searches: LongSearches) -> Found | None:
+        """Executes a prepared query; None if there is none of this name."""
         query = self._consensus.store.prepared_queries.resolve(name)
         if query is None:
             return None
-        if query.token and query.token not in long.learned:
-            long.learned.add(query.token)
-            if (ask := self._learn(query.token)) is not None:
-                raise _UnlearnedError(ask)
-        asker = Asker(asked.node or self._node, asked.client)
-        catalog, service = self._see(query.token or secret).catalog, query.service
-        _, found = long.search(
+        if query.token and query.token not in searches.learned:
+            searches.learned.add(query.token)
+            if (ask := self._fetch_token(query.token)) is not None:
+                raise _TokenNotCachedError(ask)
+        asker = Asker(request.node or self._node, request.client)
+        catalog, service = self._filtered_store(query.token or secret).catalog, query.service
+        _, found = searches.search(
             name,
             None,
             lambda: candidates(catalog, service),
@@ -217,7 +225,7 @@ class OwnDirectory:
             lambda found: in_order(catalog, service, asker, self._random.random, found),
         )
         failover = service.failover
-        if not found and self._others is not None and failover != NO_FAILOVER:
+        if not found and self._remote is not None and failover != NO_FAILOVER:
             raise NothingHereError(query)
         return Found(found, service.service, query.dns.ttl)
 
@@ -226,7 +234,7 @@ NO_FAILOVER = Failover()
 
 
 class OneNode:
-    """What a zone needs to know of another datacenter."""
+    """Stands in for the catalog of a remote datacenter, with only the nodes that it returned."""
 
     def __init__(self, found: FoundElsewhere) -> None:
         self._found = found
@@ -244,7 +252,7 @@ class OneNode:
         return []
 
 
-def _found_by(others: Others, wanted: Wanted, secret: str) -> Awaitable[FoundElsewhere]:
+def _remote_lookup(others: Others, wanted: Wanted, secret: str) -> Awaitable[FoundElsewhere]:
     if wanted.kind == NODE:
         return others.node(wanted.datacenter, wanted.name, secret)
     if wanted.kind == QUERY:

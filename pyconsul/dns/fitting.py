@@ -1,4 +1,4 @@
-"""Encodes answers, with as many records as the client can take. docs/reference/dns.md, "Limits"."""
+"""Encodes answers, truncated to what the client can receive. docs/reference/dns.md, "Limits"."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from pyconsul.dns.zone import Reply
 PLAIN_ANSWERS_MAX = 8
 UDP_BYTES_MAX = 4096
 RECORD_BYTES_MIN = 16
-"""The smallest record is an address whose name is a pointer."""
+"""The smallest record is an A record whose name is a compression pointer."""
 TCP_ANSWERS = 4096
 TCP_SRV_ANSWERS = 1024
 
 
 def encode_reply(question: Question, reply: Reply, settings: DnsSettings, flags: int, limits: tuple[int, int]) -> bytes:
-    """The whole message. ``flags``: to be set in its head. ``limits``: those of the question.
+    """The whole message. ``flags``: to be set in its header. ``limits``: from ``limits_of``.
 
-    If it is too large, answers are dropped from the end, and of all else only the addresses of their targets stay.
+    If it is too large, answers are dropped from the end. Of the other sections, only their targets' addresses stay.
     """
     count, size = limits
     flags |= reply.code
@@ -35,7 +35,7 @@ def encode_reply(question: Question, reply: Reply, settings: DnsSettings, flags:
         data = writer.end(flags, scope)
         if len(data) <= size:
             return data
-    if not items:  # nothing is missing in the answer: what goes with it is left out
+    if not items:  # the answer section is complete: drop the additional section
         writer = Writer(question, not settings.disable_compression)
         writer.add(())
         writer.add(reply.authority)
@@ -53,7 +53,7 @@ def encode_reply(question: Question, reply: Reply, settings: DnsSettings, flags:
         excess = len(data) - size
         if excess <= 0:
             return data
-        # An address may be that of several items: then too few are dropped here, and more the next time.
+        # Several items may share an address: then too few are dropped here, and more in the next round.
         while excess > 0 and items:
             dropped = items.pop()
             excess -= sizes[len(items)] + sum(map(sizes_of_addresses.__getitem__, dropped.addresses))
@@ -61,7 +61,7 @@ def encode_reply(question: Question, reply: Reply, settings: DnsSettings, flags:
 
 
 def limits_of(question: Question, settings: DnsSettings, over_tcp: bool, size_max: int) -> tuple[int, int]:
-    """The numbers of answers and of bytes."""
+    """The maximum numbers of answers and of bytes."""
     if over_tcp:
         room = size_max - wire.HEAD_BYTES - len(question.raw)
         return min(TCP_SRV_ANSWERS if question.type == wire.SRV else TCP_ANSWERS, room // RECORD_BYTES_MIN), size_max

@@ -1,4 +1,4 @@
-"""What the names in the zone mean. docs/reference/dns.md, "Names"."""
+"""Parses the names in the zone. docs/reference/dns.md, "Names"."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ KINDS = frozenset((NODE, SERVICE, CONNECT, INGRESS, QUERY, ADDRESS, VIRTUAL))
 
 
 class Wanted(NamedTuple):
-    """``tag``: of a service, "" for any. ``datacenter``: "" for the own one."""
+    """``tag``: of a service, "" for any. ``datacenter``: "" for the local one."""
 
     kind: str
     name: str
@@ -24,23 +24,23 @@ def in_domain(name: str, domain: str) -> bool:
 
 
 def parse_name(name: str, is_srv: bool) -> Wanted | None:
-    """``name``: in lower case, without the domain. None if there can be nothing of this name.
+    """``name``: in lower case, without the domain. None if it is not a valid name in the zone.
 
     The last label that is a kind decides; for SRV questions also one that begins with an underscore.
     """
     labels = name.split(".")
     for at in range(len(labels) - 1, -1, -1):
         if labels[at] in KINDS:
-            return _wanted(labels[at], labels[:at], labels[at + 1 :])
+            return _parse_labels(labels[at], labels[:at], labels[at + 1 :])
         if is_srv and labels[at].startswith("_"):
-            return _wanted(SERVICE, labels[: at + 1], labels[at + 1 :])
+            return _parse_labels(SERVICE, labels[: at + 1], labels[at + 1 :])
     return None
 
 
-def _wanted(kind: str, labels: list[str], place: list[str]) -> Wanted | None:
-    if not labels or len(place) > 2 or (len(place) == 2 and place[1] != "dc"):
+def _parse_labels(kind: str, labels: list[str], suffix: list[str]) -> Wanted | None:
+    if not labels or len(suffix) > 2 or (len(suffix) == 2 and suffix[1] != "dc"):
         return None
-    datacenter = place[0] if place else ""
+    datacenter = suffix[0] if suffix else ""
     if kind in (SERVICE, QUERY) and len(labels) == 2 and all(label.startswith("_") for label in labels):
         name, tag = labels[0][1:], labels[1][1:]
         return Wanted(kind, name, "" if tag == "tcp" else tag, datacenter)

@@ -1,4 +1,4 @@
-"""Asks other DNS servers, the recursors, about names that are not in the zone."""
+"""Forwards questions about names outside the zone to upstream DNS servers, the recursors."""
 
 from __future__ import annotations
 
@@ -12,44 +12,44 @@ from pyconsul.errors import DecodeError
 from pyconsul.system.clock import Random
 
 ANSWERED = (wire.NOERROR, wire.NXDOMAIN)
-ASKED_MAX = 1000
-"""Questions at a time: a flood of them must not take all file descriptors."""
+IN_FLIGHT_MAX = 1000
+"""Questions in flight: a flood of them must not exhaust the file descriptors."""
 
 
 class Recursors:
-    """Asks one after the other until one knows, each from a port and with a number of its own."""
+    """Tries the recursors in turn until one answers, each with a new source port and a random message ID."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
-        self._asked = 0
+        self._in_flight = 0
 
     async def ask(self, settings: DnsSettings, message: bytes, over_tcp: bool) -> bytes | None:
-        """The answer to a whole question, as it came but for its number; None if nobody knows."""
-        if self._asked >= ASKED_MAX:
+        """Forwards a message. Returns the answer unchanged except for its ID; None if no recursor answers."""
+        if self._in_flight >= IN_FLIGHT_MAX:
             return None
-        self._asked += 1
+        self._in_flight += 1
         try:
             for recursor in _in_order(settings, self._random):
-                number = self._random.getrandbits(16).to_bytes(2, "big")
+                message_id = self._random.getrandbits(16).to_bytes(2, "big")
                 try:
                     async with asyncio.timeout(settings.recursor_timeout):
-                        ask = _ask_tcp if over_tcp else _ask_udp
-                        answer = await ask(*split_host_port(recursor), number + message[2:])
+                        ask = _exchange_tcp if over_tcp else _exchange_udp
+                        answer = await ask(*split_host_port(recursor), message_id + message[2:])
                 except (OSError, TimeoutError, asyncio.IncompleteReadError):
                     continue
                 if len(answer) >= wire.HEAD_BYTES and answer[3] & 0xF in ANSWERED:
                     return message[:2] + answer[2:]
         finally:
-            self._asked -= 1
+            self._in_flight -= 1
         return None
 
     async def resolve(self, settings: DnsSettings, name: str, family: int) -> list[Record]:
-        """The aliases and addresses of a name. ``family``: A or AAAA."""
+        """The CNAME and address records of a name. ``family``: A or AAAA."""
         try:
             answer = await self.ask(settings, wire.write_question(name, family), False)
             return [] if answer is None else wire.read_records(answer)
         except DecodeError:
-            return []  # a name that DNS cannot say, or an answer that says nothing
+            return []  # an invalid name, or a malformed answer
 
 
 def _in_order(settings: DnsSettings, random: Random) -> list[str]:
@@ -60,7 +60,7 @@ def _in_order(settings: DnsSettings, random: Random) -> list[str]:
 
 
 class _Exchange(asyncio.DatagramProtocol):
-    """Waits for the answer to ``message``. The system drops what comes from others than the recursor."""
+    """Waits for the answer to ``message``. The socket is connected, so the kernel drops datagrams from others."""
 
     def __init__(self, message: bytes) -> None:
         self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
@@ -75,7 +75,7 @@ class _Exchange(asyncio.DatagramProtocol):
             self.answer.set_exception(exc)
 
 
-async def _ask_udp(host: str, port: int, message: bytes) -> bytes:
+async def _exchange_udp(host: str, port: int, message: bytes) -> bytes:
     loop = asyncio.get_running_loop()
     transport, exchange = await loop.create_datagram_endpoint(lambda: _Exchange(message), remote_addr=(host, port))
     try:
@@ -85,7 +85,7 @@ async def _ask_udp(host: str, port: int, message: bytes) -> bytes:
         transport.close()
 
 
-async def _ask_tcp(host: str, port: int, message: bytes) -> bytes:
+async def _exchange_tcp(host: str, port: int, message: bytes) -> bytes:
     reader, writer = await asyncio.open_connection(host, port)
     try:
         writer.write(len(message).to_bytes(2, "big") + message)

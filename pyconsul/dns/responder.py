@@ -1,4 +1,4 @@
-"""From the bytes of a question to those of its answer: who is asked, and with which limits."""
+"""Handles one DNS message: serves it from the cache, the zone or a recursor, and applies the size limits."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ from pyconsul.telemetry.metrics import Metrics, ShortTimes
 from pyconsul.telemetry.names import DNS_DOMAIN, DNS_REVERSE
 
 REVERSE = ("in-addr.arpa", "ip6.arpa")
-OUTSIDE_MAX = 16
-"""Names of other domains that are resolved for one answer."""
+EXTERNAL_NAMES_MAX = 16
+"""External names that are resolved for one answer, at most."""
 
-KEPT_BYTES_MAX = 8 * 1024 * 1024
+CACHE_BYTES_MAX = 8 * 1024 * 1024
 
 Send = Callable[[bytes], None]
 
 
 class QuestionTimes:
-    """How long answers take. ``node``: the agent's. ``now``: monotonic seconds."""
+    """Latency metrics of DNS questions. ``node``: the agent's. ``now``: monotonic seconds."""
 
     def __init__(self, metrics: Metrics, node: str, now: Callable[[], float]) -> None:
         self.now = now
@@ -49,8 +49,8 @@ class Responder:
         self.settings = DnsSettings()
         self._directory = directory
         self._times = times
-        self._kept: Kept[bytes] = Kept(KEPT_BYTES_MAX)
-        """Answers about nodes, by all of the question but its number."""
+        self._cache: Kept[bytes] = Kept(CACHE_BYTES_MAX)
+        """Answers about nodes, keyed by the question without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
         self._tasks = Tasks(lambda error: logger.error("a DNS question failed", exc_info=error))
@@ -61,16 +61,16 @@ class Responder:
     def respond(
         self, message: bytes, over_tcp: bool, send: Send, client: str = "", size_max: int = wire.MESSAGE_MAX
     ) -> None:
-        """Calls ``send`` once, perhaps later. Raises DecodeError for what is no question: it gets no answer.
+        """Calls ``send`` once, perhaps later. Raises DecodeError for a message that is no question: it gets no answer.
 
-        ``client``: the address that it came from.
+        ``client``: the source address.
         """
         began = self._times.now()
         settings, question_bytes = self.settings, message[2:]
         version = (settings, self._directory.version_of_nodes(settings))
-        known = self._kept.find((question_bytes, over_tcp, size_max), version)
-        if known is not None:
-            send(message[:2] + known)
+        cached = self._cache.find((question_bytes, over_tcp, size_max), version)
+        if cached is not None:
+            send(message[:2] + cached)
             if self._times.domain.due():
                 self._times.domain.add(began)
             return
@@ -108,12 +108,12 @@ class Responder:
             elif not reply.is_known and settings.recursors and question.flags & wire.RECURSION_DESIRED:
                 self._tasks.start(self._recurse(message, question, over_tcp, answer))
             elif settings.recursors and any(item.outside for item in reply.items):
-                self._tasks.start(self._resolved(reply, question.type, lambda whole: answer(encoded(whole))))
+                self._tasks.start(self._resolve_external(reply, question.type, lambda whole: answer(encoded(whole))))
             else:
                 data = encoded(reply)
                 if reply.is_of_node and version[1] is not None:
                     size = len(message) + len(data)
-                    self._kept.keep((question_bytes, over_tcp, size_max), version, data[2:], size)
+                    self._cache.keep((question_bytes, over_tcp, size_max), version, data[2:], size)
                 answer(data)
 
         spelled = question.name[-len(domain) :] if domain else ""
@@ -126,9 +126,9 @@ class Responder:
         answer = await self._recursors.ask(self.settings, message, over_tcp)
         send(answer or wire.write_code(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
 
-    async def _resolved(self, reply: Reply, kind: int, done: Callable[[Reply], None]) -> None:
-        """Adds what the recursors know of names in other domains. ``kind``: of the question."""
-        names = list(dict.fromkeys(item.outside for item in reply.items if item.outside))[:OUTSIDE_MAX]
+    async def _resolve_external(self, reply: Reply, kind: int, done: Callable[[Reply], None]) -> None:
+        """Adds the recursors' records for external names. ``kind``: the question's type."""
+        names = list(dict.fromkeys(item.outside for item in reply.items if item.outside))[:EXTERNAL_NAMES_MAX]
         family = wire.AAAA if kind == wire.AAAA else wire.A
         answers = await asyncio.gather(*(self._recursors.resolve(self.settings, name, family) for name in names))
         found = dict(zip(names, answers, strict=True))

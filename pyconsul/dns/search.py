@@ -1,4 +1,4 @@
-"""Finds the instances that a name stands for."""
+"""Finds the healthy instances for a service name or prepared query."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from pyconsul.state.kept import Kept
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import part_by_part
 
-KEPT_BYTES_MAX = 48 * 1024 * 1024
+CACHE_BYTES_MAX = 48 * 1024 * 1024
 INSTANCE_BYTES = 256
-"""What the memory for one instance in a list takes."""
+"""Estimated memory per instance in a cached list."""
 
 
 class Found(NamedTuple):
-    """What a prepared query found. ``ttl``: a duration; "" for that of the service."""
+    """The result of a prepared query. ``ttl``: a duration; "" for the service's TTL."""
 
     instances: list[Health]
     service: str
@@ -27,7 +27,7 @@ class Found(NamedTuple):
 
 
 class Unfinished(Exception):
-    """A question cannot be answered yet: ``steps`` have to be taken first, with turns for others in between."""
+    """The question cannot be answered yet: ``steps`` must run first, yielding to the event loop in between."""
 
     def __init__(self, steps: Iterator[bytes]) -> None:
         super().__init__()
@@ -35,7 +35,7 @@ class Unfinished(Exception):
 
 
 class NothingHereError(Exception):
-    """A prepared query has found nothing in this datacenter, and wants others to be asked."""
+    """A prepared query found no instance in this datacenter, and has a failover policy."""
 
     def __init__(self, query: PreparedQuery) -> None:
         super().__init__()
@@ -43,11 +43,11 @@ class NothingHereError(Exception):
 
 
 class LongSearches:
-    """Those for one question, which is asked again after each."""
+    """The searches of one question, which is evaluated again after each has finished."""
 
     def __init__(self) -> None:
         self.learned: set[str] = set()
-        """The tokens of prepared queries that were asked for."""
+        """The tokens of prepared queries that were already fetched."""
         self._found: dict[Hashable, tuple[Hashable, list[Health]]] = {}
 
     def search(
@@ -58,7 +58,7 @@ class LongSearches:
         find: Callable[[Sequence[Service]], Iterable[Health]],
         in_order: Callable[[list[Health]], list[Health]] = list,
     ) -> tuple[Hashable, list[Health]]:
-        """What ``find`` gives for all services, and the version of which it is. Raises Unfinished if they are many."""
+        """The results of ``find`` for all services, with their version. Raises ``SearchPending`` if there are many."""
         if name not in self._found:
             found: list[Health] = []
             self._found[name] = version, found
@@ -74,29 +74,31 @@ class LongSearches:
 
 
 class Services:
-    """Keeps the healthy instances of a service until it changes."""
+    """Caches the healthy instances of a service until it changes."""
 
     def __init__(self) -> None:
-        self._kept: Kept[list[Health]] = Kept(KEPT_BYTES_MAX)
+        self._cache: Kept[list[Health]] = Kept(CACHE_BYTES_MAX)
 
-    def healthy(self, store: Store, wanted: names.Wanted, only_passing: bool, long: LongSearches) -> Sequence[Health]:
-        """In the order of the catalog. Raises Unfinished."""
+    def healthy(
+        self, store: Store, wanted: names.Wanted, only_passing: bool, searches: LongSearches
+    ) -> Sequence[Health]:
+        """In the order of the catalog. Raises ``SearchPending``."""
         catalog = store.catalog
         index: object = catalog.service_index(wanted.name)
         if wanted.kind != names.SERVICE:
             index = (catalog.nodes_index, catalog.services_index, catalog.checks_index)
-        question = (wanted.kind, wanted.name, wanted.tag, only_passing, store.viewer)
+        key = (wanted.kind, wanted.name, wanted.tag, only_passing, store.viewer)
         version = (store.epoch, index)
-        found = self._kept.find(question, version)
+        found = self._cache.find(key, version)
         if found is None:
-            version_found, found = long.search(
-                question,
+            version_found, found = searches.search(
+                key,
                 version,
                 lambda: _services(catalog, wanted),
                 lambda part: _healthy(catalog, part, wanted.tag, only_passing),
             )
-            if found:  # questions for names that do not exist shall not drive out the others
-                self._kept.keep(question, version_found, found, len(found) * INSTANCE_BYTES)
+            if found:  # questions for nonexistent names must not evict the others
+                self._cache.keep(key, version_found, found, len(found) * INSTANCE_BYTES)
         return found
 
 
@@ -122,7 +124,7 @@ def _healthy(catalog: Catalog, services: Iterable[Service], wanted_tag: str, onl
 
 
 class Search(NamedTuple):
-    """For one question. ``execute``: the prepared query of a name; None if there is none."""
+    """The lookups for one question. ``execute``: runs the prepared query of a name; None if there is none."""
 
     instances: Callable[[names.Wanted], Sequence[Health]]
     execute: Callable[[str], Found | None]

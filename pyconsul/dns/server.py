@@ -1,4 +1,4 @@
-"""The DNS port, over UDP and TCP. docs/design/dns.md."""
+"""The DNS listeners, over UDP and TCP. docs/design/dns.md."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from pyconsul.telemetry.metrics import Metrics
 
 CONNECTIONS_MAX = 100
 IDLE_SECONDS = 10.0
-"""Within this time, a connection has to send its next question as a whole."""
-WAITING_MAX = 64
-"""Questions of one connection that wait for an answer; further ones are read later."""
+"""A connection has to send its next complete question within this time."""
+PIPELINED_MAX = 64
+"""Pipelined questions per connection that await an answer. Beyond that, reading pauses."""
 LARGE_ANSWERS_MAX = 1000
-"""Per second and address, over UDP: the sender's address may be forged, and somebody else would get them."""
+"""Per second and address, over UDP. It limits amplification attacks with spoofed source addresses."""
 
 
 class Responds(Protocol):
-    """Finds the answers: ``Responder``, or somebody who knows other names."""
+    """Answers DNS messages: ``Responder``, or a handler for another zone."""
 
     def respond(self, message: bytes, over_tcp: bool, send: Send, client: str, size_max: int, /) -> None: ...
 
@@ -36,7 +36,7 @@ class Responds(Protocol):
 
 
 class DnsPort:
-    """Listens on any number of sockets. ``connections_max``: of one address."""
+    """Listens on any number of sockets. ``connections_max``: per client address."""
 
     def __init__(
         self, responder: Responds, clock: Clock, logger: logging.Logger, connections_max: int = CONNECTIONS_MAX
@@ -47,7 +47,7 @@ class DnsPort:
         self.connections: set[_Connection] = set()
         self.large_answers = LargeAnswers(clock)
         self.turns = Turns(clock)
-        """Shared by all connections: each may have sent thousands of questions at once."""
+        """Shared by all connections: each may have pipelined thousands of questions."""
         self._servers: list[asyncio.Server] = []
         self._transports: list[asyncio.DatagramTransport] = []
 
@@ -90,7 +90,7 @@ class DnsServer(DnsPort):
         self.responder.settings = settings
 
     async def start_tcp(self, host: str, port: int) -> int:
-        """Listens; the port (0: any that is free). Raises OSError."""
+        """Listens, and returns the port; 0 picks a free one. Raises OSError."""
         server = await self.serve_tcp(host=host, port=port)
         return int(server.sockets[0].getsockname()[1])
 
@@ -104,7 +104,7 @@ class DnsServer(DnsPort):
 
 
 class LargeAnswers:
-    """Counts the large answers of this second by address."""
+    """Response rate limiting: counts the large answers of the current second by client address."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -142,11 +142,11 @@ class _Datagrams(asyncio.DatagramProtocol):
         try:
             self._respond(data, False, send, addr[0], self._large.size_max(addr[0]))
         except DecodeError:
-            return  # no question: whoever sent it gets nothing that could be sent back and forth
+            return  # not a question: answering it could start a packet loop
 
 
 class _Connection(asyncio.Protocol):
-    """Each message has its length before it. Answers are sent as they are found."""
+    """DNS over TCP: each message has a length prefix. Answers are sent as they become ready, in any order."""
 
     def __init__(self, server: DnsPort) -> None:
         self.transport: asyncio.Transport
@@ -154,63 +154,63 @@ class _Connection(asyncio.Protocol):
         self._data = b""
         self._at = 0
         """Where in ``_data`` the next question begins."""
-        self._waiting = 0
-        self._is_full = self._must_wait = False
+        self._pending = 0
+        self._write_paused = self._yielded = False
         self._address = ""
         self._counted = False
         self._timer: asyncio.TimerHandle
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's, only their equals.
+        # uvloop's transports have the interface of asyncio's, but are not subclasses.
         self.transport = cast(asyncio.Transport, transport)
         self._server.connections.add(self)
         self._address = address_of(transport)
         self._counted = self._server.clients.enter(self._address)
         self._timer = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.transport.abort)
         if are_descriptors_short(transport):
-            self._refuse(NO_DESCRIPTORS)
+            self._reject(NO_DESCRIPTORS)
         elif not self._counted:
-            self._refuse("too many connections of one address")
+            self._reject("too many connections of one address")
 
-    def _refuse(self, why: str) -> None:
+    def _reject(self, why: str) -> None:
         self._server.refusals.tell(self.transport, why)
         self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
         self._data, self._at = self._data[self._at :] + data, 0
-        self._take()
+        self._process()
 
-    def _take(self) -> None:
-        """Answers what came as a whole, unless too many answers are due or not read, or others have their turn."""
+    def _process(self) -> None:
+        """Answers the complete questions in the buffer, until backpressure or the end of the time slice stops it."""
         turns = self._server.turns
-        while not self._must_wait and (end := self._end_of_next()):
+        while not self._yielded and (end := self._end_of_next()):
             if turns.is_over():
-                self._must_wait = True
-                turns.later(self._take_turn)
+                self._yielded = True
+                turns.later(self._resume_in_slice)
             elif not self._answer_next(end):
                 return
-        if self._waiting >= WAITING_MAX or self._is_full or self._must_wait:
+        if self._pending >= PIPELINED_MAX or self._write_paused or self._yielded:
             self.transport.pause_reading()
         else:
             self.transport.resume_reading()
 
-    def _take_turn(self) -> None:
-        self._must_wait = False
+    def _resume_in_slice(self) -> None:
+        self._yielded = False
         end = self._end_of_next()
         if not self.transport.is_closing() and (not end or self._answer_next(end)):
-            self._take()
+            self._process()
 
     def _end_of_next(self) -> int:
-        """Where a question ends that can be answered now; 0 if there is none."""
-        if self._waiting >= WAITING_MAX or self._is_full or len(self._data) < self._at + 2:
+        """The end of the next question that can be answered now; 0 if there is none."""
+        if self._pending >= PIPELINED_MAX or self._write_paused or len(self._data) < self._at + 2:
             return 0
         end = self._at + 2 + int.from_bytes(self._data[self._at : self._at + 2], "big")
         return end if end <= len(self._data) else 0
 
     def _answer_next(self, end: int) -> bool:
-        """False: it was no question, and the connection is closed."""
+        """Returns False if the message was no question; the connection is then closed."""
         message, self._at = self._data[self._at + 2 : end], end
-        self._waiting += 1
+        self._pending += 1
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.transport.abort)
         try:
@@ -221,23 +221,23 @@ class _Connection(asyncio.Protocol):
         return True
 
     def _send(self, answer: bytes) -> None:
-        was_full = self._waiting >= WAITING_MAX
-        self._waiting -= 1
+        was_full = self._pending >= PIPELINED_MAX
+        self._pending -= 1
         if not self.transport.is_closing():
             self.transport.write(len(answer).to_bytes(2, "big") + answer)
             if was_full:
-                asyncio.get_running_loop().call_soon(self._go_on)
+                asyncio.get_running_loop().call_soon(self._resume)
 
     def pause_writing(self) -> None:
-        self._is_full = True
+        self._write_paused = True
 
     def resume_writing(self) -> None:
-        self._is_full = False
-        self._go_on()
+        self._write_paused = False
+        self._resume()
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         if not self.transport.is_closing():
-            self._take()
+            self._process()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()

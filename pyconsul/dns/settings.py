@@ -9,48 +9,48 @@ import msgspec
 from pyconsul.config.sections import DnsConfig
 from pyconsul.config.setting import default
 
-USUAL = default(DnsConfig)
+DEFAULTS = default(DnsConfig)
 
 Seconds = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
-"""As DNS has them. Checked where client agents send them."""
+"""The range of DNS's 32-bit times. It is checked when a client agent's settings are decoded."""
 
 
 class DnsSettings(msgspec.Struct, frozen=True):
-    """Times are in seconds, domains without a dot at the end.
+    """Times are in seconds, domains without a trailing dot.
 
-    ``service_ttl``: by name of the service, ``web*`` for those that begin so. ``udp_answer_limit``: records in answers
-    to clients without EDNS. ``a_record_limit``: addresses in any answer (0: no limit).
+    ``service_ttl``: by service name, ``web*`` for a prefix. ``udp_answer_limit``: records in answers to clients without
+    EDNS. ``a_record_limit``: addresses in any answer (0: no limit).
     """
 
     domain: str = "consul"
     alt_domain: str = ""
     node_ttl: Seconds = 0
     service_ttl: dict[str, Seconds] = {}
-    only_passing: bool = USUAL.only_passing
-    enable_additional_node_meta_txt: bool = USUAL.enable_additional_node_meta_txt
-    udp_answer_limit: int = USUAL.udp_answer_limit
-    a_record_limit: int = USUAL.a_record_limit
-    enable_truncate: bool = USUAL.enable_truncate
-    disable_compression: bool = USUAL.disable_compression
-    allow_stale: bool = USUAL.allow_stale
-    max_stale: float = USUAL.max_stale_seconds
-    soa_refresh: Seconds = USUAL.soa_refresh
-    soa_retry: Seconds = USUAL.soa_retry
-    soa_expire: Seconds = USUAL.soa_expire
-    soa_min_ttl: Seconds = USUAL.soa_min_ttl
+    only_passing: bool = DEFAULTS.only_passing
+    enable_additional_node_meta_txt: bool = DEFAULTS.enable_additional_node_meta_txt
+    udp_answer_limit: int = DEFAULTS.udp_answer_limit
+    a_record_limit: int = DEFAULTS.a_record_limit
+    enable_truncate: bool = DEFAULTS.enable_truncate
+    disable_compression: bool = DEFAULTS.disable_compression
+    allow_stale: bool = DEFAULTS.allow_stale
+    max_stale: float = DEFAULTS.max_stale_seconds
+    soa_refresh: Seconds = DEFAULTS.soa_refresh
+    soa_retry: Seconds = DEFAULTS.soa_retry
+    soa_expire: Seconds = DEFAULTS.soa_expire
+    soa_min_ttl: Seconds = DEFAULTS.soa_min_ttl
     recursors: tuple[str, ...] = ()
     """As ``host:port``."""
-    recursor_timeout: float = USUAL.recursor_timeout_seconds
+    recursor_timeout: float = DEFAULTS.recursor_timeout_seconds
     random_recursor: bool = False
 
     @property
     def domains(self) -> tuple[str, ...]:
-        """In lower case. The longer one comes first, as it may be below the other."""
+        """In lower case. The longer one comes first, as it may be a subdomain of the other."""
         domains = (domain.lower() for domain in (self.domain, self.alt_domain) if domain)
         return tuple(sorted(domains, key=len, reverse=True))
 
     def ttl_of(self, service: str) -> int:
-        """That of the name, else of the longest prefix, else of ``*``."""
+        """The TTL for the exact name, else for the longest prefix, else for ``*``."""
         name, rules = service.lower(), self.service_ttl
         if name in rules:
             return rules[name]

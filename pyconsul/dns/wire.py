@@ -1,6 +1,6 @@
-"""DNS messages as bytes: reads questions, and writes answers (RFC 1035, 6891, 7871).
+"""The DNS wire format: decodes questions and encodes answers (RFC 1035, 6891, 7871).
 
-Names are texts without the dot at the end. A question's own name is kept as its bytes, and repeated as it was spelled.
+Names are strings without the trailing dot. The question's name is kept as bytes, and echoed as it was spelled.
 """
 
 from __future__ import annotations
@@ -19,35 +19,35 @@ from pyconsul.errors import DecodeError
 
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
 BADVERS = 16
-"""The only code that needs EDNS to be told."""
+"""The only extended RCODE here: it needs EDNS."""
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, AXFR, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 252, 255
 
 RESPONSE, AUTHORITATIVE, TRUNCATED, RECURSION_DESIRED, RECURSION_AVAILABLE = 0x8000, 0x400, 0x200, 0x100, 0x80
 OPCODE = 0x7800
-INTERNET, ANY_CLASS = 1, 255
+CLASS_IN, CLASS_ANY = 1, 255
 
 HEAD_BYTES = 12
 PLAIN_MAX = 512
-"""What every client takes over UDP."""
+"""The UDP message size that every client accepts, without EDNS."""
 MESSAGE_MAX = 65_535
 LABEL_MAX = 63
 NAME_MAX = 255
 TEXT_MAX = 255
 SUBNET_OPTION = 8
 ADDRESS_BITS = {1: 32, 2: 128}
-"""By the family of a subnet."""
+"""By the address family of a client subnet."""
 POINTER = 0xC000
 POINTED_MAX = 0x4000
 OWN_NAME = b"\xc0\x0c"
-"""Points to the name in the question."""
+"""A compression pointer to the name in the question."""
 
-_head = struct.Struct(">HHHHHH")
+_header = struct.Struct(">HHHHHH")
 _fixed = struct.Struct(">HHIH")  # type, class, TTL, length
 _SRV = struct.Struct(">HHH")
 
 
 class Subnet(NamedTuple):
-    """The part of the client's address that a resolver tells. ``source``: its length in bits."""
+    """The EDNS Client Subnet option. ``source``: the source prefix length in bits."""
 
     family: int
     source: int
@@ -55,12 +55,12 @@ class Subnet(NamedTuple):
 
     @property
     def network(self) -> str:
-        """As an address, with zeros for what is not told."""
+        """The network address, padded with zeros."""
         return str(ip_address(self.address.ljust(16 if self.family == 2 else 4, b"\0")))
 
 
 class Question(NamedTuple):
-    """``raw``: the question section. ``payload``: the largest UDP answer by EDNS, None without."""
+    """``raw``: the question section. ``payload``: the EDNS UDP payload size, None without EDNS."""
 
     id: int
     flags: int
@@ -72,7 +72,7 @@ class Question(NamedTuple):
 
 
 class Unanswerable(DecodeError):
-    """A question that gets no more than a code. ``question``: what was understood of it."""
+    """A question that is answered with only an RCODE. ``question``: as much of it as was decoded."""
 
     def __init__(self, text: str, code: int, question: Question) -> None:
         super().__init__(text)
@@ -81,7 +81,7 @@ class Unanswerable(DecodeError):
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """``owner``: "" for the name in the question. ``target``: a name at the end of the data."""
+    """A resource record. ``owner``: "" for the name in the question. ``target``: a name at the end of the RDATA."""
 
     owner: str
     type: int
@@ -94,13 +94,13 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 def read_question(data: bytes) -> Question:
-    """Raises Unanswerable, or DecodeError for what should not be answered at all."""
+    """Raises ``RcodeError``, or DecodeError for a message that must not be answered at all."""
     if len(data) < HEAD_BYTES:
         raise DecodeError("shorter than the head of a DNS message")
-    number, flags, questions, answers, authorities, additionals = _head.unpack_from(data)
+    message_id, flags, questions, answers, authorities, additionals = _header.unpack_from(data)
     if flags & RESPONSE:
         raise DecodeError("an answer where questions are expected")
-    nothing = Question(number, flags, b"", "", 0)
+    nothing = Question(message_id, flags, b"", "", 0)
     if flags & OPCODE:
         raise Unanswerable("not a standard query", NOTIMP, nothing)
     try:
@@ -116,14 +116,15 @@ def read_question(data: bytes) -> Question:
         raise Unanswerable(f"unreadable question: {error}", FORMERR, nothing) from None
     if version:
         raise Unanswerable(f"version {version} of EDNS", BADVERS, question)
-    if family not in (INTERNET, ANY_CLASS):
+    if family not in (CLASS_IN, CLASS_ANY):
         raise Unanswerable("not about names of the internet", REFUSED, question)
     return question
 
 
 def _read_labels(data: bytes, at: int) -> tuple[str, int]:
-    """A name without pointers, and the position after it. A dot inside of a label is as one between labels. Bytes that
-    are no text are replaced: nothing has such a name."""
+    """An uncompressed name, and the offset after it. A dot inside a label is treated as a separator. Invalid UTF-8 is
+    replaced: nothing has such a name.
+    """
     labels, begin = [], at
     while length := data[at]:
         if length > LABEL_MAX or at + length - begin > NAME_MAX:
@@ -137,7 +138,7 @@ def _read_labels(data: bytes, at: int) -> tuple[str, int]:
 
 
 def _after_name(data: bytes, at: int) -> int:
-    """The position after a name, which may end in a pointer."""
+    """The offset after a name, which may end in a pointer."""
     while length := data[at]:
         if length >= POINTER >> 8:
             return at + 2
@@ -146,7 +147,7 @@ def _after_name(data: bytes, at: int) -> int:
 
 
 def _with_options(data: bytes, at: int, records: int, question: Question) -> tuple[Question, int]:
-    """With the version of EDNS."""
+    """Adds the options of the OPT record to the question. Also returns the EDNS version."""
     for _ in range(records):
         at = _after_name(data, at)
         kind, size, more, length = _fixed.unpack_from(data, at)
@@ -188,7 +189,7 @@ def address_record(owner: str, ttl: int, address: str) -> Record | None:
 def packed_address(text: str) -> bytes | None:
     """4 or 16 bytes; None for a host name."""
     with suppress(OSError, ValueError):
-        return inet_pton(AF_INET, text)  # nearly all, in a tenth of the time
+        return inet_pton(AF_INET, text)  # the usual case, ten times faster
     try:
         return ip_address(text).packed
     except ValueError:
@@ -200,7 +201,7 @@ def srv_record(owner: str, ttl: int, weight: int, port: int, target: str) -> Rec
 
 
 def text_record(owner: str, ttl: int, text: str) -> Record:
-    """A longer text is divided."""
+    """A text of more than 255 bytes is split into several strings."""
     data = text.encode("utf-8", "surrogateescape")
     parts = [data[at : at + TEXT_MAX] for at in range(0, len(data) or 1, TEXT_MAX)]
     return Record(owner, TXT, ttl, b"".join(bytes([len(part)]) + part for part in parts))
@@ -208,7 +209,7 @@ def text_record(owner: str, ttl: int, text: str) -> Record:
 
 @lru_cache(65_536)
 def name_bytes(name: str) -> bytes:
-    """A name without compression. Raises DecodeError if DNS cannot say it."""
+    """A name in wire format, without compression. Raises DecodeError if it is not a valid DNS name."""
     labels = name.encode("utf-8", "surrogateescape").split(b".") if name else []
     if any(not 0 < len(label) <= LABEL_MAX for label in labels):
         raise DecodeError(f"no name for DNS: {name!r}")
@@ -220,7 +221,7 @@ def name_bytes(name: str) -> bytes:
 
 @lru_cache(65_536)
 def _suffixes(name: str) -> tuple[bytes, ...]:
-    """The name as bytes, then without its first label, and so on. Raises DecodeError if DNS cannot say it."""
+    """The name in wire format, then without its first label, and so on. Raises DecodeError for an invalid name."""
     found = [name_bytes(name)]
     while length := found[-1][0]:
         found.append(found[-1][1 + length :])
@@ -228,18 +229,18 @@ def _suffixes(name: str) -> tuple[bytes, ...]:
 
 
 class Writer:
-    """An answer, record by record. ``compress``: names that were written before are pointed to."""
+    """Builds an answer, section by section. ``compress``: use name compression."""
 
     def __init__(self, question: Question, compress: bool) -> None:
         self._question = question
         self._compress = compress
         self._data = bytearray(HEAD_BYTES) + question.raw
-        self._places: dict[bytes, bytes] = {}
-        """Pointers to the names that were written."""
+        self._pointers: dict[bytes, bytes] = {}
+        """Compression pointers to the names written so far."""
         self._counts: list[int] = []
 
     def add(self, records: Iterable[Record]) -> list[int]:
-        """The next section. Returns the size of each record; those with names that DNS cannot say are left out."""
+        """Writes the next section. Returns the size of each record; those with invalid names are skipped."""
         own_name = OWN_NAME if self._compress else self._question.raw[:-4]
         written, sizes = self._data, []
         for owner, kind, ttl, data, target in map(msgspec.structs.astuple, records):
@@ -267,22 +268,24 @@ class Writer:
         return sizes
 
     def _name(self, suffixes: tuple[bytes, ...]) -> None:
-        """``suffixes``: the name, and what is left of it without its first labels."""
-        name, written, places = suffixes[0], self._data, self._places
+        """Writes a name. ``suffixes``: from ``_suffixes``."""
+        name, written, pointers = suffixes[0], self._data, self._pointers
         begin = len(written)
         if self._compress:
             for suffix in suffixes:
-                place = places.get(suffix)
-                if place is not None:
-                    written += name[: -len(suffix)] + place
+                pointer = pointers.get(suffix)
+                if pointer is not None:
+                    written += name[: -len(suffix)] + pointer
                     return
                 at = begin + len(name) - len(suffix)
                 if at < POINTED_MAX:
-                    places[suffix] = (POINTER | at).to_bytes(2, "big")
+                    pointers[suffix] = (POINTER | at).to_bytes(2, "big")
         written += name
 
     def end(self, flags: int, scope: int = 0) -> bytes:
-        """The whole message. ``flags``: with the code. ``scope``: for how much of the client's subnet it holds."""
+        """The whole message. ``flags``: including the RCODE. ``scope``: the scope prefix length of the client
+        subnet.
+        """
         question = self._question
         answers, authorities, additionals = (*self._counts, 0, 0, 0)[:3]
         if question.payload is not None:
@@ -293,33 +296,35 @@ class Writer:
                 option = struct.pack(">HBB", family, source, scope) + address
                 self._data[-2:] = struct.pack(">HHH", len(option) + 4, SUBNET_OPTION, len(option)) + option
         flags = flags & ~BADVERS | RESPONSE | question.flags & RECURSION_DESIRED
-        _head.pack_into(self._data, 0, question.id, flags, 1 if question.raw else 0, answers, authorities, additionals)
+        _header.pack_into(
+            self._data, 0, question.id, flags, 1 if question.raw else 0, answers, authorities, additionals
+        )
         return bytes(self._data)
 
 
 def write_code(question: Question, flags: int) -> bytes:
-    """An answer that is a code, with flags, and nothing else."""
+    """An answer with only an RCODE and flags."""
     return Writer(question, True).end(flags)
 
 
-# Other servers
+# Messages to and from recursors
 
 
 def write_question(name: str, kind: int) -> bytes:
-    """With the number 0. Raises DecodeError."""
-    return _head.pack(0, RECURSION_DESIRED, 1, 0, 0, 0) + name_bytes(name) + struct.pack(">HH", kind, 1)
+    """A question with the ID 0. Raises DecodeError."""
+    return _header.pack(0, RECURSION_DESIRED, 1, 0, 0, 0) + name_bytes(name) + struct.pack(">HH", kind, 1)
 
 
 def is_answer(data: bytes, question: bytes) -> bool:
-    """Whether it has the number and the question section of ``question``."""
+    """Whether it has the ID and the question section of ``question``."""
     length = _after_name(question, HEAD_BYTES) + 4
     return data[:2] == question[:2] and data[HEAD_BYTES:length].lower() == question[HEAD_BYTES:length].lower()
 
 
 def read_records(data: bytes) -> list[Record]:
-    """The answers that are addresses or aliases. Raises DecodeError."""
+    """The A, AAAA and CNAME records of the answer section. Raises DecodeError."""
     try:
-        _, _, questions, answers, _, _ = _head.unpack_from(data)
+        _, _, questions, answers, _, _ = _header.unpack_from(data)
         at = HEAD_BYTES
         for _ in range(questions):
             at = _after_name(data, at) + 4
@@ -342,7 +347,7 @@ def read_records(data: bytes) -> list[Record]:
 
 
 def _full_name(data: bytes, at: int) -> str:
-    """A name with its pointers followed, each of which must point further back: there are no loops."""
+    """Decompresses a name. Each pointer must point backwards, and the length is limited, so this terminates."""
     parts, size = [], 0
     while length := data[at]:
         if length >= POINTER >> 8:

@@ -1,6 +1,6 @@
 """Answers questions about the catalog. No IO: docs/design/dns.md.
 
-An answer is complete but for names of other domains, which only recursors can resolve, and for its size.
+The caller still has to resolve external names through the recursors, and to truncate the answer.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ CNAMES_MAX = 3
 NAME_SERVERS_MAX = 3
 ADDRESS_DIGITS = (8, 32)
 RAW_METADATA = "rfc1035-"
-OF_NODES = frozenset((wire.A, wire.AAAA, wire.ANY, wire.TXT))
-BOTH = frozenset((wire.A, wire.AAAA))
+NODE_TYPES = frozenset((wire.A, wire.AAAA, wire.ANY, wire.TXT))
+ADDRESS_TYPES = frozenset((wire.A, wire.AAAA))
 TAGS = {wire.A: "lan_ipv4", wire.AAAA: "lan_ipv6"}
 """The tagged address for each family. A host with both has only one of them as its main address."""
 
@@ -32,9 +32,9 @@ NO_SERVICE = Service("", "", "")
 
 
 class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A record of the answer, with what else a client may need: addresses of its target, and texts about the node.
+    """A record of the answer section, with its additional records: the target's addresses, and the node's TXT records.
 
-    ``outside``: the target, if only recursors know its addresses.
+    ``outside``: the target, if it is an external name that recursors must resolve.
     """
 
     record: Record
@@ -44,8 +44,9 @@ class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Reply(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """``outside_ttl``: of records that recursors find, None: theirs. ``is_known``: False if recursors are to be asked.
-    ``is_for_client``: others may get another answer. ``is_of_node``: it stays the same until a node changes.
+    """``outside_ttl``: overrides the TTL of records from recursors. ``is_known``: False if recursors are to be tried.
+
+    ``is_for_client``: the answer depends on the client's address. ``is_of_node``: cacheable until a node changes.
     """
 
     code: int = wire.NOERROR
@@ -62,7 +63,7 @@ EMPTY = Reply()
 
 
 class ElsewhereError(Exception):
-    """The name is in another datacenter. ``missing``: the reply if that is not known."""
+    """The name is in a remote datacenter. ``missing``: the reply if that datacenter is unknown."""
 
     def __init__(self, wanted: names.Wanted, missing: Reply) -> None:
         super().__init__()
@@ -83,8 +84,9 @@ class Places(Protocol):
 
 
 class Zone:
-    """The zone for one question. ``domain``: as the question spells it. ``now``: seconds since 1970. ``most``: more
-    answers are not needed."""
+    """The zone for one question. ``domain``: as the question spells it. ``now``: seconds since 1970. ``most``: the
+    maximum number of answers needed.
+    """
 
     def __init__(
         self,
@@ -107,24 +109,24 @@ class Zone:
         self._most = most
 
     def answer(self, name: str, kind: int) -> Reply:
-        """``name``: the whole name, in the domain, as the question spells it. Raises ElsewhereError."""
+        """``name``: the full name, as the question spells it. Raises ``RemoteDatacenterError``."""
         if kind == wire.AXFR:
             return Reply(wire.NOTIMP)
         if kind in (wire.SOA, wire.NS):
-            return self._of_the_zone(kind)
+            return self._soa_or_ns(kind)
         wanted = names.parse_name(name.lower()[: -len(self._domain) - 1], kind == wire.SRV)
         if wanted is None:
-            return self._missing()
+            return self._nxdomain()
         if wanted.kind == names.ADDRESS:
             return self._address(name.lower(), wanted.name, kind)
         if wanted.datacenter not in ("", self._datacenter.lower()):
-            raise ElsewhereError(wanted, self._missing())
+            raise ElsewhereError(wanted, self._nxdomain())
         return self._found(wanted, name, kind)
 
     def answer_for(self, name: str, kind: int) -> Reply:
-        """The same, of a name that is in no other datacenter."""
+        """Like ``answer``, but ignores the datacenter in the name: for results that came from there."""
         wanted = names.parse_name(name.lower()[: -len(self._domain) - 1], kind == wire.SRV)
-        return self._missing() if wanted is None else self._found(wanted, name, kind)
+        return self._nxdomain() if wanted is None else self._found(wanted, name, kind)
 
     def _found(self, wanted: names.Wanted, name: str, kind: int) -> Reply:
         if wanted.kind == names.NODE:
@@ -133,10 +135,10 @@ class Zone:
             return self._query(wanted.name, name, kind)
         found = self._search.instances(wanted)
         if not found:
-            return self._missing()
-        return self.services(self._in_random_order(found), name, kind, self._settings.ttl_of(wanted.name))
+            return self._nxdomain()
+        return self.services(self._shuffled(found), name, kind, self._settings.ttl_of(wanted.name))
 
-    # The zone itself
+    # SOA and NS
 
     def _soa(self) -> Record:
         settings, ttl = self._settings, self._settings.soa_min_ttl
@@ -144,10 +146,10 @@ class Zone:
         numbers = (self._now, settings.soa_refresh, settings.soa_retry, settings.soa_expire, ttl)
         return Record(self._domain, wire.SOA, ttl, data + b"".join(each.to_bytes(4, "big") for each in numbers))
 
-    def _missing(self) -> Reply:
+    def _nxdomain(self) -> Reply:
         return Reply(wire.NXDOMAIN, authority=[self._soa()])
 
-    def _of_the_zone(self, kind: int) -> Reply:
+    def _soa_or_ns(self, kind: int) -> Reply:
         ttl = self._settings.node_ttl
         servers, addresses = [], []
         nodes = {each.node: self._catalog.node(each.node) for each in self._catalog.instances(CONSUL_SERVICE)}
@@ -166,34 +168,36 @@ class Zone:
     # Nodes and addresses
 
     def _node(self, name: str, kind: int, owner: str = "", depth: int = 0) -> Reply:
-        if kind not in OF_NODES:
+        if kind not in NODE_TYPES:
             return EMPTY
         node = self._catalog.node(name)
         if node is None:
-            return self._missing()
+            return self._nxdomain()
         ttl = self._settings.node_ttl
         items = []
         if kind != wire.TXT:
             items = self._addresses([Health(node, NO_SERVICE, [])], name, owner, kind, ttl, depth)
         texts = [wire.text_record(owner, ttl, text) for text in _metadata(node)]
-        if kind in BOTH:
+        if kind in ADDRESS_TYPES:
             more = texts if self._settings.enable_additional_node_meta_txt else []
-            return Reply(items=items, additional=more, is_of_node=all(item.record.type in BOTH for item in items))
+            return Reply(
+                items=items, additional=more, is_of_node=all(item.record.type in ADDRESS_TYPES for item in items)
+            )
         return Reply(items=items + [Item(text) for text in texts])
 
     def _address(self, name: str, digits: str, kind: int) -> Reply:
         """An address in hexadecimal digits, which SRV records point to."""
         if len(digits) // 2 * 2 not in ADDRESS_DIGITS:
-            return EMPTY if "." not in digits else self._missing()
+            return EMPTY if "." not in digits else self._nxdomain()
         try:
             packed = bytes.fromhex(digits)
         except ValueError:
-            return self._missing()
+            return self._nxdomain()
         record = Record(name, wire.A if len(packed) == 4 else wire.AAAA, self._settings.node_ttl, packed)
         return Reply(items=[Item(record)]) if kind in (record.type, wire.ANY) else Reply(additional=[record])
 
     def reverse(self, name: str) -> Reply:
-        """The first node, or else service, with the address that a name below ``arpa`` stands for."""
+        """The PTR record for a name below ``arpa``: the first node, or else service, with that address."""
         address = names.reversed_address(name.lower())
         for node in self._catalog.nodes_at(address):
             return Reply(items=[Item(Record("", wire.PTR, 0, target=self._name_of(node)))])
@@ -204,8 +208,8 @@ class Zone:
 
     # Services
 
-    def _in_random_order(self, found: Iterable[Health]) -> Iterator[Health]:
-        """One by one, because mostly a few of many are needed."""
+    def _shuffled(self, found: Iterable[Health]) -> Iterator[Health]:
+        """Shuffles lazily, because usually only a few of many instances are needed."""
         rest, random = list(found), self._random.random
         while rest:
             at = int(random() * len(rest))
@@ -213,10 +217,10 @@ class Zone:
             yield rest.pop()
 
     def _query(self, query: str, name: str, kind: int) -> Reply:
-        """The answer may depend on who asks."""
+        """Answers from a prepared query. The result may depend on the client's address."""
         found = self._search.execute(query)
         if found is None or not found.instances:
-            return msgspec.structs.replace(self._missing(), is_for_client=True)
+            return msgspec.structs.replace(self._nxdomain(), is_for_client=True)
         ttl = parse_duration(found.ttl) // SECOND if found.ttl else self._settings.ttl_of(found.service)
         return msgspec.structs.replace(self.services(found.instances, name, kind, ttl), is_for_client=True)
 
@@ -224,17 +228,21 @@ class Zone:
         """The records of instances, in the given order. ``name``: of the question."""
         owner = name if depth else ""
         if kind == wire.SRV:
-            items = list(islice(_once(self._srv(health, ttl) for health in found), self._most))
+            items = list(islice(_unique(self._srv(health, ttl) for health in found), self._most))
         else:
             items = self._addresses(found, name, owner, kind, ttl, depth)
         return Reply(items=items, authority=[] if items else [self._soa()], outside_ttl=ttl)
 
     def _addresses(self, found: Iterable[Health], name: str, owner: str, kind: int, ttl: int, depth: int) -> list[Item]:
-        wanted = {wire.A: {wire.A}, wire.AAAA: {wire.AAAA}, wire.ANY: BOTH, wire.TXT: BOTH}.get(kind, frozenset())
+        wanted = {wire.A: {wire.A}, wire.AAAA: {wire.AAAA}, wire.ANY: ADDRESS_TYPES, wire.TXT: ADDRESS_TYPES}.get(
+            kind, frozenset()
+        )
         limit = min(self._most, self._settings.a_record_limit or self._most)
         records: dict[Record, None] = {}
         alias, seen = "", set[str]()
-        for node, address in ((each.node, _address(each, family)) for each in found for family in wanted or BOTH):
+        for node, address in (
+            (each.node, _address(each, family)) for each in found for family in wanted or ADDRESS_TYPES
+        ):
             if address in seen:  # many instances may be on the same nodes
                 continue
             if address.rstrip(".").lower() == name.lower():
@@ -249,7 +257,7 @@ class Zone:
                     break
         if records or not alias:
             return list(map(Item, records))
-        return list(self._alias(owner, ttl, alias, kind, depth))
+        return list(self._cname(owner, ttl, alias, kind, depth))
 
     def _srv(self, health: Health, ttl: int) -> Item:
         node, service, checks = health
@@ -268,22 +276,22 @@ class Zone:
         record = wire.srv_record("", ttl, weight, service.port, target)
         if packed is not None:
             return Item(record, _present(wire.address_record(target, ttl, address)), texts)
-        inside = self._inside(target, wire.ANY, 1)
+        inside = self._records_in_zone(target, wire.ANY, 1)
         if inside is None:
             return Item(record, texts=texts, outside=target)
         return Item(record, [item.record for item in inside], texts)
 
-    # Aliases
+    # CNAMEs
 
-    def _alias(self, owner: str, ttl: int, target: str, kind: int, depth: int) -> Iterator[Item]:
-        """A CNAME and, if it points into the zone, what is there: addresses of the wanted family, or of both."""
+    def _cname(self, owner: str, ttl: int, target: str, kind: int, depth: int) -> Iterator[Item]:
+        """A CNAME and, if its target is in the zone, the target's addresses: of the requested family, or of both."""
         target = target.rstrip(".")
         record = Record(owner, wire.CNAME, ttl, target=target)
-        inside = self._inside(target, kind if kind in BOTH else wire.ANY, depth + 1)
+        inside = self._records_in_zone(target, kind if kind in ADDRESS_TYPES else wire.ANY, depth + 1)
         yield Item(record, outside=target if inside is None else "")
         yield from inside or ()
 
-    def _inside(self, name: str, kind: int, depth: int) -> list[Item] | None:
+    def _records_in_zone(self, name: str, kind: int, depth: int) -> list[Item] | None:
         """The records of a name in one of the domains; None if it is in neither."""
         lower = name.lower()
         domain = next((each for each in self._settings.domains if names.in_domain(lower, each)), None)
@@ -294,12 +302,12 @@ class Zone:
             return []
         if wanted.kind == names.NODE:
             return self._node(wanted.name, kind, name, depth).items
-        found = self._in_random_order(self._search.instances(wanted))
+        found = self._shuffled(self._search.instances(wanted))
         return self.services(found, name, kind, self._settings.ttl_of(wanted.name), depth).items
 
 
 def _address(health: Health, family: int) -> str:
-    """Where an instance is reached with IPv4 or IPv6; another address if it has none of this family."""
+    """An instance's address of this family; if it has none, its main address."""
     node, service, _ = health
     tag = TAGS[family]
     own: str = (service.tagged_addresses or {}).get(tag, {}).get("Address", "")
@@ -310,8 +318,8 @@ def _present(record: Record | None) -> list[Record]:
     return [] if record is None else [record]
 
 
-def _once(items: Iterable[Item]) -> Iterator[Item]:
-    """Without those whose record was there before."""
+def _unique(items: Iterable[Item]) -> Iterator[Item]:
+    """Drops items with duplicate records."""
     seen = set()
     for item in items:
         if item.record not in seen:
@@ -324,7 +332,7 @@ def _is_host_name(name: str) -> bool:
 
 
 def _metadata(node: Node) -> Iterator[str]:
-    """``key=value`` for each pair, by RFC 1464; of keys with a prefix that refuses this, only the value."""
+    """``key=value`` for each pair, by RFC 1464; for keys with the prefix ``rfc1035-``, only the value."""
     for key, value in (node.meta or {}).items():
         yield value if key.lower().startswith(RAW_METADATA) else f"{_escaped(key)}={value.replace('`', '``')}"
 

@@ -1,4 +1,4 @@
-"""When to look at which check again, however many there are. No IO."""
+"""A heap of timers, one per check. No IO."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from heapq import heappop, heappush
 
 
 class Alarms:
-    """Each ID has one alarm, its earliest. Whoever looks then and finds that it is too early sets the next one.
+    """Each ID has one timer, its earliest. If it turns out to fire too early, the caller sets the next one.
 
-    So a time that is put off again and again, as by the reports of a TTL check, costs nothing until it comes.
+    So a deadline that is extended again and again, as by the updates of a TTL check, costs nothing until it fires.
     """
 
     def __init__(self) -> None:
         self._at: dict[str, float] = {}
         self._queue: list[tuple[float, str]] = []
-        """Holds more than ``_at`` where an alarm was moved forward."""
+        """Has stale entries where a timer was moved to an earlier time or removed."""
 
     def set(self, id_: str, time: float) -> None:
         known = self._at.get(id_)
@@ -26,14 +26,14 @@ class Alarms:
         self._at.pop(id_, None)
 
     def next(self) -> float | None:
-        """The earliest time; None: there is no alarm."""
+        """The earliest time; None: there is no timer."""
         queue = self._queue
         while queue and self._at.get(queue[0][1]) != queue[0][0]:
             heappop(queue)
         return queue[0][0] if queue else None
 
     def due(self, now: float) -> list[str]:
-        """The IDs whose time has come. Their alarms are over."""
+        """Removes the timers that are due, and returns their IDs."""
         found = []
         while (time := self.next()) is not None and time <= now:
             id_ = heappop(self._queue)[1]

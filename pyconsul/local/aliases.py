@@ -1,10 +1,10 @@
-"""Which alias checks of an agent's own services are outdated, so that a change costs nothing for all the others."""
+"""Tracks which alias checks of local services are outdated, so that a change costs nothing for all the others."""
 
 from __future__ import annotations
 
 
 class Aliases:
-    """The IDs of alias checks, by the service that they follow."""
+    """The IDs of alias checks, by their target service."""
 
     def __init__(self) -> None:
         self._service_of: dict[str, str] = {}
@@ -32,22 +32,22 @@ class Aliases:
                 self._changed.pop(service_id, None)
 
     def changed(self, service_id: str) -> None:
-        """A service came or went, or one of its checks has changed. Checks of the node count for all services."""
+        """A service was added or removed, or one of its checks changed. Node checks count for all services."""
         if not service_id or service_id in self._following:
             self._changed[service_id] = None
 
     def outdated(self) -> list[str]:
-        """The checks whose result may be another one by now. Each stays so until it is taken."""
+        """The checks whose result may have changed. Each stays outdated until ``take`` is called for it."""
         changed, self._changed = self._changed, {}
         for service_id in changed:
             self._outdated.update(dict.fromkeys(self._following[service_id] if service_id else self._service_of))
         return list(self._outdated)
 
     def take(self, check_id: str) -> bool:
-        """Whether it is still outdated. Then the caller brings it up to date."""
+        """Clears the check's mark and returns whether it had one. If so, the caller updates the check."""
         if check_id not in self._outdated:
             return False
         del self._outdated[check_id]
         if not self._outdated:
-            self._outdated.clear()  # a dict keeps its size, and going through it takes as long as when it was full
+            self._outdated.clear()  # a dict keeps its size, and iterating takes as long as when it was full
         return True

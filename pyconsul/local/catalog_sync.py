@@ -1,6 +1,6 @@
-"""Writes the agent's node, services and checks to the catalog (anti-entropy).
+"""Anti-entropy: syncs the agent's node, services and checks to the catalog.
 
-What to write is decided in differences.py. This module tries until the catalog has it.
+What to write is decided in differences.py. This module schedules the syncs and retries them.
 """
 
 from __future__ import annotations
@@ -20,23 +20,25 @@ from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 
-SECONDS = 60.0
-NODES = 128
-"""In larger clusters agents compare less often, and not all of them soon after they have heard of a new server."""
+SYNC_INTERVAL_SECONDS = 60.0
+SCALE_THRESHOLD = 128
+"""Above this cluster size, the sync interval and the stagger after a new server appears are scaled up."""
 
 RETRY_SECONDS = 15.0
-SOON_SECONDS = 3.0
+STAGGER_SECONDS = 3.0
 NODE_SECONDS = 60.0
-"""So long after the start the catalog may miss this node, while the leader does not know it. Later, it is hidden from
-the agent's token."""
+"""How long after the start the catalog may lack this node because the leader has not registered it yet. After that, it
+is taken to be hidden from the agent's token.
+"""
 STEPS_MAX = 100_000
 """A bound for one round: more changes than any agent can have."""
 
 
 class CatalogSync:
-    """``node()`` returns the node record that the agent wants. ``due_at``: when the next full comparison is due.
-    ``cluster_size()``: how many agents there are.
-    ``wake`` is set when that, or another deadline, has changed."""
+    """``node()`` returns the desired node record. ``due_at``: when the next full sync is due.
+
+    ``cluster_size()``: the number of agents. ``wake`` is set when ``due_at``, or another deadline, has changed.
+    """
 
     def __init__(
         self,
@@ -62,23 +64,25 @@ class CatalogSync:
         self._node_until = clock.monotonic() + NODE_SECONDS
 
     def compare_soon(self) -> None:
-        """Compares with the catalog soon, because a new server has appeared."""
-        self.due_at = min(self.due_at, self._clock.monotonic() + self._random.uniform(0, SOON_SECONDS * self._factor()))
+        """Schedules a full sync after a short random stagger, for example because a new server has appeared."""
+        self.due_at = min(
+            self.due_at, self._clock.monotonic() + self._random.uniform(0, STAGGER_SECONDS * self._scale_factor())
+        )
         self._wake.set()
 
     async def compare_if_due(self) -> bool:
-        """Compares everything if it is time. Returns False if it is not."""
+        """Runs a full sync if it is due. Returns False if it is not."""
         now = self._clock.monotonic()
         if now < self.due_at:
             return False
-        # Set before: a change that cannot be written in the meantime moves it nearer.
-        self.due_at = now + self._pause_seconds()
+        # Set first: a change that fails in the meantime moves it earlier.
+        self.due_at = now + self._interval_seconds()
         if not await self.compare():
             self.due_at = self._clock.monotonic() + self._retry_seconds()
         return True
 
     async def write_changes(self) -> bool:
-        """Writes all pending changes to the catalog. Returns False if some failed and must be repeated."""
+        """A partial sync: writes all pending changes to the catalog. Returns False if some must be retried."""
         self._wake.set()  # deadlines may have changed
         await self._follow_aliases()
         async with self._syncing:
@@ -91,10 +95,10 @@ class CatalogSync:
                     await consensus.write(command)
                 except PyconsulError as error:
                     if isinstance(command, Deregister) and str(error).startswith("Unknown "):
-                        done(self._state, command, self._node())  # it went with its service, or was never there
+                        done(self._state, command, self._node())  # it was removed with its service, or never existed
                         continue
                     if isinstance(error, ApplyError) or (isinstance(error, CallerError) and error.status == 403):
-                        # Tried again after the next comparison: it must not keep the others waiting.
+                        # Retried after the next full sync: it must not block the other changes.
                         what = "The catalog refuses a change" if isinstance(error, ApplyError) else blocked(command)
                         self._logger.warning(what, extra=pairs(error=error))
                         done(self._state, command, self._node())
@@ -108,7 +112,7 @@ class CatalogSync:
         return False
 
     async def compare(self) -> bool:
-        """Compares everything with the catalog and corrects it. Returns False if it must be repeated."""
+        """A full sync: compares everything with the catalog and corrects it. Returns False if it must be retried."""
         try:
             await self._consensus().read(ReadMode.DEFAULT)
         except PyconsulError as error:
@@ -117,10 +121,10 @@ class CatalogSync:
         async with self._syncing:
             await self._follow_aliases()
             await mark_differences(self._state, self._node(), self._consensus().store.catalog)
-        whole = await self.write_changes()
-        if whole and not self._node_logged:
+        complete = await self.write_changes()
+        if complete and not self._node_logged:
             self._log_node()
-        return whole
+        return complete
 
     async def _follow_aliases(self) -> None:
         async for _ in in_steps(self._state.follow_aliases(self._clock.monotonic())):
@@ -149,11 +153,11 @@ class CatalogSync:
         if command.service is not None and not (command.checks and command.service.id == command.checks[0].service_id):
             self._logger.info("Synced service", extra=pairs(service=command.service.id))
 
-    def _pause_seconds(self) -> float:
-        return self._factor() * SECONDS * (1 + self._random.random())
+    def _interval_seconds(self) -> float:
+        return self._scale_factor() * SYNC_INTERVAL_SECONDS * (1 + self._random.random())
 
-    def _factor(self) -> int:
-        return math.ceil(math.log2(max(1, self.cluster_size() / NODES))) + 1
+    def _scale_factor(self) -> int:
+        return math.ceil(math.log2(max(1, self.cluster_size() / SCALE_THRESHOLD))) + 1
 
     def _retry_seconds(self) -> float:
         return RETRY_SECONDS * (1 + self._random.random())

@@ -1,4 +1,4 @@
-"""Alias checks: a check that is as good as the worst check of a service, or of a node. Pure."""
+"""Alias checks: they mirror the worst check of a service or node. Pure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check
 
 
 def alias_result(alias: CheckDefinition, found: bool, checks: Iterable[Check]) -> Result:
-    """``found``: the service is there. ``checks``: all of the node where it is looked for; those of the node itself
-    count for each of its services."""
+    """``found``: the service exists. ``checks``: all checks on the target node; node checks count for every service."""
     service_id = alias.alias_service
     if service_id and not found:
         return CRITICAL, f"Service {service_id} could not be found on node {alias.alias_node}"

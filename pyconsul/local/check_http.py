@@ -1,4 +1,4 @@
-"""HTTP checks: the status code of the answer is the status of the check."""
+"""HTTP checks: the status code of the response determines the status of the check."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyconsul.system.libraries import load
 from pyconsul.system.pem import checking
 
 READ_BYTES_MAX = 1_048_576
-"""So much of an answer's body is read, and each of its headers may be so long."""
+"""The limit for reading a response's body, and for each of its headers."""
 
 USER_AGENT = "Consul Health Check"
 ACCEPT = "text/plain, text/*, */*"
@@ -48,45 +48,45 @@ async def run_http(definition: CheckDefinition, timeout_s: float) -> Result:
                 method, target, data=definition.body.encode() or None, headers=headers,
                 timeout=aiohttp.ClientTimeout(total=timeout_s), ssl=context,
                 server_hostname=definition.tls_server_name or None, allow_redirects=not definition.disable_redirects,
-            ) as answer,
+            ) as response,
         ):  # fmt: skip
             with suppress(TimeoutError, aiohttp.ClientError, OSError):  # the status is known, whatever the body does
-                while len(body) < READ_BYTES_MAX and (more := await answer.content.read(READ_BYTES_MAX - len(body))):
+                while len(body) < READ_BYTES_MAX and (more := await response.content.read(READ_BYTES_MAX - len(body))):
                     body += more
     except TimeoutError:
         return CRITICAL, f'{method.capitalize()} "{url}": context deadline exceeded'
     except (aiohttp.ClientError, OSError, ValueError) as error:
         return CRITICAL, f'{method.capitalize()} "{url}": {reason(error)}'
-    shown = to_text(body[-definition.output_limit :])
-    output = f"HTTP {method} {url}: {answer.status} {answer.reason} Output: {shown}"
-    if 200 <= answer.status < 300:
+    tail = to_text(body[-definition.output_limit :])
+    output = f"HTTP {method} {url}: {response.status} {response.reason} Output: {tail}"
+    if 200 <= response.status < 300:
         return PASSING, output
-    return WARNING if answer.status == TOO_MANY_REQUESTS else CRITICAL, output
+    return WARNING if response.status == TOO_MANY_REQUESTS else CRITICAL, output
 
 
 async def verifying(verifies: bool) -> ssl.SSLContext | bool:
-    """What aiohttp takes as ``ssl``."""
+    """The value for aiohttp's ``ssl`` argument."""
     if not verifies:
         return False
-    if not _context.cache_info().currsize:  # it reads all authorities of the system
+    if not _context.cache_info().currsize:  # the first call loads the system's CA certificates
         await asyncio.to_thread(_context)
     return _context()
 
 
 @cache
 def _context() -> ssl.SSLContext:
-    """Reads the authorities of the host, which takes some milliseconds."""
+    """Loads the system's CA certificates, which takes some milliseconds."""
     return checking()
 
 
 def _headers(definition: CheckDefinition) -> list[tuple[str, str]]:
     given = {name.lower() for name in definition.header}
-    usual = [pair for pair in (("User-Agent", USER_AGENT), ("Accept", ACCEPT)) if pair[0].lower() not in given]
-    return usual + [(name, value) for name, values in definition.header.items() for value in values]
+    defaults = [pair for pair in (("User-Agent", USER_AGENT), ("Accept", ACCEPT)) if pair[0].lower() not in given]
+    return defaults + [(name, value) for name, values in definition.header.items() for value in values]
 
 
 def reason(error: Exception) -> str:
-    """The words of the system where they are known."""
+    """The error's text, with the operating system's message where there is one."""
     if isinstance(error.__cause__, ssl.SSLError):
         return f"tls: {error.__cause__.strerror}"
     number = getattr(error, "errno", None)

@@ -1,4 +1,4 @@
-"""Checks over HTTP/2: gRPC's health service, and H2PING, which asks for the answer to a ping."""
+"""Checks over HTTP/2: the gRPC health checking protocol, and H2PING."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from h2.events import Event
 
 READ_BYTES = 65_536
-ANSWER_BYTES_MAX = 65_536
+RESPONSE_BYTES_MAX = 65_536
 STREAM = 1
 PING = b"pyconsul"
 
@@ -39,14 +39,14 @@ SERVING_STATUSES = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
 class RpcError(Exception):
-    """A call that ended with a code of gRPC."""
+    """A call that ended with a gRPC error status."""
 
     def __init__(self, code: str, description: str) -> None:
         super().__init__(f"rpc error: code = {code} desc = {description}")
 
 
 class Connection:
-    """One connection for one question."""
+    """An HTTP/2 connection for one request."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         from h2.config import H2Configuration
@@ -58,8 +58,9 @@ class Connection:
         self._writer = writer
 
     async def events(self) -> AsyncIterator[Event]:
-        """What comes after everything that was asked is sent. Raises OSError when the other side ends it, or speaks
-        no HTTP/2."""
+        """Flushes pending frames and yields the received events. Raises OSError if the peer closes the connection or
+        does not speak HTTP/2.
+        """
         from h2.events import ConnectionTerminated
         from h2.exceptions import ProtocolError
 
@@ -98,7 +99,7 @@ async def connected(address: str, tls: bool, definition: CheckDefinition) -> Asy
 
 @cache
 def _tls_context(skip_verify: bool) -> ssl.SSLContext:
-    """Reads the authorities of the host, which takes some milliseconds."""
+    """Loads the system's CA certificates, which takes some milliseconds."""
     context = checking()
     if skip_verify:
         context.check_hostname = False
@@ -151,25 +152,27 @@ async def _health(connection: Connection, address: str, service: str, scheme: st
     ]  # fmt: skip
     connection.h2.send_headers(STREAM, headers)
     connection.h2.send_data(STREAM, encode_request(service), end_stream=True)
-    answer = b""
-    told: dict[str, str] = {}
+    response = b""
+    metadata: dict[str, str] = {}
     async for event in connection.events():
         if isinstance(event, ResponseReceived | TrailersReceived):
-            told |= {str(name): str(value) for name, value in event.headers}
+            metadata |= {str(name): str(value) for name, value in event.headers}
         elif isinstance(event, DataReceived):
-            answer = (answer + event.data)[:ANSWER_BYTES_MAX]
+            response = (response + event.data)[:RESPONSE_BYTES_MAX]
             connection.h2.acknowledge_received_data(event.flow_controlled_length, STREAM)
         elif isinstance(event, StreamReset):
             raise RpcError("Unavailable", f"stream terminated by RST_STREAM with error code: {event.error_code}")
         elif isinstance(event, StreamEnded):
             break
-    code = told.get("grpc-status", "")
+    code = metadata.get("grpc-status", "")
     if code == "0":
-        return decode_answer(answer)
+        return decode_answer(response)
     if not code.isdecimal():
-        raise RpcError("Unknown", f"unexpected HTTP status code received from server: {told.get(':status', 'none')}")
+        raise RpcError(
+            "Unknown", f"unexpected HTTP status code received from server: {metadata.get(':status', 'none')}"
+        )
     name = CODES[int(code)] if int(code) < len(CODES) else f"Code({code})"
-    raise RpcError(name, unquote(told.get("grpc-message", "")))
+    raise RpcError(name, unquote(metadata.get("grpc-message", "")))
 
 
 def encode_request(service: str) -> bytes:
@@ -177,7 +180,7 @@ def encode_request(service: str) -> bytes:
 
 
 def decode_answer(data: bytes) -> str:
-    """The status in a message with its prefix; a message without the field means 0. Raises RpcError."""
+    """The status in a length-prefixed message; a missing field means 0. Raises RpcError."""
     try:
         number = protobuf.read(data[protobuf.PREFIX_BYTES :]).get(1, 0)
     except DecodeError as error:

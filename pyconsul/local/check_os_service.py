@@ -1,4 +1,4 @@
-"""Checks of services of the operating system: systemd tells whether a unit is active."""
+"""OS service checks: whether a systemd unit is active."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pyconsul.local.check_script import run_program
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 
-ON_THE_WAY = ("activating", "deactivating", "maintenance")
+TRANSITIONAL = ("activating", "deactivating", "maintenance")
 
 
 def why_not() -> str:
@@ -18,11 +18,11 @@ def why_not() -> str:
 
 async def run_os_service(definition: CheckDefinition, timeout_s: float) -> Result:
     name = definition.os_service
-    words = ["systemctl", "is-active", "--", name]
-    status, output = await run_program(words, timeout_s, definition.output_limit)
+    args = ["systemctl", "is-active", "--", name]
+    status, output = await run_program(args, timeout_s, definition.output_limit)
     state = output.strip()
     if status == PASSING:
         return PASSING, f'Service "{name}" is healthy'
-    if not state.isalpha():  # systemctl could not tell
+    if not state.isalpha():  # an error message instead of a state
         return CRITICAL, output
-    return WARNING if state in ON_THE_WAY else CRITICAL, f'Service "{name}" is {state}'
+    return WARNING if state in TRANSITIONAL else CRITICAL, f'Service "{name}" is {state}'

@@ -39,7 +39,7 @@ def _nothing() -> str:
 class Probe(NamedTuple):
     """How to run one kind of check.
 
-    ``run`` takes the definition and a timeout in seconds. It never raises because of what the other side does.
+    ``run`` takes the definition and a timeout in seconds. It never raises because of what the target does.
     ``timeout_s`` is the default timeout. ``why_not`` returns why this agent cannot run such checks, or "".
     ``is_script``: the definition names a program, so scripts must be enabled.
     """
@@ -139,10 +139,10 @@ class CheckRunner:
                     await self._report(check_id, status, output)
 
     async def once(self, definition: CheckDefinition) -> Result:
-        """Runs a check once. Where that is impossible, the check is critical: it must not keep an old status."""
+        """Runs a check once. If that fails, the check is critical: it must not keep a stale status."""
         probe = self._probes[definition.kind]
         try:
             status, output = await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_s)
         except Exception as error:
             status, output = CRITICAL, f"cannot run this check: {error or type(error).__name__}"
-        return status, valid_text(output)  # it may quote whatever the other side sent
+        return status, valid_text(output)  # it may quote whatever the target sent

@@ -19,31 +19,31 @@ from pyconsul.system.processes import StartError, running
 STATUSES = {0: PASSING, 1: WARNING}
 """Status by exit code. All other codes are critical."""
 
-_left: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
-"""Programs that went on after their time, as another user's: no second one is started meanwhile."""
+_unkillable: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
+"""Processes that outlived their timeout because they run as another user. No second one is started meanwhile."""
 
 
 async def run_script(definition: CheckDefinition, timeout_s: float) -> Result:
     return await run_program(definition.script_args, timeout_s, definition.output_limit)
 
 
-async def run_program(words: Sequence[str], timeout_s: float, output_bytes_max: int) -> Result:
+async def run_program(args: Sequence[str], timeout_s: float, output_bytes_max: int) -> Result:
     """Runs the program and returns status and output. Never raises because of what the program does."""
-    key = tuple(words)
-    left = _left.pop(key, None)
-    if left is not None and left.returncode is None:
-        _left[key] = left
-        return CRITICAL, f"The last run has not ended, and may not be killed: process {left.pid}"
+    key = tuple(args)
+    previous = _unkillable.pop(key, None)
+    if previous is not None and previous.returncode is None:
+        _unkillable[key] = previous
+        return CRITICAL, f"The last run has not ended, and may not be killed: process {previous.pid}"
     output = Output(output_bytes_max)
     try:
-        async with running(words, output) as process, asyncio.timeout(timeout_s):
+        async with running(args, output) as process, asyncio.timeout(timeout_s):
             code = await process.wait()
             await output.ended.wait()  # its child processes may keep it open
     except StartError as error:
         return CRITICAL, str(error)
     except TimeoutError:
         if process.returncode is None:
-            _left[key] = process
+            _unkillable[key] = process
         return CRITICAL, f"Timed out ({format_seconds(timeout_s)}) running check"
     return STATUSES.get(code, CRITICAL), output.text()
 
@@ -54,18 +54,18 @@ class Output(asyncio.Protocol):
     def __init__(self, bytes_max: int) -> None:
         self.ended = asyncio.Event()
         self._bytes_max = bytes_max
-        self._kept = b""
+        self._tail = b""
         self._count = 0
 
     def data_received(self, data: bytes) -> None:
         self._count += len(data)
-        self._kept = (self._kept + data)[-self._bytes_max :]
+        self._tail = (self._tail + data)[-self._bytes_max :]
 
     def connection_lost(self, error: Exception | None) -> None:
         self.ended.set()
 
     def text(self) -> str:
-        text = to_text(self._kept)
+        text = to_text(self._tail)
         if self._count <= self._bytes_max:
             return text
-        return f"Captured {len(self._kept)} of {self._count} bytes\n...\n{text}"
+        return f"Captured {len(self._tail)} of {self._count} bytes\n...\n{text}"

@@ -1,4 +1,4 @@
-"""TCP and UDP checks: does anybody listen at the address?"""
+"""TCP and UDP checks: whether anything listens at the address."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CLOSE_SECONDS = 1.0
 
 
 def address_of(text: str) -> tuple[str, int]:
-    """Host and port; without a host it is this machine's. Raises OSError for what is no address."""
+    """Host and port; the default host is loopback. Raises OSError for an invalid address."""
     try:
         host, port = split_host_port(text)
         host.encode("idna")
@@ -40,7 +40,7 @@ async def run_tcp(definition: CheckDefinition, timeout_s: float) -> Result:
 
 
 async def close(writer: asyncio.StreamWriter) -> None:
-    """Ends a connection whose end nobody has to hear of."""
+    """Closes a connection, ignoring errors."""
     writer.close()
     with contextlib.suppress(OSError, TimeoutError):
         async with asyncio.timeout(CLOSE_SECONDS):
@@ -48,7 +48,9 @@ async def close(writer: asyncio.StreamWriter) -> None:
 
 
 async def run_udp(definition: CheckDefinition, timeout_s: float) -> Result:
-    """Sends an empty datagram. An answer is fine and so is silence; only a refusal tells that nobody listens."""
+    """Sends an empty datagram. A response passes and so does a timeout; only an error, such as a refusal, is
+    critical.
+    """
     address, loop = definition.udp, asyncio.get_running_loop()
     try:
         host, port = address_of(address)

@@ -1,6 +1,6 @@
-"""Services and checks as agents of Consul keep them: in the same folders as ours, in files without ``.json``.
+"""Reads services and checks that a Consul agent persisted: in the same directories as ours, without ``.json``.
 
-So an agent that takes the place of Consul's goes on with what was registered there.
+So an agent that replaces Consul's keeps its registrations.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _service(found: SparseMap) -> SavedService:
 
 
 def _check(found: SparseMap) -> SavedCheck:
-    """Without a type, it is the mark of a node or service that is in maintenance."""
+    """A check without a type marks the maintenance mode of a node or service."""
     record = _part(found, "Check")
     definition = CheckDefinition(
         **{
@@ -56,7 +56,7 @@ _READERS: dict[Any, Callable[[SparseMap], Any]] = {SavedService: _service, Saved
 
 
 def read(data: bytes, kind: Any) -> Any:
-    """What a file of Consul holds, as one of ours. Raises DecodeError."""
+    """Converts a file of Consul to our record. Raises DecodeError."""
     try:
         return _READERS[kind](SparseMap(an_object(json.decode(data))))
     except (LookupError, TypeError, ValueError) as error:

@@ -11,7 +11,7 @@ STATUSES = (PASSING, WARNING, CRITICAL)
 OUTPUT_BYTES_MAX = 4096
 DEREGISTER_AFTER_MIN_NS = 60_000_000_000
 INVALID_CHECK = "Invalid check: "
-"""Errors of ``check_rules`` begin so."""
+"""The prefix of errors from ``check_rules``."""
 
 Result = tuple[str, str]
 """Status and output of one run of a check."""
@@ -95,8 +95,8 @@ EMPTY_CHECK = CheckDefinition()
 class LocalCheck:
     """A check with its current status. Times are monotonic seconds, None if not set.
 
-    ``deadline``: when its TTL expires. ``output_due``: when a changed output must be in the catalog at the latest.
-    ``critical_since``: of the first of the results that are critical now.
+    ``deadline``: when its TTL expires. ``output_due``: when a changed output must be synced at the latest.
+    ``critical_since``: when the current run of critical results began.
     """
 
     __slots__ = ("critical_since", "deadline", "definition", "output_due", "record")

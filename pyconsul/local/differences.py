@@ -1,8 +1,8 @@
 """Anti-entropy: computes the commands that make the catalog match this agent's node, services and checks. No IO.
 
 The agent's version wins, with three exceptions. The leader maintains the node's address, the service ``consul`` and the
-check ``serfHealth``. Tags of services with EnableTagOverride are taken from the catalog. ``node`` is always the node
-record that the agent wants.
+check ``serfHealth``. Tags of services with EnableTagOverride are taken from the catalog. ``node`` is always the desired
+node record.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> N
     """
     registered = catalog.node(state.node)
     state.dirty_node = registered is not None and not _same_node(registered, node)
-    there = {service.id: service for service in catalog.services_of_node(state.node)}
+    remote = {service.id: service for service in catalog.services_of_node(state.node)}
     async for service_id in in_steps(list(state.services)):
         service = state.services.get(service_id)
-        if service is None:  # it has just gone
+        if service is None:  # it was just removed
             continue
-        other = there.get(service_id)
+        other = remote.get(service_id)
         if other is None:
             state.dirty_services.add(service_id)
             continue
@@ -37,7 +37,7 @@ async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> N
             service = state.services[service_id] = msgspec.structs.replace(service, tags=other.tags)
         if not same(other, service):
             state.dirty_services.add(service_id)
-    state.removed_services |= {each for each in there if each not in state.services and each != CONSUL_SERVICE}
+    state.removed_services |= {each for each in remote if each not in state.services and each != CONSUL_SERVICE}
     checks = {check.check_id: check for check in catalog.checks_of_node(state.node)}
     async for check_id in in_steps(list(state.checks)):
         check, other_check = state.checks.get(check_id), checks.get(check_id)
@@ -48,26 +48,25 @@ async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> N
     state.removed_checks |= {each for each in checks if each not in state.checks and each != SERF_CHECK_ID}
 
 
-def _same_node(there: Node, here: Node) -> bool:
+def _same_node(remote: Node, local: Node) -> bool:
     return (
-        there.id == here.id
-        and (there.tagged_addresses or {}) == (here.tagged_addresses or {})
-        and (there.meta or {}) == (here.meta or {})
-        and there.locality == here.locality
+        remote.id == local.id
+        and (remote.tagged_addresses or {}) == (local.tagged_addresses or {})
+        and (remote.meta or {}) == (local.meta or {})
+        and remote.locality == local.locality
     )
 
 
-def _same_check(there: Check, here: Check, output_may_differ: bool) -> bool:
+def _same_check(remote: Check, local: Check, output_may_differ: bool) -> bool:
     if output_may_differ:
-        there = msgspec.structs.replace(there, output=here.output)
-    return same(there, here)
+        remote = msgspec.structs.replace(remote, output=local.output)
+    return same(remote, local)
 
 
 def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
-    """The next command to write; None if nothing is marked. Afterwards, pass it to ``done``.
+    """The next command to write; None if nothing is marked. Afterwards, pass it to ``mark_synced``.
 
-    The node comes last. If it is refused, because another node has its name, its services and checks are written all
-    the same.
+    The node comes last. If it is rejected because of a name conflict, its services and checks are still written.
     """
     if (service_id := _one_of(state.removed_services)) is not None:
         return Deregister(state.node, service_id=service_id)
@@ -88,9 +87,9 @@ def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
 
 
 def _one_of(marked: set[str]) -> str | None:
-    """Any of them. A set stays as large as it once was: iterating searches all of it, ``pop`` goes on where it was."""
+    """Any element. A set never shrinks: iterating scans all of its table, while ``pop`` resumes where it stopped."""
     if not marked:
-        marked.clear()  # which makes it small again
+        marked.clear()  # shrinks the table
         return None
     found = marked.pop()
     marked.add(found)
@@ -98,7 +97,7 @@ def _one_of(marked: set[str]) -> str | None:
 
 
 def given_secret(state: LocalState, command: Register) -> str:
-    """The secret of the token that came with the service or check of a command; empty if there was none."""
+    """The secret of the token that registered the command's service or check; empty if there was none."""
     if command.service is not None:
         return state.secrets.get(command.service.id, "")
     checks = [state.checks[check.check_id] for check in command.checks if check.check_id in state.checks]
@@ -106,7 +105,7 @@ def given_secret(state: LocalState, command: Register) -> str:
 
 
 def done(state: LocalState, command: Register | Deregister, node: Node) -> None:
-    """The catalog has accepted this command, or will not before the next comparison."""
+    """Clears the marks for a command that the catalog accepted, or that is not retried before the next full sync."""
     if isinstance(command, Deregister):
         state.removed_services.discard(command.service_id)
         state.removed_checks.discard(command.check_id)
@@ -119,7 +118,7 @@ def done(state: LocalState, command: Register | Deregister, node: Node) -> None:
 
 
 def blocked(command: Register | Deregister) -> str:
-    """What to log if the token may not do this."""
+    """The log message for a command that ACLs deny."""
     if isinstance(command, Deregister):
         what = "Service deregistration" if command.service_id else "Check deregistration"
     elif command.service is not None:

@@ -1,4 +1,4 @@
-"""Which version of the Docker Engine's API we speak with an engine. Paths without one are to end."""
+"""Negotiates the version of the Docker Engine API. Unversioned paths are deprecated."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ if TYPE_CHECKING:
     import aiohttp
 
 KNOWN = "1.51"
-"""The newest one that the tests have met."""
+"""The newest version that was tested."""
 KNOWN_BY_ALL = "1.24"
 
 
 class Versions(msgspec.Struct):
-    """What an engine says of itself. ``oldest``, ``newest``: of the API; "" if it does not say."""
+    """The Engine's ``/version`` response. ``oldest``, ``newest``: API versions; "" if it does not report them."""
 
     engine: str = msgspec.field(default="", name="Version")
     newest: str = msgspec.field(default="", name="ApiVersion")
@@ -23,16 +23,16 @@ class Versions(msgspec.Struct):
 
     @property
     def prefix(self) -> str:
-        """What all paths begin with, but that of ``versions``."""
+        """The version prefix for all paths except ``/version``."""
         if not self.newest:
             return ""
         return f"/v{max(min(KNOWN, self.newest, key=_numbers), self.oldest or KNOWN_BY_ALL, key=_numbers)}"
 
 
 async def versions(session: aiohttp.ClientSession, base: str) -> Versions:
-    """``base``: the URL before all paths. A proxy before the engine may not let this question through."""
-    async with session.get(f"{base}/version") as answer:
-        return msgspec.json.decode(await answer.read(), type=Versions) if answer.status == 200 else Versions()
+    """``base``: the Engine's base URL. A proxy in front of the Engine may block this request."""
+    async with session.get(f"{base}/version") as response:
+        return msgspec.json.decode(await response.read(), type=Versions) if response.status == 200 else Versions()
 
 
 def _numbers(version: str) -> list[int]:

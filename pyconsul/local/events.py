@@ -13,7 +13,7 @@ from pyconsul.state.watch import Handle, Wake, Watches
 
 EVENTS_KEPT_MAX = 256
 STEPS_MAX = 2_000_000
-"""What the filters of one event may take: instructions of the patterns times characters; 20 ms at the very worst."""
+"""The budget for one event's filters: pattern instructions times characters; 20 ms in the worst case."""
 HIDDEN_EVENT = "_rexec"
 
 
@@ -28,7 +28,7 @@ class EventBuffer:
         return len(self._events)
 
     def add(self, event: UserEvent) -> None:
-        """Stores an event and wakes all waiting readers."""
+        """Stores an event and wakes all blocking queries."""
         self._events.append(event)
         self._watches.fire_all()
 
@@ -74,7 +74,7 @@ class _Filters:
     def __init__(self) -> None:
         self._steps_left = STEPS_MAX
 
-    def fitting(self, expression: str, texts: Collection[str]) -> list[str]:
+    def matching(self, expression: str, texts: Collection[str]) -> list[str]:
         """The matching texts. Raises DecodeError for an invalid pattern, OverBudgetError if matching costs too much."""
         pattern = Pattern(expression)
         self._steps_left -= pattern.size * sum(map(len, texts))
@@ -90,15 +90,15 @@ def concerns(event: UserEvent, node: str, services: dict[str, list[str]]) -> boo
     """
     filters = _Filters()
     try:
-        if event.node_filter and not filters.fitting(event.node_filter, [node]):
+        if event.node_filter and not filters.matching(event.node_filter, [node]):
             return False
         if not event.service_filter:
             return True
-        fitting = filters.fitting(event.service_filter, services)
+        matching = filters.matching(event.service_filter, services)
         if not event.tag_filter:
-            return bool(fitting)
-        return bool(filters.fitting(event.tag_filter, {tag for service in fitting for tag in services[service]}))
+            return bool(matching)
+        return bool(filters.matching(event.tag_filter, {tag for service in matching for tag in services[service]}))
     except OverBudgetError:
         raise
-    except DecodeError:  # another implementation's expression that is none here: it matches nothing
+    except DecodeError:  # another implementation's regex syntax, which is invalid here: it matches nothing
         return False

@@ -1,11 +1,11 @@
-"""Stores the agent's services and checks: one JSON file each, in ``services/`` and ``checks/``.
+"""Persists the agent's services and checks: one JSON file each, in ``services/`` and ``checks/``.
 
-``checks/state/`` has the last reports of TTL checks, including those from configuration files. File names are hashes of
-the IDs, which may contain any characters. A file is replaced as a whole, so a crash leaves the old or the new one.
-Only the time of a report without news is written in place.
+``checks/state/`` has the last updates of TTL checks, including those from configuration files. File names are hashes of
+the IDs, which may contain any characters. A file is replaced atomically, so a crash leaves the old or the new one. Only
+the expiry time of an otherwise unchanged TTL update is written in place.
 
-Where an agent of Consul was before, its files count until there are ours for the same IDs. They stay as they are, for
-those who go back, but for what is deregistered.
+Files that a Consul agent left count until there are ours for the same IDs. They stay untouched, to allow a rollback,
+except for what is deregistered.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class SavedCheck(msgspec.Struct):
 
 
 class SavedReport(msgspec.Struct):
-    """The last report of a TTL check. ``until``: when its TTL expires, in whole seconds since 1970."""
+    """The last update of a TTL check. ``until``: when its TTL expires, in whole seconds since 1970."""
 
     check_id: str
     status: str
@@ -89,11 +89,11 @@ class LocalFiles:
         return services, self._read_all(self._checks, SavedCheck)
 
     def load_reports(self) -> dict[str, SavedReport]:
-        """All stored reports by check ID, including those of removed checks."""
+        """All stored TTL updates by check ID, including those of removed checks."""
         return {each.check_id: each for each in self._read_all(self._reports, SavedReport)}
 
     def save_report(self, report: SavedReport) -> None:
-        """Most reports repeat the one before. Then only the digits of its time change, and nobody waits for a sync."""
+        """Most updates repeat the previous one. Then only the digits of the time are overwritten, without fsync."""
         data = msgspec.json.encode(msgspec.structs.replace(report, until=float(math.ceil(report.until))))
         path = self._reports / _name(report.check_id)
         if not amend_file(self._files, self._guard, path, data, data.rindex(b'"until":')):
@@ -129,7 +129,7 @@ class LocalFiles:
             path = folder / name
             ours = name.endswith(OURS)
             if not ours and not _is_consuls(name):
-                continue  # what a crash left of a replacement
+                continue  # a temporary file that a crash left
             with self._guard.reading(path):
                 data = read_part(self._files, path, FILE_BYTES_MAX)
             try:
@@ -166,13 +166,13 @@ def _name(id_: str) -> str:
 
 
 def _consuls_names(id_: str) -> tuple[str, str]:
-    """Today's, and that of Consul 1.10 and older."""
+    """The file names that Consul uses for an ID: the current one, and that of Consul 1.10 and older."""
     data = id_.encode("utf-8", "surrogatepass")
     return hashlib.sha256(data).hexdigest(), hashlib.md5(data, usedforsecurity=False).hexdigest()
 
 
 def _decode_consuls(data: bytes, kind: type[_Saved]) -> _Saved:
-    from pyconsul.local.consul_files import read  # with what it needs, it takes a while to load
+    from pyconsul.local.consul_files import read  # slow to import, with its dependencies
 
     found: _Saved = read(data, kind)
     return found

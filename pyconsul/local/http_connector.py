@@ -1,4 +1,4 @@
-"""The connections of HTTP checks. A module of its own because aiohttp takes long to import."""
+"""The connector for HTTP checks. A module of its own because aiohttp is slow to import."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from aiohttp.client_proto import ResponseHandler
 
 
 class _HeadFirst(ResponseHandler):
-    """aiohttp drops an answer whose head arrives together with bytes that do not belong to it.
+    """Feeds the headers separately: aiohttp drops a response whose headers arrive together with stray bytes.
 
-    Such as the body that many servers send when they are asked for the head alone.
+    Many servers send such bytes: a body in response to HEAD.
     """
 
     def data_received(self, data: bytes) -> None:
@@ -23,7 +23,7 @@ class _HeadFirst(ResponseHandler):
 
 
 class CheckConnector(TCPConnector):
-    """Keeps no connection: a check tells whether one can be had."""
+    """No keep-alive: a check must test that a new connection can be made."""
 
     def __init__(self) -> None:
         super().__init__(force_close=True)

@@ -1,4 +1,4 @@
-"""Warns of services that nobody will find over DNS."""
+"""Warns of service names and tags that are not discoverable over DNS."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The agent's own tokens: from its configuration, or set over HTTP. Those win, and may be kept on the disk."""
+"""The agent's own ACL tokens: from its configuration, or set over HTTP. The latter win, and may be persisted."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ FILE = "acl-tokens.json"
 
 
 class OwnTokens:
-    """``folder``: where those set over HTTP are kept; None: nowhere. ``changed`` is called with the new tokens."""
+    """``folder``: where tokens set over HTTP are persisted; None: nowhere. ``changed`` is called with the new
+    tokens.
+    """
 
     def __init__(self, configured: AgentTokens | None = None, folder: Path | None = None) -> None:
         self.now = configured or AgentTokens()
@@ -29,7 +31,7 @@ class OwnTokens:
 
     @property
     def default(self) -> str:
-        """Stands in for requests that carry no token."""
+        """The token for requests that carry none."""
         return self.now.default
 
     def load(self) -> None:
@@ -45,9 +47,9 @@ class OwnTokens:
         self._merge()
 
     def configure(self, configured: AgentTokens) -> None:
-        """As after a restart, only what is kept on the disk goes before the configuration."""
+        """Applies a reload. As after a restart, only persisted tokens override the configuration."""
         self._configured = configured
-        self._set = self._kept()
+        self._set = self._persisted()
         self._merge()
 
     async def set(self, name: str, secret: str) -> None:
@@ -55,9 +57,9 @@ class OwnTokens:
         self._set[name] = secret
         self._merge()
         if self._file is not None:
-            await in_order(partial(self._file.write, json.dumps(self._kept())))
+            await in_order(partial(self._file.write, json.dumps(self._persisted())))
 
-    def _kept(self) -> dict[str, str]:
+    def _persisted(self) -> dict[str, str]:
         return {each: text for each, text in self._set.items() if text} if self._file is not None else {}
 
     def _merge(self) -> None:

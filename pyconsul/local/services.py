@@ -1,7 +1,7 @@
 """Manages the agent's services, checks and node record: in memory, on disk, and in the catalog.
 
 A change is applied in memory, then saved to disk, then written to the catalog, before the request returns. If there is
-no leader, the last step is repeated later. The agent's version always wins over the catalog's.
+no leader, anti-entropy retries the last step. The agent's version always wins over the catalog's.
 """
 
 from __future__ import annotations
@@ -36,8 +36,10 @@ REAP_SECONDS = 30.0
 
 
 class LocalServices:
-    """``node()`` returns the node record that the agent wants. ``files`` None: nothing is stored (``-dev``).
-    ``consensus_about(node)``: where to read about another node; default: ``consensus()``."""
+    """``node()`` returns the desired node record. ``files`` None: nothing is persisted (``-dev``).
+
+    ``consensus_about(node)``: where to read another node's data; default: ``consensus()``.
+    """
 
     def __init__(
         self,
@@ -59,11 +61,11 @@ class LocalServices:
         self._files = files
         self._configured_services: set[str] = set()
         self._configured_checks: set[str] = set()
-        """Ids that configuration files gave: those are not kept on the disk, and go when the files lose them."""
-        self._waiting: list[SavedCheck] = []
-        """Stored checks of services that configuration files may give: it shows in ``configure`` whether they do."""
+        """IDs from configuration files. They are not persisted, and are removed when the files no longer have them."""
+        self._pending_checks: list[SavedCheck] = []
+        """Persisted checks whose service may come from a configuration file. ``configure`` restores or drops them."""
         self._reports: dict[str, SavedReport] = {}
-        """What was told of TTL checks before the agent was restarted, until it is known which checks there are."""
+        """TTL updates from before the restart, until ``configure`` has determined which checks exist."""
         self._runner = CheckRunner(self._report, random, logger, {**PROBES, "alias": Probe(self.run_alias)})
         self._changing = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -71,28 +73,28 @@ class LocalServices:
         self._reap_at = clock.monotonic() + REAP_SECONDS
         self._task: asyncio.Task[None] | None = None
 
-    # Life
+    # Lifecycle
 
     async def load(self) -> None:
         """Loads what was registered before a restart. Call ``configure`` next. Raises StorageError."""
         if self._files is None:
             return
-        services, self._waiting = await in_order(self._files.load)
+        services, self._pending_checks = await in_order(self._files.load)
         self.state.secrets.update(await in_order(self._files.load_secrets))
         self._reports = await in_order(self._files.load_reports)
         now = self._clock.monotonic()
         async for service in in_steps(services):
             self.state.add_service(msgspec.structs.replace(service, node=self.state.node), (), now)
         await self._restore_checks(now)
-        self.state.forget_changes()  # the first comparison with the catalog tells what it lacks
+        self.state.forget_changes()  # the first full sync finds what the catalog lacks
 
     async def _restore_checks(self, now: float) -> None:
-        """Restores the stored checks whose service is there. The others wait."""
-        stored, self._waiting = self._waiting, []
+        """Restores the persisted checks whose service exists. The others stay pending."""
+        stored, self._pending_checks = self._pending_checks, []
         async for saved in in_steps(stored):
             definition = saved.definition
             if definition.service_id and definition.service_id not in self.state.services:
-                self._waiting.append(saved)
+                self._pending_checks.append(saved)
                 continue
             try:
                 must_be_runnable(definition, self.scripts_enabled)
@@ -143,18 +145,21 @@ class LocalServices:
                 if check_id in before:  # its service has another ID now
                     self.state.restore_status(made, before[check_id].status, before[check_id].output)
                 self._restore_report(made)
-            come_or_gone = service_ids ^ self._configured_services
+            added_or_removed = service_ids ^ self._configured_services
             gone_checks |= check_ids - self._configured_checks  # their files, if they were registered over HTTP
             self._configured_services, self._configured_checks = service_ids, check_ids
-            await self._follow(check_ids)
-            stale = {*self._reports, *(saved.definition.check_id for saved in self._waiting)} - self.state.checks.keys()
-            self._reports, self._waiting = {}, []
-            await self._save((), (), list(come_or_gone), gone_checks | stale)
+            await self._update_runners(check_ids)
+            stale = {
+                *self._reports,
+                *(saved.definition.check_id for saved in self._pending_checks),
+            } - self.state.checks.keys()
+            self._reports, self._pending_checks = {}, []
+            await self._save((), (), list(added_or_removed), gone_checks | stale)
         if self._task is not None:
             await self.sync.write_changes()
 
     def _restore_report(self, check: LocalCheck) -> bool:
-        """Restores the last report of a TTL check, whose TTL begins anew. Returns False if the report has expired."""
+        """Restores the last update of a TTL check, whose TTL begins anew. Returns False if the update has expired."""
         report = self._reports.get(check.record.check_id)
         if report is None or not check.definition.ttl_ns:
             return True
@@ -164,7 +169,7 @@ class LocalServices:
         return True
 
     def start(self) -> None:
-        """Starts the timers and the regular comparison with the catalog."""
+        """Starts the timers and anti-entropy."""
         self.sync.due_at = self._clock.monotonic()
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -175,12 +180,12 @@ class LocalServices:
                 await self._task
         await self._runner.close()
 
-    # Changes: each returns when the catalog has it, or when it had to be put off
+    # Changes: each returns when the catalog has it, or when the sync had to be deferred
 
     async def register_service(
         self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool = False, secret: str = ""
     ) -> None:
-        """``secret``: of the token that registers it. Raises StorageError; a new service is not there then."""
+        """``secret``: of the token that registers it. Raises StorageError; a new service is then rolled back."""
         async with self._changing:
             new = service.id not in self.state.services
             self.state.secrets[service.id] = secret
@@ -192,12 +197,12 @@ class LocalServices:
                 await self._save([service], [each.check_id for each in checks], (), gone)
             except StorageError:
                 if new:
-                    await self._take_back([service.id], self.state.remove_service(service.id) or ())
+                    await self._roll_back([service.id], self.state.remove_service(service.id) or ())
                 raise
         await self.sync.write_changes()
 
     async def deregister_service(self, service_id: str) -> bool:
-        """False: it is not there."""
+        """Returns False if there is no such service."""
         async with self._changing:
             if service_id not in self.state.services:
                 return False
@@ -208,7 +213,7 @@ class LocalServices:
         return True
 
     async def register_check(self, definition: CheckDefinition) -> None:
-        """Raises CallerError (404) if its service does not exist, and StorageError; a new check is not there then."""
+        """Raises CallerError (404) if its service does not exist, and StorageError; a new check is then rolled back."""
         async with self._changing:
             new = definition.check_id not in self.state.checks
             self.state.add_check(definition, self._clock.monotonic())
@@ -218,12 +223,12 @@ class LocalServices:
             except StorageError:
                 if new:
                     self.state.remove_check(definition.check_id)
-                    await self._take_back((), [definition.check_id])
+                    await self._roll_back((), [definition.check_id])
                 raise
         await self.sync.write_changes()
 
     async def deregister_check(self, check_id: str) -> bool:
-        """False: it is not there."""
+        """Returns False if there is no such check."""
         async with self._changing:
             if not self.state.remove_check(check_id):
                 return False
@@ -279,7 +284,7 @@ class LocalServices:
             await self.sync.write_changes()
 
     async def catalog_about(self, node: str) -> Catalog:
-        """With all of this node. Raises PyconsulError."""
+        """A catalog that has this node's services and checks, by a stale read. Raises PyconsulError."""
         consensus = self._consensus_about(node)
         await consensus.read(ReadMode.STALE)
         return consensus.store.catalog
@@ -301,17 +306,17 @@ class LocalServices:
         """Whether the service comes from a configuration file."""
         return service_id in self._configured_services
 
-    # Inside
+    # Internals
 
-    async def _follow(self, check_ids: Iterable[str]) -> None:
-        """Once the agent runs: has these checks run as they are defined, or end if they are gone."""
+    async def _update_runners(self, check_ids: Iterable[str]) -> None:
+        """Once the agent runs: starts, restarts or stops the runners of these checks to match their definitions."""
         if self._task is not None:
             async for check_id in in_steps(check_ids):
                 check = self.state.checks.get(check_id)
                 self._runner.follow(check_id, None if check is None else check.definition)
 
     async def _run(self) -> None:
-        await self._follow(list(self.state.checks))
+        await self._update_runners(list(self.state.checks))
         while True:
             self._wake.clear()
             with errors_logged(self._logger, "failed to update the services of this agent"):
@@ -325,7 +330,7 @@ class LocalServices:
                     await self._wake.wait()
 
     async def catch_up(self) -> None:
-        """Does what is due: checks expire, services that were critical for too long go, the catalog learns of it."""
+        """Does what is due: expires TTL checks, deregisters services that were critical for too long, and syncs."""
         now = self._clock.monotonic()
         expired = self.state.expire(now)
         if expired:
@@ -342,8 +347,8 @@ class LocalServices:
         if not await self.sync.compare_if_due() and (expired or self.state.has_changes):
             await self.sync.write_changes()
 
-    async def _take_back(self, services: Sequence[str], checks: Sequence[str]) -> None:
-        """Removes a registration that the disk refused in part: nothing of it stays there or in the catalog."""
+    async def _roll_back(self, services: Sequence[str], checks: Sequence[str]) -> None:
+        """Rolls back a registration that was only partly persisted, on disk and in the catalog."""
         with errors_logged(self._logger, "failed to remove a refused registration"):
             await self._save((), (), services, checks)
         self._wake.set()
@@ -353,11 +358,11 @@ class LocalServices:
         gone_checks: Iterable[str],
     ) -> None:  # fmt: skip
         checks, gone_checks = list(checks), list(gone_checks)
-        await self._follow([*checks, *gone_checks])
+        await self._update_runners([*checks, *gone_checks])
         files = self._files
         if files is None:
             return
-        kept = [
+        persisted = [
             self.state.checks[check_id]
             for check_id in checks
             if check_id in self.state.checks and check_id not in self._configured_checks
@@ -369,7 +374,7 @@ class LocalServices:
         def work() -> None:
             for service in services:
                 files.save_service(service, secrets[service.id])
-            for check in kept:
+            for check in persisted:
                 files.save_check(_saved(check))
             for check_id in gone_checks:
                 files.remove_check(check_id)
@@ -381,13 +386,13 @@ class LocalServices:
         await in_order(work)
 
     async def _save_status(self, checks: Iterable[str]) -> None:
-        """Saves a status that changed by itself: nobody waits for an answer that could tell of a disk error."""
+        """Persists a status that changed without a request. A disk error can only be logged."""
         with errors_logged(self._logger, "failed to keep the status of checks"):
             await self._save((), checks, (), ())
 
 
 def refuse_strays(checks: Iterable[CheckDefinition], services: Container[str]) -> None:
-    """Raises CallerError for a check of a service that is not among these."""
+    """Raises CallerError for a check whose service is not in ``services``."""
     for check in checks:
         if check.service_id and check.service_id not in services:
             raise CallerError(

@@ -39,7 +39,7 @@ NO_REASON = "Maintenance mode is enabled for this {what}, but no reason was prov
 
 
 class LocalState:
-    """The agent's own services and checks, and what of them the catalog still lacks."""
+    """The agent's own services and checks, and which of them are out of sync with the catalog."""
 
     def __init__(self, node: str, random: Random, check_update_interval_s: float = 300.0) -> None:
         self.node = node
@@ -48,9 +48,11 @@ class LocalState:
         """To be changed by ``add_check`` and ``remove_check`` only."""
         self._by_service: defaultdict[str, dict[str, LocalCheck]] = defaultdict(dict)
         self._aliases = Aliases()
-        self._alarms = Alarms()
+        self._timers = Alarms()
         self.secrets: dict[str, str] = {}
-        """Secrets of the tokens that registered services, by service ID: the catalog takes these services for them."""
+        """Secrets of the tokens that registered services, by service ID. Anti-entropy syncs each service with its
+        token.
+        """
         self.dirty_node = False
         self.dirty_services: set[str] = set()
         self.dirty_checks: set[str] = set()
@@ -156,7 +158,7 @@ class LocalState:
         check = LocalCheck(record, definition)
         check.output_due = old.output_due if old is not None else None
         if old is not None and old.record.service_id != record.service_id:
-            self._forget(old)
+            self._unindex(old)
         self.checks[check_id] = self._by_service[record.service_id][check_id] = check
         if definition.aliases_here:
             self._aliases.add(check_id, definition.alias_service)
@@ -165,14 +167,14 @@ class LocalState:
         self.removed_checks.discard(check_id)
         if definition.ttl_ns:
             check.deadline = now + definition.ttl_ns / SECOND
-            self._alarms.set(check_id, check.deadline)
+            self._timers.set(check_id, check.deadline)
         if old is None or old.record != record:
             self._aliases.changed(record.service_id)
             self.dirty_checks.add(check_id)
         return check
 
-    def _forget(self, check: LocalCheck) -> None:
-        """Takes it out of all that finds checks."""
+    def _unindex(self, check: LocalCheck) -> None:
+        """Removes a check from all indexes."""
         check_id, service_id = check.record.check_id, check.record.service_id
         del self.checks[check_id]
         del self._by_service[service_id][check_id]
@@ -185,8 +187,8 @@ class LocalState:
         check = self.checks.get(check_id)
         if check is None:
             return False
-        self._forget(check)
-        self._alarms.forget(check_id)
+        self._unindex(check)
+        self._timers.forget(check_id)
         self.dirty_checks.discard(check_id)
         self.removed_checks.add(check_id)
         return True
@@ -201,13 +203,13 @@ class LocalState:
         if not check.definition.ttl_ns:
             raise CallerError(f'CheckID "{check_id}" does not have associated TTL', 500)
         check.deadline = now + check.definition.ttl_ns / SECOND
-        self._alarms.set(check_id, check.deadline)
+        self._timers.set(check_id, check.deadline)
         self.set_status(check, status, cut_output(output, check.definition.output_limit), now)
         return check
 
     def set_status(self, check: LocalCheck, status: str, output: str, now: float) -> None:
-        """Takes a result. The catalog must have a new status at once, and the first reason of a check that fails from
-        the start. Another output alone waits a while.
+        """Records a result. A new status is synced at once, and so is the first output of a check that fails from the
+        start. A change of the output alone is deferred.
         """
         if status != CRITICAL:
             check.critical_since = None
@@ -225,10 +227,12 @@ class LocalState:
         elif check.output_due is None:
             half = self._check_update_interval_s / 2
             check.output_due = now + half + self._random.uniform(0, 2 * half)
-            self._alarms.set(old.check_id, check.output_due)
+            self._timers.set(old.check_id, check.output_due)
 
     def restore_status(self, check: LocalCheck, status: str, output: str) -> None:
-        """What was known before a restart or a reload is no result: no service is overdue because of it."""
+        """Restores a status from before a restart or reload. It is no result, so it does not start
+        ``critical_since``.
+        """
         check.record = msgspec.structs.replace(check.record, status=status, output=output)
         self.dirty_checks.add(check.record.check_id)
         self._aliases.changed(check.record.service_id)
@@ -236,9 +240,9 @@ class LocalState:
             self._aliases.add(check.record.check_id, check.definition.alias_service)
 
     def follow_aliases(self, now: float) -> Iterator[None]:
-        """Brings alias checks of services here in line with these services, one in each step.
+        """Updates the alias checks of local services, one per step.
 
-        One may be an alias of another, also in a circle: no chain is longer than there are aliases.
+        Aliases may form chains and cycles; no chain is longer than the number of aliases.
         """
         for _ in range(len(self._aliases)):
             outdated = self._aliases.outdated()
@@ -272,21 +276,21 @@ class LocalState:
         self.add_check(definition, now, "maintenance")
         return True
 
-    # Time
+    # Timers
 
     def next_deadline(self) -> float | None:
         """When to call ``expire`` next; it may find that nothing is due yet."""
-        return self._alarms.next()
+        return self._timers.next()
 
     def expire(self, now: float) -> list[LocalCheck]:
-        """Makes expired TTL checks critical and returns them. Delayed outputs become due."""
+        """Makes expired TTL checks critical and returns them. Deferred outputs become due."""
         expired = []
-        for check_id in self._alarms.due(now):
+        for check_id in self._timers.due(now):
             check = self.checks[check_id]
             if check.deadline is not None and check.deadline <= now:
                 check.deadline = None
                 output = check.record.output
-                if not output.startswith(TTL_EXPIRED):  # else nobody has reported since it expired before
+                if not output.startswith(TTL_EXPIRED):  # otherwise there was no update since it last expired
                     output = f"{TTL_EXPIRED} (last output before timeout follows): {output}" if output else TTL_EXPIRED
                 self.set_status(check, CRITICAL, output, now)
                 expired.append(check)
@@ -295,7 +299,7 @@ class LocalState:
                 self.dirty_checks.add(check_id)
             for time in (check.deadline, check.output_due):
                 if time is not None:
-                    self._alarms.set(check_id, time)
+                    self._timers.set(check_id, time)
         return expired
 
     def overdue_services(self, now: float) -> list[str]:
@@ -309,7 +313,7 @@ class LocalState:
                 found[check.record.service_id] = None
         return list(found)
 
-    # For who waits and who syncs
+    # For blocking queries and anti-entropy
 
     def watch(self, wake: Wake) -> Handle:
         """Calls ``wake`` once, after the next change of any service."""

@@ -61,7 +61,7 @@ replace(SystemClock, "monotonic", staticmethod(lambda: time.monotonic() + max(0.
 replace(SystemClock, "wall", staticmethod(lambda: time.time() + shift[0]))
 replace(identity_providers, "time", SystemClock)
 replace(primary_tokens, "ASK_SECONDS", 60.0)  # on a busy machine, the down policy would answer
-replace(certificates, "AGAIN_SECONDS", 2.0)  # the least time between two renewals
+replace(certificates, "RETRY_SECONDS", 2.0)  # the least time between two renewals
 replace(RpcClient, "_dial", dial_near_the_end_of_32_bits)
 for each in (RaftLoop, GossipPool):
     keep_machine_time(each)
@@ -71,7 +71,7 @@ for module, pause in (
     (authority, "LOOK_SECONDS"),
     (authority, "DUE_SECONDS"),
     (primary, "FOLLOW_SECONDS"),
-    (certificates, "LOOK_SECONDS"),
+    (certificates, "POLL_SECONDS"),
     (services, "REAP_SECONDS"),
     (telemetry, "INTERVAL_SECONDS"),
     (formats, "INTERVAL_SECONDS"),

@@ -1,4 +1,4 @@
-"""``/v1/internal/acl/authorize``: what a token may do. HTTP reference, "Tokens, policies and roles"."""
+"""``/v1/internal/acl/authorize``: checks a token's permissions. HTTP reference, "Tokens, policies and roles"."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Response, json_response
 
-QUESTIONS_MAX = 64
+REQUESTS_MAX = 64
 
 _ACCESS: dict[str, tuple[str, ...]] = dict.fromkeys((*NAMED, *UNNAMED, "intention"), ("read", "write"))
 _ACCESS["key"] = ("read", "list", "write", "write-prefix")
 
-_QUESTION = (Field("Resource", "resource", TEXT), Field("Segment", "segment", TEXT), Field("Access", "access", TEXT))
+_REQUEST = (Field("Resource", "resource", TEXT), Field("Segment", "segment", TEXT), Field("Access", "access", TEXT))
 
 
-class Questions(Body):
-    """A list of questions."""
+class AuthorizeBody(Body):
+    """A list of authorization requests."""
 
     def read(self, call: Call) -> dict[str, Any]:
         try:
-            asked = a_list(json.decode(read_body(call)))
-            return {"questions": [self._reader(item) for item in asked]}
+            items = a_list(json.decode(read_body(call)))
+            return {"questions": [self._reader(item) for item in items]}
         except DecodeError as error:
             raise CallerError(f"Failed to decode request body: {error}") from error
 
 
-class Authorizing(AclStatus):
+class AuthorizeEndpoint(AclStatus):
     """It works without a leader."""
 
     def mode(self, call: Call) -> None:
@@ -44,13 +44,13 @@ class Authorizing(AclStatus):
 
 
 def authorize(call: Call) -> Response:
-    questions = call.given["questions"]
-    if len(questions) > QUESTIONS_MAX:
-        raise CallerError(f"Refusing to process more than {QUESTIONS_MAX} authorizations at once")
+    requests = call.given["questions"]
+    if len(requests) > REQUESTS_MAX:
+        raise CallerError(f"Refusing to process more than {REQUESTS_MAX} authorizations at once")
     rules = call.access.authorizer
     answers = []
-    for question in questions:
-        kind, segment, level = (question.get(name, "") for name in ("resource", "segment", "access"))
+    for request in requests:
+        kind, segment, level = (request.get(name, "") for name in ("resource", "segment", "access"))
         if kind not in _ACCESS:
             raise CallerError(f"Invalid ACL resource requested: {quote(kind)}")
         if level.lower() not in _ACCESS[kind]:
@@ -64,12 +64,12 @@ def authorize(call: Call) -> Response:
 ROUTES = (
     Route(
         "/v1/internal/acl/authorize",
-        POST=Authorizing(
+        POST=AuthorizeEndpoint(
             authorize,
             "What the token may do, as the web page asks",
             "",
             answers=list_of(ANY_OBJECT),
-            body=Questions(Reader(_QUESTION, strict=False)),
+            body=AuthorizeBody(Reader(_REQUEST, strict=False)),
             guard=by_handler,
         ),
     ),

@@ -25,7 +25,7 @@ _SECRET = (Field("BootstrapSecret", "secret", TEXT),)
 
 
 async def bootstrap(call: Call) -> Response:
-    """The first management token. Whoever comes first gets it, once."""
+    """Creates the initial management token. Only the first caller gets one."""
     if call.api.primary:
         raise CallerError(f"{ACLS_ARE_OFF} here: bootstrap the primary datacenter, {call.api.primary}", 401)
     config, store = call.api.config, call.api.consensus.store

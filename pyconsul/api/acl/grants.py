@@ -1,4 +1,4 @@
-"""What tokens and roles are given: links to policies and roles, and identities."""
+"""Validates what tokens and roles are granted: links to policies and roles, service and node identities."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _RULE = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_
 
 
 def linked(table: Table[str, Any], kind: str, links: Iterable[Mapping[str, str]], unknown_id: str = "") -> list[str]:
-    """The IDs of what is linked by ID or name, without duplicates. ``unknown_id``: another text for this error."""
+    """Resolves links by ID or name to IDs, without duplicates. ``unknown_id``: another error text for an unknown ID."""
     found: dict[str, None] = {}
     for link in links:
         id_, name = link.get("id", ""), link.get("name", "")

@@ -41,7 +41,7 @@ from pyconsul.system.clock import random_uuid
 _method_name = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
-# Logging in
+# Login and logout
 
 
 async def login(call: Call) -> Response:
@@ -53,11 +53,11 @@ async def login(call: Call) -> Response:
     facts = await identify(method, call.given.get("bearer", ""), now)
     acl = await tables(call.api)
     try:
-        gets = granted(acl.binding_rules.find("auth_method", name), facts, call.api.backend.datacenter)
+        bindings = granted(acl.binding_rules.find("auth_method", name), facts, call.api.backend.datacenter)
     except DecodeError as error:  # the method was changed after its rules
         raise refused(f"the binding rules of {quote(name)} do not fit it: {error}") from error
-    roles = [role.id for wanted in gets.roles for role in acl.roles.find("name", wanted.lower())]
-    if not (gets.services or gets.nodes or roles):
+    roles = [role.id for wanted in bindings.roles for role in acl.roles.find("name", wanted.lower())]
+    if not (bindings.services or bindings.nodes or roles):
         raise CallerError("Permission denied", 403)
     meta = call.given.get("meta")
     token = Token(
@@ -65,8 +65,8 @@ async def login(call: Call) -> Response:
         random_uuid(),
         "token created via login" + (f": {json.encode(meta).decode()}" if meta else ""),
         roles=roles,
-        services=gets.services,
-        nodes=gets.nodes,
+        services=bindings.services,
+        nodes=bindings.nodes,
         local=method.locality != "global",
         auth_method=name,
         created_ns=int(now * 1e9),
@@ -107,8 +107,8 @@ def read_method(call: Call) -> RecordRead:
 
 
 async def write_method(call: Call) -> Response:
-    """Creates or replaces it, by its name."""
-    name, given = call.argument_text, _given(call, "name", "kind")
+    """Creates or replaces an auth method, by its name."""
+    name, given = call.argument_text, _nonempty_fields(call, "name", "kind")
     if name and given.get("name", name) != name:
         raise CallerError("Auth method name in URL and payload do not match")
     known = (await tables(call.api)).auth_methods.get(name)
@@ -132,13 +132,13 @@ async def write_method(call: Call) -> Response:
     return json_response(show_method(await save(call.api, method)))
 
 
-def _given(call: Call, *names: str) -> dict[str, Any]:
-    """The fields of a request. Of these, empty ones are not given: some clients send all fields."""
+def _nonempty_fields(call: Call, *names: str) -> dict[str, Any]:
+    """The fields of the body. Those in ``names`` count as missing if they are empty: some clients send all fields."""
     return {name: value for name, value in call.given.items() if value != "" or name not in names}
 
 
 def _config(method: AuthMethod) -> JwtConfig | KubernetesConfig:
-    """Raises CallerError for a wrong one."""
+    """The parsed configuration. Raises CallerError if it is invalid."""
     if method.kind == "jwt":
         return read_jwt_config(method.config)
     if method.kind == "kubernetes":
@@ -146,8 +146,10 @@ def _config(method: AuthMethod) -> JwtConfig | KubernetesConfig:
     raise invalid_method("Type should be one of: [jwt kubernetes]")
 
 
-def _possible_facts(method: AuthMethod) -> Facts:
-    """What binding rules can refer to, with empty values. Raises CallerError for a wrong configuration."""
+def _selectable_attributes(method: AuthMethod) -> Facts:
+    """The identity attributes that binding rules can use, with empty values. Raises CallerError for an invalid
+    config.
+    """
     config = _config(method)
     if isinstance(config, JwtConfig):
         return config.facts({})
@@ -155,7 +157,7 @@ def _possible_facts(method: AuthMethod) -> Facts:
 
 
 async def delete_method(call: Call) -> Response:
-    """Its binding rules and tokens go too."""
+    """Also deletes its binding rules and tokens."""
     if call.argument_text not in (await tables(call.api)).auth_methods:
         raise CallerError("Cannot find auth method to delete", 404)
     return await delete(call.api, AUTH_METHODS, call.argument_text)
@@ -186,7 +188,7 @@ def read_rule(call: Call) -> RecordRead:
 
 async def write_rule(call: Call) -> Response:
     """Creates a rule, or replaces the one in the path."""
-    id_, given = call.argument_text, _given(call, "id", "auth_method")
+    id_, given = call.argument_text, _nonempty_fields(call, "id", "auth_method")
     if given.get("id", id_) != id_:
         raise CallerError("Binding rule ID in URL and payload do not match")
     if id_:
@@ -208,7 +210,7 @@ async def write_rule(call: Call) -> Response:
 
 
 def _check_rule(rule: BindingRule, method: AuthMethod) -> None:
-    facts = _possible_facts(method)
+    facts = _selectable_attributes(method)
     try:
         selector(rule.selector, facts)
     except DecodeError as error:

@@ -38,7 +38,7 @@ from pyconsul.system.clock import random_uuid
 
 _name = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)?")
 LONG_RULES = 16_384
-"""Longer ones are parsed in a thread, so that nobody has to wait."""
+"""Longer rules are parsed in a thread, so that they do not block the event loop."""
 
 
 def list_all(call: Call) -> ListRead:
@@ -54,17 +54,17 @@ def read(call: Call) -> RecordRead:
 
     def find(acl: AclTables) -> dict[str, object]:
         check_id("policy", id_)
-        return _shown(acl.policies.get(id_))
+        return _serialize_or_404(acl.policies.get(id_))
 
     return RecordRead(POLICIES, find)
 
 
 def read_named(call: Call) -> RecordRead:
     name = to_text(unescape(call.argument)).lower()  # Go's client escapes it twice
-    return RecordRead(POLICIES, lambda acl: _shown(next(iter(acl.policies.find("name", name)), None)))
+    return RecordRead(POLICIES, lambda acl: _serialize_or_404(next(iter(acl.policies.find("name", name)), None)))
 
 
-def _shown(policy: Policy | None) -> dict[str, object]:
+def _serialize_or_404(policy: Policy | None) -> dict[str, object]:
     if policy is None:
         raise CallerError("Requested policy does not exist: ACL not found", 404)
     return show_policy(policy)
@@ -73,9 +73,9 @@ def _shown(policy: Policy | None) -> dict[str, object]:
 async def create(call: Call) -> Response:
     if call.given.get("id"):
         raise CallerError("Cannot specify the ID when creating a new policy")
-    policy, doubts = await _policy(call, random_uuid())
+    policy, warnings = await _policy(call, random_uuid())
     _check_name(await tables(call.api), policy, "Policy with Name")
-    return await _saved(call.api, policy, doubts)
+    return await _saved(call.api, policy, warnings)
 
 
 async def update(call: Call) -> Response:
@@ -88,15 +88,15 @@ async def update(call: Call) -> Response:
     acl = await tables(call.api)
     if id_ not in acl.policies:
         raise refused(f"cannot find policy {id_}")
-    policy, doubts = await _policy(call, id_)
+    policy, warnings = await _policy(call, id_)
     _check_name(acl, policy, "policy with name")
     _check_built_in(policy)
-    return await _saved(call.api, policy, doubts)
+    return await _saved(call.api, policy, warnings)
 
 
-async def _saved(api: Api, policy: Policy, doubts: list[str]) -> Response:
+async def _saved(api: Api, policy: Policy, warnings: list[str]) -> Response:
     shown = show_policy(await save(api, policy))
-    return json_response(shown, head=warning_head(f"ACL policy {quote(policy.name)}", doubts))
+    return json_response(shown, head=warning_head(f"ACL policy {quote(policy.name)}", warnings))
 
 
 async def remove(call: Call) -> Response:
@@ -111,7 +111,7 @@ async def remove(call: Call) -> Response:
 
 
 async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:
-    """What the body says, and doubts about its rules. Raises CallerError."""
+    """The policy in the body, and lint warnings about its rules. Raises CallerError."""
     given = call.given
     name, text = given.get("name", ""), given.get("text", "")
     if not name:
@@ -123,15 +123,15 @@ async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:
             "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed"
         )
     if len(text) <= LONG_RULES:
-        rules, doubts = _read(text)
+        rules, warnings = _read(text)
     else:
-        rules, doubts = await asyncio.get_running_loop().run_in_executor(None, _read, text)
-    return Policy(id_, name, given.get("description", ""), text, rules, given.get("datacenters", [])), doubts
+        rules, warnings = await asyncio.get_running_loop().run_in_executor(None, _read, text)
+    return Policy(id_, name, given.get("description", ""), text, rules, given.get("datacenters", [])), warnings
 
 
 def _read(text: str) -> tuple[list[Rule], list[str]]:
-    document, mistake = parse_document(text)
-    return rules_in(document), doubts_in(document, mistake)
+    document, syntax_error = parse_document(text)
+    return rules_in(document), doubts_in(document, syntax_error)
 
 
 def _check_name(acl: AclTables, policy: Policy, what: str) -> None:

@@ -49,17 +49,17 @@ def read(call: Call) -> RecordRead:
 
     def find(acl: AclTables) -> dict[str, object]:
         check_id("role", id_)
-        return _shown(acl, acl.roles.get(id_))
+        return _serialize_or_404(acl, acl.roles.get(id_))
 
     return RecordRead(ROLES, find)
 
 
 def read_named(call: Call) -> RecordRead:
     name = call.argument_text.lower()
-    return RecordRead(ROLES, lambda acl: _shown(acl, next(iter(acl.roles.find("name", name)), None)))
+    return RecordRead(ROLES, lambda acl: _serialize_or_404(acl, next(iter(acl.roles.find("name", name)), None)))
 
 
-def _shown(acl: AclTables, role: Role | None) -> dict[str, object]:
+def _serialize_or_404(acl: AclTables, role: Role | None) -> dict[str, object]:
     if role is None:
         raise CallerError("Requested role does not exist: ACL not found", 404)
     return show_role(acl, role)
@@ -91,7 +91,7 @@ async def remove(call: Call) -> Response:
 
 
 def _role(acl: AclTables, call: Call, id_: str) -> Role:
-    """What the body says. Raises CallerError."""
+    """The role in the body. Raises CallerError."""
     given = call.given
     name = given.get("name", "")
     if not name:

@@ -31,7 +31,7 @@ ACLS_ARE_OFF = "ACL support disabled"
 
 
 class _OnlyWithAcls(Endpoint):
-    """Refused while access control is off."""
+    """Responds with 401 while ACLs are disabled."""
 
     def enter(self, call: Call) -> Answer:
         if call.api.resolver is None:
@@ -57,14 +57,14 @@ class TokenRead(_OnlyWithAcls, OfPrimary, BlockingRead):
 
 
 class TokenWrite(_OnlyWithAcls, OfPrimary, Write):
-    """Tokens belong to the primary datacenter, but for local ones."""
+    """The primary datacenter owns all tokens except local ones."""
 
     def owner(self, call: Call) -> str:
         return call.api.primary_of_tokens
 
 
 class OfLogins(_OnlyWithAcls):
-    """Each datacenter has its own ways to log in, with which it makes local tokens."""
+    """Auth methods are per datacenter and create local tokens, so a secondary datacenter needs token replication."""
 
     def enter(self, call: Call) -> Answer:
         if call.api.primary_of_tokens:
@@ -81,7 +81,7 @@ class LoginWrite(OfLogins, Write):
 
 
 class AclStatus(_OnlyWithAcls, Endpoint):
-    """Anybody may ask, also for another datacenter."""
+    """Needs no permission, and accepts ``dc``."""
 
     PARAMETERS = "dc"
 
@@ -91,7 +91,7 @@ def body(kind: str, fields: Iterable[Field]) -> Body:
 
 
 class RecordRead:
-    """A read of one table. ``find`` gives one object or many, as JSON shows them, or raises CallerError."""
+    """A query of one ACL table. ``find`` returns the serialized result, or raises CallerError."""
 
     def __init__(self, table: str, find: Callable[[AclTables], Any]) -> None:
         self._table = table
@@ -106,34 +106,34 @@ class RecordRead:
     def answer(self, store: Store, meta: ReadMeta) -> Response:
         head = read_head(self.index(store), meta)
         try:
-            return self._shown(store.acl, head)
+            return self._response(store.acl, head)
         except CallerError as error:
             return error_response(error, head=b"" if error.status == 404 else FAILED_READ_HEAD)
 
-    def _shown(self, acl: AclTables, head: bytes) -> Response:
+    def _response(self, acl: AclTables, head: bytes) -> Response:
         return json_bytes(json.encode(self._find(acl)), head)
 
 
 class ListRead(RecordRead):
-    """``find`` gives the records; ``show`` makes of each what JSON shows."""
+    """``find`` returns the records; ``serialize`` turns each into a JSON object."""
 
     def __init__(
-        self, table: str, find: Callable[[AclTables], list[T]], show: Callable[[AclTables, T], dict[str, Any]]
+        self, table: str, find: Callable[[AclTables], list[T]], serialize: Callable[[AclTables, T], dict[str, Any]]
     ) -> None:
         super().__init__(table, find)
-        self._show = show
+        self._serialize = serialize
 
-    def _shown(self, acl: AclTables, head: bytes) -> Response:
-        return answer_in_steps(shown(self._find(acl), partial(self._show, acl)), head)
+    def _response(self, acl: AclTables, head: bytes) -> Response:
+        return answer_in_steps(shown(self._find(acl), partial(self._serialize, acl)), head)
 
 
 def refused(text: str) -> CallerError:
-    """What Consul finds when it carries the request out, not before."""
+    """An error with status 500: Consul finds it in the RPC handler, not while it parses the request."""
     return CallerError(text, 500)
 
 
 def check_id(kind: str, text: str) -> None:
-    """For lookups. Raises CallerError."""
+    """Raises CallerError, with the text of a failed lookup, unless ``text`` is as long as a UUID."""
     if len(text) != 36:
         raise refused(f"failed acl {kind} lookup: index error: UUID must be 36 characters")
 
@@ -144,7 +144,7 @@ def check_uuid(text: str, error: str) -> None:
 
 
 async def tables(api: Api) -> AclTables:
-    """The tables, not older than the request."""
+    """The ACL tables, at least as fresh as the request."""
     await api.consensus.read(ReadMode.DEFAULT)
     return api.consensus.store.acl
 

@@ -51,10 +51,10 @@ def list_all(call: Call) -> ListRead:
         now_ns = _now_ns(call.api)
         return [token for token in found if not token.is_expired(now_ns)]
 
-    def show(acl: AclTables, token: Token) -> dict[str, Any]:
+    def serialize(acl: AclTables, token: Token) -> dict[str, Any]:
         return show_token(acl, token, secret=call.access.allows("acl:write"))
 
-    return ListRead(TOKENS, find, show)
+    return ListRead(TOKENS, find, serialize)
 
 
 def read(call: Call) -> RecordRead:
@@ -63,18 +63,18 @@ def read(call: Call) -> RecordRead:
     def find(acl: AclTables) -> dict[str, Any]:
         if len(accessor) != 36:
             raise refused("failed acl token lookup: index error: UUID must be 36 characters")
-        return _shown(call, acl, acl.token(accessor), secret=call.access.allows("acl:write"))
+        return _serialize(call, acl, acl.token(accessor), secret=call.access.allows("acl:write"))
 
     return RecordRead(TOKENS, find)
 
 
-def read_own(call: Call) -> RecordRead:
-    """The token that the request carries, or that stands in for it; but not the anonymous one."""
+def read_self(call: Call) -> RecordRead:
+    """The request's token, or the agent's default token; but not the anonymous one."""
     secret = call.judged_token
-    return RecordRead(TOKENS, lambda acl: _shown(call, acl, acl.tokens.get(secret), secret=True))
+    return RecordRead(TOKENS, lambda acl: _serialize(call, acl, acl.tokens.get(secret), secret=True))
 
 
-def _shown(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> dict[str, Any]:
+def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> dict[str, Any]:
     shown = show_token(acl, existing(token, _now_ns(call.api)), secret=secret)
     if token is not None and "expanded" in call.query:
         shown |= show_expanded(acl, token, call.api.config.acl)
@@ -83,7 +83,7 @@ def _shown(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> 
 
 
 def existing(token: Token | None, now_ns: int) -> Token:
-    """An expired token is as if it was gone."""
+    """Raises CallerError for a missing token. An expired one counts as missing."""
     if token is None or token.is_expired(now_ns):
         raise CallerError("token does not exist: ACL not found", 403)
     return token
@@ -97,7 +97,7 @@ def _now_ns(api: Api) -> int:
 
 
 class TokenSet(TokenWrite):
-    """Whether a token is local stands in the body."""
+    """Creates or updates a token. The body says whether it is local, and so which datacenter owns it."""
 
     def owner(self, call: Call) -> str:
         if call.argument_text.endswith(CLONE):
@@ -110,7 +110,7 @@ class TokenSet(TokenWrite):
 
 
 async def write(call: Call) -> Answer:
-    """Creates a token, replaces what the one in the path is given, or clones it."""
+    """Creates a token, or updates or clones the one in the path."""
     acl, given, now_ns = await tables(call.api), call.given, _now_ns(call.api)
     accessor = call.argument_text
     if not accessor:
@@ -176,7 +176,7 @@ def _updated(acl: AclTables, accessor: str, given: Mapping[str, Any], now_ns: in
 
 
 def _grants(acl: AclTables, given: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that an update replaces, too."""
+    """The mutable fields of a token, for both create and update."""
     local = given.get("local", False)
     return {
         "description": given.get("description", ""),
@@ -227,7 +227,7 @@ ROUTES = (
     Route("/v1/acl/token", PUT=TokenSet(write, "Creates a token", "acl:write", "", ANY_OBJECT, _BODY)),
     Route(
         "/v1/acl/token/self",
-        GET=TokenRead(read_own, "The token of the request", "", "expanded", ANY_OBJECT),
+        GET=TokenRead(read_self, "The token of the request", "", "expanded", ANY_OBJECT),
     ),
     Route(
         "/v1/acl/token/{accessor}",

@@ -34,7 +34,7 @@ read_check = Reader(AGENT_CHECK, underscored=True)
 
 
 class LateFilters(Filters):
-    """As Consul, looks only at the grammar of a filter before there is a check to try."""
+    """As in Consul, only the syntax of a filter is checked until there is a check to evaluate it on."""
 
     def compile(self, text: str) -> Test:
         from pyconsul.codec.expression import parse
@@ -51,7 +51,7 @@ class LateFilters(Filters):
 
 
 def may_write_service(call: Call) -> None:
-    """The right to the service that the path names. An unknown one is the handler's business."""
+    """Requires write permission on the service in the path. The handler deals with an unknown one."""
     service = call.api.local.state.services.get(call.argument_text)
     if service is not None:
         call.access.require("service:write", service.service)
@@ -69,7 +69,7 @@ def _may_register(call: Call) -> None:
 
 
 def may_replace_check(call: Call, check_id: str) -> None:
-    """The right to what has this ID so far. The agent may remove the node's own check, whoever registered it here."""
+    """Requires write permission on any existing check with this ID. Replacing ``serfHealth`` needs ``node:write``."""
     if check_id.lower() == SERF_CHECK_ID.lower():
         call.access.require("node:write", call.api.backend.node_name)
     for check in in_any_case(call.api.local.state.checks, check_id):
@@ -81,18 +81,20 @@ def may_replace_check(call: Call, check_id: str) -> None:
 
 
 def in_any_case(records: Mapping[str, T], wanted: str) -> list[T]:
-    """What has this ID for the catalog, where capital letters do not matter."""
+    """The records with this ID, ignoring case as the catalog does."""
     wanted = wanted.lower()
     return [record for each, record in records.items() if each.lower() == wanted]
 
 
 def own_catalog(api: Api) -> Catalog | None:
-    """Which also tells who has an ID. Not at client agents: theirs may be old, and servers judge what they register."""
+    """The catalog, for finding the owner of an ID. None on client agents: theirs may be stale, and servers enforce
+    ACLs.
+    """
     return api.consensus.store.catalog if api.learn is None or api.config.server else None
 
 
 async def may_alias(call: Call, check: CheckDefinition) -> None:
-    """The right to read what the check is an alias of: it shows the output of the checks there."""
+    """Requires read permission on the target of an alias check, whose output it exposes."""
     own_node, service_id = call.api.backend.node_name, check.alias_service
     node = check.alias_node or own_node
     if not service_id:
@@ -105,7 +107,7 @@ async def may_alias(call: Call, check: CheckDefinition) -> None:
 
 
 def _require_for(call: Call, service_id: str) -> None:
-    """The right to write a check: that to its service, or else to the node."""
+    """Requires write permission on the check's service, or else on the node."""
     if not service_id:
         call.access.require("node:write", call.api.backend.node_name)
         return
@@ -118,7 +120,7 @@ async def register(call: Call) -> Response:
     definition = check_definition(call.given, call.api.local.scripts_enabled)
     if call.access is not UNCHECKED:
         await may_alias(call, definition)
-        _may_register(call)  # again: others may have registered something meanwhile
+        _may_register(call)  # again: another registration may have come in meanwhile
     await call.api.local.register_check(definition)
     return EMPTY
 
@@ -134,7 +136,7 @@ def check_definition(given: dict[str, Any], scripts_enabled: bool) -> CheckDefin
 
 
 def runnable_check(definition: CheckDefinition, scripts_enabled: bool) -> CheckDefinition:
-    """With its ID, which may be its name. Raises CallerError for a check that cannot be run."""
+    """Validates a check, and defaults its ID to its name. Raises CallerError for one that cannot be run."""
     check_rules(definition)
     must_be_runnable(definition, scripts_enabled)
     return msgspec.structs.replace(definition, check_id=definition.check_id or definition.name, shows_times=True)
@@ -150,13 +152,13 @@ async def deregister(call: Call) -> Response:
 def list_all(call: Call) -> Response:
     sight = Sight(call.access)
     checks = [
-        check.record for check in call.api.local.state.checks.values() if _is_shown(call.api, sight, check.record)
+        check.record for check in call.api.local.state.checks.values() if _is_readable(call.api, sight, check.record)
     ]
     shown = {check.check_id: show_check(check) for check in call.chosen(checks)}
     return json_response(a_map(shown), head=sight.head)
 
 
-def _is_shown(api: Api, sight: Sight, check: Check) -> bool:
+def _is_readable(api: Api, sight: Sight, check: Check) -> bool:
     service = api.local.state.services.get(check.service_id)
     if service is None:
         return sight.sees("node:read", api.backend.node_name)

@@ -1,4 +1,4 @@
-"""The hash of a service of an agent, by which clients ask for its next change.
+"""The ``ContentHash`` of a local service, for hash-based blocking queries.
 
 The same content has the same hash in all agents, Consul's own included.
 """
@@ -86,6 +86,6 @@ _SERVICE = structure(
 )
 
 
-def content_hash(shown: dict[str, Any]) -> str:
-    """The hash of a service as the agent shows it."""
-    return f"{_SERVICE(shown):x}"
+def content_hash(fields: dict[str, Any]) -> str:
+    """The hash of a service in the agent's JSON form."""
+    return f"{_SERVICE(fields):x}"

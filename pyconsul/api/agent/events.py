@@ -41,8 +41,8 @@ def _check_event(call: Call) -> None:
             raise CallerError(f"Invalid {kind} filter: error parsing regexp: {error}", 500) from error
 
 
-class FiringEvent(Write):
-    """Refuses in fewer words than others, and an unknown token with another status, as Consul does."""
+class FireEndpoint(Write):
+    """As in Consul, a denial has a shorter message than usual, and an unknown token gives 500."""
 
     def admit(self, call: Call) -> None:
         try:
@@ -78,7 +78,7 @@ async def fire(call: Call) -> Response:
     """Sends an event to all agents of the datacenter."""
     event = event_of(call)
     if call.api.consensus.read_now(ReadMode.DEFAULT) is None:
-        await call.api.consensus.read(ReadMode.DEFAULT)  # a leader has to be there
+        await call.api.consensus.read(ReadMode.DEFAULT)  # firing requires a leader
     serf_name, data = EVENT_PREFIX + event.name, encode_user_event(event)
     check_size(serf_name, data)
     call.api.backend.agent.fire_event(serf_name, data)
@@ -86,17 +86,17 @@ async def fire(call: Call) -> Response:
 
 
 def list_events(call: Call) -> Answer:
-    """The recent events. Waits while the index of the list equals the ``index`` parameter."""
+    """The recent events. Blocks while the index of the list equals the ``index`` parameter."""
     index, wait_ns = blocking_options(call.query)
-    events = ListedEvents(call.api.events, call, index)
+    events = EventsQuery(call.api.events, call, index)
     if not index or events.has_news():
         return events.answer()
     longest = call.api.config.max_query_seconds
     return Wait(call, events, min(wait_ns / SECOND, longest) if wait_ns > 0 else longest)
 
 
-class ListedEvents:
-    """Waits until the index of the events with this name differs from ``index``."""
+class EventsQuery:
+    """Blocks until the index of the events with this name differs from ``index``."""
 
     __slots__ = ("_call", "_events", "_index", "_name")
 
@@ -107,25 +107,25 @@ class ListedEvents:
         self._index = index
 
     def has_news(self) -> bool:
-        return events_index(self._shown(Sight(self._call.access))) != self._index
+        return events_index(self._readable(Sight(self._call.access))) != self._index
 
     def watch(self, wake: Wake) -> Watched:
         return self._events.watch(wake)
 
     def answer(self) -> Response:
         sight = Sight(self._call.access)
-        events = self._shown(sight)
+        events = self._readable(sight)
         head = JSON_HEAD + b"X-Consul-Index: %d\r\n" % events_index(events) + sight.head
         return Response(200, json.encode([show_event(event) for event in events]), head, True)
 
-    def _shown(self, sight: Sight) -> list[UserEvent]:
+    def _readable(self, sight: Sight) -> list[UserEvent]:
         return sight.only(self._events.named(self._name), "event:read", lambda event: event.name)
 
 
 ROUTES = (
     Route(
         "/v1/event/fire/{name}",
-        PUT=FiringEvent(
+        PUT=FireEndpoint(
             fire,
             "Sends an event to all agents",
             "event:write",

@@ -36,7 +36,7 @@ def by_id(call: Call) -> Response:
         missing = {"AggregatedStatus": CRITICAL, "Service": None, "Checks": None}
         return json_response(missing, 404, reason_head(reason))
     health = _health(call.api, service)
-    return _answer(call, health["AggregatedStatus"], health)
+    return _response(call, health["AggregatedStatus"], health)
 
 
 def by_name(call: Call) -> Response:
@@ -49,7 +49,7 @@ def by_name(call: Call) -> Response:
         if _as_text(call):
             return _text(404, reason)
         return json_response([], 404, reason_head(reason))
-    return _answer(call, _worst([health["AggregatedStatus"] for health in found]), found)
+    return _response(call, _worst([health["AggregatedStatus"] for health in found]), found)
 
 
 def _health(api: Api, service: Service) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def _worst(statuses: list[str]) -> str:
     return max(statuses, key=WORST_LAST.index, default=PASSING)
 
 
-def _answer(call: Call, status: str, body: Any) -> Response:
+def _response(call: Call, status: str, body: Any) -> Response:
     code, head = STATUS_CODES[status], reason_head(status)
     return _text(code, status) if _as_text(call) else json_response(body, code, head)
 

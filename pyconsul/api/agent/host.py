@@ -106,7 +106,7 @@ def _lines(path: str) -> Iterator[str]:
     try:
         yield from Path(path).read_text("utf-8", "replace").splitlines()
     except OSError:
-        return  # not this kind of system
+        return  # the platform has no such file
 
 
 ROUTES = (

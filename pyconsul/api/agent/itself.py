@@ -39,8 +39,8 @@ def members(call: Call) -> Response:
 
 
 async def join(call: Call) -> Response:
-    hindrances = await call.api.backend.agent.join(call.argument_text, bool(call.query.get("wan")))
-    return Response(200, head=warning_head("join", hindrances))
+    warnings = await call.api.backend.agent.join(call.argument_text, bool(call.query.get("wan")))
+    return Response(200, head=warning_head("join", warnings))
 
 
 async def leave(call: Call) -> Response:

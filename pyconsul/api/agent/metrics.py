@@ -1,4 +1,4 @@
-"""``/v1/agent/metrics``: what was counted and measured, as JSON or for Prometheus."""
+"""``/v1/agent/metrics``: the agent's telemetry, as JSON or in the Prometheus format."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _OPENMETRICS, _PROMETHEUS_TEXT = "application/openmetrics-text", "text/plain;ver
 
 
 def metrics(call: Call) -> Response:
-    """The last complete interval of ten seconds; before the first is over, what there is of it."""
+    """The last complete interval of ten seconds; until there is one, the current interval."""
     found = call.api.metrics
     accepted = call.header(b"accept").replace(" ", "").split(",")
     wanted = any(each.startswith((_OPENMETRICS, _PROMETHEUS_TEXT)) for each in accepted)
@@ -30,34 +30,34 @@ def metrics(call: Call) -> Response:
     return json_response(as_objects(found.last or found.interval(call.api.clock.wall()), found.naming))
 
 
-class Intervals:
-    """Each interval from now on, as a JSON object on a line."""
+class MetricsStream:
+    """Streams each completed interval as one line of JSON."""
 
     def __init__(self, metrics: Metrics) -> None:
         self._metrics = metrics
-        self._news = asyncio.Event()
+        self._ready = asyncio.Event()
         self._stopped = False
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         watchers = self._metrics.watchers
-        watchers.add(self._news.set)
+        watchers.add(self._ready.set)
         try:
             while True:
-                await self._news.wait()
-                self._news.clear()
+                await self._ready.wait()
+                self._ready.clear()
                 if self._stopped or self._metrics.last is None:
                     return
                 yield json.encode(as_objects(self._metrics.last, self._metrics.naming)) + b"\n"
         finally:
-            watchers.discard(self._news.set)
+            watchers.discard(self._ready.set)
 
     def stop(self) -> None:
         self._stopped = True
-        self._news.set()
+        self._ready.set()
 
 
 def stream(call: Call) -> StreamedResponse:
-    intervals = Intervals(call.api.metrics)
+    intervals = MetricsStream(call.api.metrics)
     return StreamedResponse(pieces=intervals.pieces(), head=JSON_HEAD, hurry=intervals.stop)
 
 

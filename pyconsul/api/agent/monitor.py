@@ -16,7 +16,7 @@ from pyconsul.net.http.response import StreamedResponse
 DEFAULT_LEVEL = "INFO"
 
 
-class LogLines:
+class LogStream:
     """The log lines of a level, from the request on. If the client reads too slowly, the oldest lines are dropped."""
 
     def __init__(self, logs: AgentLog, level: int, as_json: bool) -> None:
@@ -24,33 +24,33 @@ class LogLines:
         self._level = level
         self._as_json = as_json
         self._loop = asyncio.get_running_loop()
-        self._news = asyncio.Event()
+        self._ready = asyncio.Event()
         self._stopped = False
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         watcher = self._logs.watch(self._level, self._wake, as_json=self._as_json)
         try:
             while True:
-                self._news.clear()
+                self._ready.clear()
                 lines = watcher.take()
                 if lines:
                     yield "".join(f"{line}\n" for line in lines).encode("utf-8", "replace")
                 elif self._stopped:
                     return
                 else:
-                    await self._news.wait()
+                    await self._ready.wait()
         finally:
             self._logs.unwatch(watcher)
 
     def stop(self) -> None:
         """Ends the stream after the lines that are already queued."""
         self._stopped = True
-        self._news.set()
+        self._ready.set()
 
     def _wake(self) -> None:
         """Called in the thread that writes the log message."""
-        if not self._news.is_set() and not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._news.set)
+        if not self._ready.is_set() and not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(self._ready.set)
 
 
 def monitor(call: Call) -> StreamedResponse:
@@ -61,7 +61,7 @@ def monitor(call: Call) -> StreamedResponse:
         raise CallerError(f"Unknown log level: {text}", 400)
     if call.api.logs is None:
         raise CallerError("this agent has no log", 500)
-    lines = LogLines(call.api.logs, level, "logjson" in call.query)
+    lines = LogStream(call.api.logs, level, "logjson" in call.query)
     return StreamedResponse(pieces=lines.pieces(), hurry=lines.stop)
 
 

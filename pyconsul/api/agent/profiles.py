@@ -1,4 +1,4 @@
-"""``/debug/pprof/…``: where the agent spends its time, what fills its memory, and what it waits for.
+"""``/debug/pprof/…``: CPU profile, heap profile, and the stacks of threads and tasks.
 
 Only with ``enable_debug``. HTTP reference, "Profiles".
 """
@@ -22,17 +22,18 @@ from pyconsul.codec.pprof import Frame, Stack, encode_profile
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Response
 
-BETWEEN_SAMPLES_SECONDS = 0.01
-SWITCH_SECONDS, USUAL_SWITCH_SECONDS = 0.00001, sys.getswitchinterval()
-"""After so long, a thread that waits for Python's global lock gets it. With the usual 5 ms, a busy loop gives it away
-in system calls only: samples would show nothing else, and come seconds apart."""
+SAMPLE_INTERVAL_SECONDS = 0.01
+SWITCH_SECONDS, DEFAULT_SWITCH_SECONDS = 0.00001, sys.getswitchinterval()
+"""The GIL switch interval while profiling. With the default of 5 ms, a busy event loop releases the GIL only in system
+calls: samples would show nothing else, and come seconds apart.
+"""
 SECONDS = 30
 SECONDS_MAX = 600
 HEAD = b"Content-Type: application/octet-stream\r\nX-Content-Type-Options: nosniff\r\n"
 
 
 async def profile(call: Call) -> Response:
-    """Processor time of the event loop by call, from samples of its stack."""
+    """CPU time of the event loop by call stack, from sampling."""
     _check_allowed(call.api)
     text = call.query.get("seconds") or str(SECONDS)
     try:
@@ -44,15 +45,15 @@ async def profile(call: Call) -> Response:
     stop, thread = threading.Event(), threading.get_ident()
     clock = time.pthread_getcpuclockid(thread)
     try:
-        return await _in_thread(lambda: _processor_time(thread, clock, stop, seconds))
+        return await _in_thread(lambda: _cpu_profile(thread, clock, stop, seconds))
     finally:
         stop.set()
 
 
 async def heap(call: Call) -> Response:
-    """Objects by type, as far as the garbage collector knows them."""
+    """Objects by type, as far as the garbage collector tracks them."""
     _check_allowed(call.api)
-    return await _in_thread(_objects)
+    return await _in_thread(_heap_profile)
 
 
 async def goroutine(call: Call) -> Response:
@@ -69,7 +70,7 @@ def _check_allowed(api: Api) -> None:
 
 
 async def _in_thread(make: Callable[[], bytes]) -> Response:
-    """Runs it in a thread that does not keep the agent from ending."""
+    """Runs ``make`` in a daemon thread, which does not delay the agent's exit."""
     loop = asyncio.get_running_loop()
     done: asyncio.Future[bytes] = loop.create_future()
 
@@ -94,22 +95,22 @@ async def _in_thread(make: Callable[[], bytes]) -> Response:
         threading.Thread(target=run, name="profile", daemon=True).start()
         return Response(200, await done, HEAD)
     finally:
-        sys.setswitchinterval(USUAL_SWITCH_SECONDS)
+        sys.setswitchinterval(DEFAULT_SWITCH_SECONDS)
 
 
-def _processor_time(thread: int, clock: int, stop: threading.Event, seconds: float) -> bytes:
-    """Each sample counts for what the thread has used since the one before."""
+def _cpu_profile(thread: int, clock: int, stop: threading.Event, seconds: float) -> bytes:
+    """Each sample is weighted by the thread's CPU time since the previous one."""
     began, until = time.time_ns(), time.monotonic() + seconds
     spent: Counter[Stack] = Counter()
     before = time.clock_gettime_ns(clock)
-    while time.monotonic() < until and not stop.wait(BETWEEN_SAMPLES_SECONDS):
+    while time.monotonic() < until and not stop.wait(SAMPLE_INTERVAL_SECONDS):
         now = time.clock_gettime_ns(clock)
         spent[_stack(sys._current_frames().get(thread))] += now - before
         before = now
     return encode_profile([("cpu", "nanoseconds")], {each: [ns] for each, ns in spent.items()}, began)
 
 
-def _objects() -> bytes:
+def _heap_profile() -> bytes:
     counts: Counter[type] = Counter()
     sizes: Counter[type] = Counter()
     for each in gc.get_objects():
@@ -136,9 +137,9 @@ def _frame(frame: FrameType) -> Frame:
     return Frame(code.co_qualname, code.co_filename, frame.f_lineno or code.co_firstlineno)
 
 
-def _route(name: str, answer: SlowHandler, summary: str, query: str = "") -> Route:
+def _route(name: str, handler: SlowHandler, summary: str, query: str = "") -> Route:
     return Route(
-        f"/debug/pprof/{name}", GET=Local(answer, summary, "operator:read", query, others={404: "Switched off"})
+        f"/debug/pprof/{name}", GET=Local(handler, summary, "operator:read", query, others={404: "Switched off"})
     )
 
 

@@ -1,4 +1,4 @@
-"""What a service's definition means: the service, its sidecar and their checks, validated and with defaults."""
+"""Expands a service definition into the service, its sidecar and their checks, validated and with defaults."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from pyconsul.state.metadata import service_meta_error
 
 NO_ADDRESS = ("0.0.0.0", "::", "[::]")
 FAMILY_OF_TAG = {"lan_ipv4": 4, "wan_ipv4": 4, "lan_ipv6": 6, "wan_ipv6": 6}
-_OF_SIDECARS = (
+_SIDECAR_ERROR_PREFIXES = (
     ("Invalid Service Meta: ", "Invalid SidecarService: "),
     ("Validation failed: ", "Failed Validation: "),
     (INVALID_CHECK, "Invalid check in sidecar_service: "),
 )
-"""How errors of a service begin, and how the same ones of its sidecar do."""
+"""Prefixes of a service's errors, each with its replacement for the sidecar."""
 
 
 def service_definitions(
@@ -35,7 +35,7 @@ def service_definitions(
 ) -> list[tuple[Service, list[CheckDefinition]]]:
     """The service on ``node`` and its sidecar, if it has one, each with its checks.
 
-    ``given``: the fields of AGENT_SERVICE. ``ports``: returns those of the agent's services, by ID. Raises CallerError.
+    ``given``: the fields of AGENT_SERVICE. ``ports``: returns the local services' ports, by ID. Raises CallerError.
     """
     service, checks = _definition(node, given, scripts_enabled)
     sidecar = sidecar_of(given)
@@ -45,7 +45,7 @@ def service_definitions(
         return [(service, checks), _definition(node, sidecar_fields(sidecar, service, ports()), scripts_enabled)]
     except CallerError as error:
         text = str(error)
-        for own, sidecars in _OF_SIDECARS:
+        for own, sidecars in _SIDECAR_ERROR_PREFIXES:
             if text.startswith(own):
                 text = sidecars + text.removeprefix(own)
         raise CallerError(text, error.status) from error

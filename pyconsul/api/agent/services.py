@@ -53,7 +53,7 @@ async def register(call: Call) -> Response:
 
 
 async def _may_register(call: Call, found: list[tuple[Service, list[CheckDefinition]]]) -> None:
-    """The rights to the services, to what has their IDs and those of their checks so far, and to what aliases show."""
+    """Requires permissions on the new services, on the services and checks they replace, and on alias targets."""
     node, catalog = call.api.backend.node_name, own_catalog(call.api)
     new = {service.id for service, _ in found}
     for check in (check for _, checks in found for check in checks):
@@ -110,16 +110,16 @@ def _as_of_agents(proxy: dict[str, Any]) -> None:
 
 
 def one(call: Call) -> Answer:
-    """One service. With ``hash``, waits until the content of the service has another hash."""
+    """One service. With ``hash``, blocks until the content hash differs."""
     wait_ns = parse_wait(call.query)
-    service = OneService(call.api, call.argument_text, call.query.get("hash"))
+    service = ServiceHashQuery(call.api, call.argument_text, call.query.get("hash"))
     if service.has_news():
         return service.answer()
     return Wait(call, service, wait_seconds(call.api, wait_ns))
 
 
-class OneService:
-    """Waits until the service's content no longer has the hash ``known``."""
+class ServiceHashQuery:
+    """Blocks while the service's content has the hash ``known``."""
 
     __slots__ = ("_api", "_id", "_known")
 

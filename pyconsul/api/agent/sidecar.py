@@ -59,7 +59,7 @@ def sidecar_fields(given: dict[str, Any], service: Service, ports: Mapping[str, 
 
 
 def _local_service(proxy: dict[str, Any], service: Service) -> dict[str, Any]:
-    """Where the proxy finds its service, unless its definition says it."""
+    """Defaults for the address of the local service, unless the proxy's definition has it."""
     if "LocalServiceSocketPath" in proxy or {"LocalServiceAddress", "LocalServicePort"} <= proxy.keys():
         return {}
     if service.socket_path:

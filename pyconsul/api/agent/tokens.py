@@ -20,13 +20,13 @@ NAMES = {
     "acl_agent_master_token": "agent_recovery",
     "acl_replication_token": "replication",
 }
-"""The tokens, also by their former names."""
+"""The agent's tokens, also by their legacy names."""
 
 _read = Reader((Field("Token", "secret", TEXT),))
 
 
 async def set_token(call: Call) -> Response:
-    """The body is looked at after the right, so it is read here."""
+    """Decodes the body itself, because that must happen after the ACL check."""
     if call.api.resolver is None:
         return text_response(401, ACLS_ARE_OFF)
     try:

@@ -1,1 +1,4 @@
-"""The nodes and services of the cluster, and their health."""
+"""Endpoints for service discovery: catalog, health, prepared queries and network coordinates.
+
+Endpoint modules export ``ROUTES``. ``reads`` has the query classes that they and ``mesh`` share.
+"""

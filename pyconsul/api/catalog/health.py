@@ -61,15 +61,15 @@ def service(call: Call) -> CatalogRead:
     return _instances(
         call,
         rows=lambda store: store.catalog.instances(name),
-        fits=lambda instance: has_tags(instance, tags),
+        matches=lambda instance: has_tags(instance, tags),
         index=index,
         watch=lambda store, wake: store.watches.service(name, wake),
         version=index,
     )
 
 
-def _may_see(call: Call) -> None:
-    """Else the answer would tell whether the service is there."""
+def _may_read(call: Call) -> None:
+    """Denies instead of filtering: otherwise the response would reveal whether the service exists."""
     if not call.access.allows("service:read", call.argument):
         raise CallerError(PERMISSION_DENIED, 403)
 
@@ -90,12 +90,12 @@ def connect(call: Call) -> CatalogRead:
 
 
 def everything(call: Call) -> CatalogRead:
-    """The instances of all services, or of one ``kind``, for callers that speak no HTTP."""
+    """The instances of all services, or of one ``kind``. For RPC only."""
     kinds = call.query.all("kind")
     return _instances(
         call,
         rows=lambda store: store.catalog.services(),
-        fits=lambda instance: not kinds or instance.kind in kinds,
+        matches=lambda instance: not kinds or instance.kind in kinds,
         index=lambda store: max(store.catalog.node_services_index, store.catalog.checks_index),
         watch=watch_tables("nodes", "services", "checks"),
     )
@@ -127,17 +127,17 @@ def _instances(
     index: Callable[[Store], int],
     watch: Callable[[Store, Wake], Watched],
     version: Callable[[Store], int] | None = None,
-    fits: Callable[[Service], bool] = lambda instance: True,
+    matches: Callable[[Service], bool] = lambda instance: True,
 ) -> CatalogRead:
     wanted, of_peer = node_meta_filter(call), is_of_peer(call)
 
     def own_rows(store: Store) -> Sequence[Service]:
-        only_passing(call)  # what is wrong with it is told in the answer
+        only_passing(call)  # validates it here, so that the error response has the query's headers
         return [] if of_peer else rows(store)
 
     def find(store: Store, instances: Sequence[Service]) -> Iterator[Health]:
         catalog, passing = store.catalog, only_passing(call)
-        for instance in filter(fits, instances):
+        for instance in filter(matches, instances):
             its_node = catalog.node(instance.node)
             if its_node is None or not has_meta(its_node, wanted):
                 continue
@@ -175,7 +175,7 @@ def _checks(
 
 
 def is_of_peer(call: Call) -> bool:
-    """Whether only what a peer has exported is asked for. There are no peers, so that is nothing."""
+    """Whether the request is for a cluster peer's data. There are no peers, so the result is empty."""
     return bool(call.query.get("peer"))
 
 
@@ -254,7 +254,7 @@ ROUTES = (
                 "service:read node:read",
                 "node-meta near passing merge-central-config peer",
                 INSTANCES,
-                guard=_may_see,
+                guard=_may_read,
                 check=needs("Missing service name"),
                 filters=OF_INSTANCES,
             ),

@@ -65,14 +65,14 @@ def services(call: Call) -> CatalogRead:
         return store.catalog.node_services_index if wanted else store.catalog.services_index
 
     def version(store: Store) -> int:
-        """A filter looks at nodes, too, though their changes wake nobody who waits."""
+        """A filter can select on nodes too, so their changes invalidate the cache. They wake no blocking query."""
         return store.catalog.node_services_index if call.choice else index(store)
 
     def chosen(instances: Iterable[Service]) -> Iterable[Service]:
-        # The answer tells nothing of the nodes, so the right to see them is not needed.
+        # The response contains no nodes, so ``node:read`` is not needed.
         return (service for _, service in call.chosen(_with_nodes(call.api.consensus.store, instances, wanted)))
 
-    def made(store: Store) -> Steps:
+    def encode(store: Store) -> Steps:
         if wanted or call.choice:
             tags = Tags()
             yield from search(store, lambda store: store.catalog.services(), lambda part: tags.add(chosen(part)))
@@ -90,20 +90,20 @@ def services(call: Call) -> CatalogRead:
         yield b"{%b}" % b",".join(sorted(filter(None, found)))
 
     def body(store: Store) -> Steps:
-        return kept_answer(call.api, store, call.question, version=version, make=made)
+        return kept_answer(call.api, store, call.question, version=version, make=encode)
 
     return CatalogRead(call.options.mode, index=index, watch=watch_tables(*tables), body=body)
 
 
 def _name_with_tags(api: Api, store: Store, name: str) -> Steps:
-    """``{"name":["tag"]}`` of one service. Kept, because mostly one of many services has changed."""
+    """``{"name":["tag"]}`` of one service. Cached per service, because usually only one of many has changed."""
 
-    def made(store: Store) -> Steps:
+    def encode(store: Store) -> Steps:
         tags = Tags()
         yield from search(store, lambda store: store.catalog.instances(name), tags.add)
         yield json.encode(tags.by_name)
 
-    return kept_answer(api, store, (name,), version=lambda store: store.catalog.service_index(name), make=made)
+    return kept_answer(api, store, (name,), version=lambda store: store.catalog.service_index(name), make=encode)
 
 
 class Tags:
@@ -130,7 +130,7 @@ def service(call: Call) -> CatalogRead:
     return _instances(
         call,
         rows=lambda store: store.catalog.instances(name),
-        fits=lambda service: has_tags(service, tags),
+        matches=lambda service: has_tags(service, tags),
         index=index,
         watch=lambda store, wake: store.watches.service(name, wake),
         version=index,
@@ -149,7 +149,7 @@ def connect(call: Call) -> CatalogRead:
 
 
 def at_address(call: Call) -> CatalogRead:
-    """The instances with this address of their own, for callers that speak no HTTP."""
+    """The instances with this service address. For RPC only."""
     address = call.argument_text
     return _instances(
         call,
@@ -166,13 +166,13 @@ def _instances(
     index: Callable[[Store], int],
     watch: Callable[[Store, Wake], Watched],
     version: Callable[[Store], int] | None = None,
-    fits: Callable[[Service], bool] = lambda service: True,
+    matches: Callable[[Service], bool] = lambda service: True,
 ) -> CatalogRead:
-    """Services with their nodes, of the nodes whose metadata the request asks for."""
+    """Service instances with their nodes, filtered by ``node-meta``."""
     wanted = node_meta_filter(call)
 
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
-        return _with_nodes(store, filter(fits, services), wanted)
+        return _with_nodes(store, filter(matches, services), wanted)
 
     return read_of_instances(call, index=index, watch=watch, rows=rows, find=find, show=show_instance, version=version)
 
@@ -210,7 +210,7 @@ def _node(
     missing: bytes = b"null",
     by_id: bool = False,
 ) -> CatalogRead:
-    """``by_id``: the right to see a service is looked up by its ID instead of its name, as in Consul."""
+    """``by_id``: the ACL filter goes by the service's ID instead of its name, as in Consul."""
     name = call.argument_text
 
     def found(store: Store) -> Node | None:
@@ -235,7 +235,7 @@ def _node(
     def watch(store: Store, wake: Wake) -> Watched:
         if store.catalog.node(name) is not None:
             return store.watches.node(name, wake)
-        return watch_tables("nodes", "services")(store, wake)  # it may be an ID, or appear
+        return watch_tables("nodes", "services")(store, wake)  # the name may be an ID, or the node may appear later
 
     return CatalogRead(call.options.mode, index=index, watch=watch, body=answer)
 

@@ -50,11 +50,11 @@ from pyconsul.telemetry.names import PREPARED_QUERY_EXECUTE, PREPARED_QUERY_EXPL
 NOT_FOUND = "Query not found"
 NO_UUID = "failed prepared query lookup: index error: UUID must be 36 characters"
 
-# Changes
+# Writes
 
 
 def query_of(given: dict[str, Any]) -> PreparedQuery:
-    """Makes the query of the fields of a body."""
+    """The prepared query that the fields of a body describe."""
     return msgspec.convert(given, PreparedQuery)
 
 
@@ -101,7 +101,7 @@ def _may_write(access: Resolved, query: PreparedQuery) -> None:
 
 
 def _may_change(call: Call) -> None:
-    """Raises CallerError if the ID is none, or if the token may not write the query as it is so far."""
+    """Raises CallerError if the ID is no UUID, or if the token may not write the existing query."""
     if not is_uuid(call.argument_text):
         raise CallerError(f"Prepared Query lookup failed: {NO_UUID}", 500)
     old = call.api.consensus.store.prepared_queries.get(call.argument_text)
@@ -117,7 +117,7 @@ def _missing(call: Call) -> CallerError:
 
 def _check(query: PreparedQuery) -> None:
     """Raises CallerError (500) for errors that can be found without the state."""
-    why = _what_is_wrong(query)
+    why = _validation_error(query)
     if why:
         raise CallerError(f"Invalid prepared query: {why}", 500)
     if query.is_template:
@@ -127,7 +127,7 @@ def _check(query: PreparedQuery) -> None:
             raise CallerError(f"{RAFT_PREFIX}failed compiling template: {error}", 500) from error
 
 
-def _what_is_wrong(query: PreparedQuery) -> str | None:
+def _validation_error(query: PreparedQuery) -> str | None:
     service, failover, ttl = query.service, query.service.failover, query.dns.ttl
     if query.resource is None and not query.session:
         return "Must be bound to a session"
@@ -153,7 +153,7 @@ def _what_is_wrong(query: PreparedQuery) -> str | None:
 
 
 class QueriesRead:
-    """All queries, as far as the token may read them."""
+    """All prepared queries, filtered by ACLs."""
 
     def __init__(self, call: Call) -> None:
         self._api = call.api
@@ -167,16 +167,16 @@ class QueriesRead:
         return store.watches.table(PREPARED_QUERIES, wake)
 
     def answer(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
-        return answer_in_steps(self._shown(store), self._head(store, meta))
+        return answer_in_steps(self._chunks(store), self._head(store, meta))
 
     def _head(self, store: Store, meta: ReadMeta) -> bytes:
         return read_head(self.index(store), meta) + consistency_head(self._consistency)
 
-    def _shown(self, store: Store) -> Steps:
+    def _chunks(self, store: Store) -> Steps:
         return listed(store, lambda store: store.prepared_queries.list(), lambda query: query)
 
     def _readable(self, query: PreparedQuery | None) -> PreparedQuery:
-        """The query as the token may read it. Raises CallerError."""
+        """The query, redacted for the token. Raises CallerError."""
         if query is None:
             raise CallerError(NOT_FOUND, 404)
         access = self._call.access
@@ -190,7 +190,7 @@ class QueriesRead:
 class QueryRead(QueriesRead):
     """One query, by its ID."""
 
-    def _shown(self, store: Store) -> Steps:
+    def _chunks(self, store: Store) -> Steps:
         query_id = self._call.argument_text
         if not is_uuid(query_id):
             raise CallerError(NO_UUID, 500)
@@ -198,7 +198,7 @@ class QueryRead(QueriesRead):
 
 
 class Explanation(QueriesRead):
-    """A query as it would be executed. It never waits."""
+    """A query as it would be executed, with its template rendered. It never blocks."""
 
     TIME = PREPARED_QUERY_EXPLAIN
 
@@ -216,19 +216,19 @@ class Explanation(QueriesRead):
     async def _measured(self, store: Store, meta: ReadMeta) -> Response:
         now = self._api.clock.monotonic
         began = now()
-        response = await self._made(store, meta)
+        response = await self._response(store, meta)
         self._api.metrics.sample(self.TIME).add((now() - began) * 1000)
         return response
 
-    async def _made(self, store: Store, meta: ReadMeta) -> Response:
-        shown = {"Query": self._readable(self._resolved()), **self._told(meta, left_out=False)}
+    async def _response(self, store: Store, meta: ReadMeta) -> Response:
+        shown = {"Query": self._readable(self._resolved()), **self._query_meta(meta, left_out=False)}
         return json_response(shown, head=self._head(store, meta))
 
     def _resolved(self) -> PreparedQuery | None:
         return self._api.consensus.store.prepared_queries.resolve(self._call.argument_text)
 
-    def _told(self, meta: ReadMeta, *, left_out: bool) -> dict[str, Any]:
-        """What Consul says in the headers, and here once more."""
+    def _query_meta(self, meta: ReadMeta, *, left_out: bool) -> dict[str, Any]:
+        """The query metadata, which Consul puts in the body as well as in the headers."""
         return {
             "Index": 1,
             "LastContact": meta.last_contact_ms,
@@ -251,7 +251,7 @@ class Execution(Explanation):
         super().__init__(call)
         self._connect = parse_connect(call.query.get("connect"))
 
-    async def _made(self, store: Store, meta: ReadMeta) -> Response:
+    async def _response(self, store: Store, meta: ReadMeta) -> Response:
         call, kept, head = self._call, self._api.kept_answers, self._head(store, meta)
         query, access = self._resolved(), call.access
         if query is None:
@@ -259,31 +259,31 @@ class Execution(Explanation):
         if query.token and self._api.resolver is not None:
             access = await judged(self._api.resolver, query.token)
         if "cached" not in call.query or not self._api.config.http.use_cache:
-            return (await self._executed(query, access, meta, head))[0]
-        question = cached_as(call), call.access.authorizer
+            return (await self._execute(query, access, meta, head))[0]
+        key = cached_as(call), call.access.authorizer
         version = self._api.consensus.store.epoch, access.authorizer
-        found = kept.find(question, version, age_allowed(call.header(b"cache-control")))
+        found = kept.find(key, version, age_allowed(call.header(b"cache-control")))
         if found is not None:
             body, age = found
             return Response(200, body, JSON_HEAD + head + cache_head(True, int(age * 1000)), True)
-        response, failovers = await self._executed(query, access, meta, head + cache_head(False, 0))
-        if not failovers:  # nothing here tells when rights change in another datacenter
-            kept.keep(question, version, response.body)
+        response, failovers = await self._execute(query, access, meta, head + cache_head(False, 0))
+        if not failovers:  # a change of permissions in a remote datacenter would not invalidate it
+            kept.keep(key, version, response.body)
         return response
 
-    async def _executed(
+    async def _execute(
         self, query: PreparedQuery, access: Resolved, meta: ReadMeta, head: bytes
     ) -> tuple[Response, int]:
-        """Carries out the query with these rights. Returns how many other datacenters were asked, too."""
+        """Executes the query with these permissions. Also returns the number of failovers."""
         api, call, store = self._api, self._call, self._api.consensus.store
         sight = Sight(access)
-        seen = store if sight.is_whole else SeenStore(store, sight)
+        visible = store if sight.is_whole else SeenStore(store, sight)
         near = call.query.get("near") or query.service.near
         asker = Asker(api.backend.node_name, client_address(call))
         wanted = msgspec.structs.replace(query.service, near=near, connect=self._connect or query.service.connect)
-        catalog, found = seen.catalog, list[Health]()
+        catalog, found = visible.catalog, list[Health]()
         for _ in search(
-            seen,
+            visible,
             lambda store: candidates(store.catalog, wanted),
             lambda part: found.extend(call.chosen(fitting(catalog, wanted, part))),
         ):
@@ -293,10 +293,10 @@ class Execution(Explanation):
         found = in_order(catalog, wanted, asker, api.random.random, found)
         datacenter, failovers = api.backend.datacenter, 0
         if not found and self._may_fail_over and api.others is not None:
-            asked = msgspec.structs.replace(query, service=wanted)
-            elsewhere = await api.others.fail_over(asked, call.judged_token, self._limit)
-            if elsewhere is not None:
-                found, datacenter, failovers = elsewhere.instances, elsewhere.datacenter, elsewhere.tried
+            failover_query = msgspec.structs.replace(query, service=wanted)
+            remote = await api.others.fail_over(failover_query, call.judged_token, self._limit)
+            if remote is not None:
+                found, datacenter, failovers = remote.instances, remote.datacenter, remote.tried
         if self._limit > 0:
             del found[self._limit :]
         result = {
@@ -306,13 +306,13 @@ class Execution(Explanation):
             "Datacenter": datacenter,
             "PeerName": "",
             "Failovers": failovers,
-            **self._told(meta, left_out=bool(sight.head)),
+            **self._query_meta(meta, left_out=bool(sight.head)),
         }
-        return answer_around(json.encode(result), b"Nodes", shown(found, _show), head + sight.head), failovers
+        return answer_around(json.encode(result), b"Nodes", shown(found, _serialize), head + sight.head), failovers
 
 
 class ExecutionForOthers(Execution):
-    """The same for another datacenter that has found nothing. The query is in the body."""
+    """Executes a query for a remote datacenter that fails over to this one. The query is in the body."""
 
     _may_fail_over = False
 
@@ -335,7 +335,7 @@ def parse_connect(text: str) -> bool:
 
 
 def client_address(call: Call) -> str:
-    """Where the request came from: the first in the chain of proxies, if they tell."""
+    """The client's address: the first in ``X-Forwarded-For``, or else the peer's."""
     first = call.header(b"x-forwarded-for").partition(",")[0].strip()
     try:
         return str(ip_address(first))
@@ -343,8 +343,8 @@ def client_address(call: Call) -> str:
         return call.peer
 
 
-def _show(health: Health) -> dict[str, Any]:
-    """An instance as in reads of health, but without tags or checks there is null."""
+def _serialize(health: Health) -> dict[str, Any]:
+    """An instance as in health reads, but with null instead of an empty list of checks."""
     checks = [show_check(check) for check in health.checks]
     return {"Node": show_node(health.node), "Service": show_service(health.service), "Checks": checks or None}
 
@@ -353,21 +353,21 @@ def _show(health: Health) -> dict[str, Any]:
 
 
 class PreparedRead(BlockingRead):
-    """Executes or explains a query at once: ``index`` is no reason to wait."""
+    """Executes or explains a query at once: ``index`` does not make it block."""
 
     PARAMETERS = f"{Read.PARAMETERS} near limit connect"
 
     def _answering(self, handler: Any) -> Any:
         def answer(call: Call) -> Answer:
-            question = handler(call)
+            key = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
-            return answer_read(call, question)
+            return answer_read(call, key)
 
         return answer
 
 
 class QueryRoute(Route):
-    """A path whose methods Consul looks at by itself, with other words."""
+    """A path for which Consul handles OPTIONS and unknown methods differently."""
 
     __slots__ = ()
 
@@ -380,7 +380,7 @@ class QueryRoute(Route):
 
 FIELDS = Reader(PREPARED_QUERY, go="PreparedQuery")
 QUERIES = list_of(ref("PreparedQuery"))
-THERE_IS_NONE = {404: "There is no such query"}
+NO_SUCH_QUERY = {404: "There is no such query"}
 
 
 def _write(handler: Any, summary: str, body: Body | None = None, answers: Any = None) -> Endpoint:
@@ -396,7 +396,7 @@ ROUTES = (
     QueryRoute(
         "/v1/query/{id}",
         GET=BlockingRead(
-            QueryRead, "Reads a prepared query", "query:read", answers=QUERIES, guard=filtered, others=THERE_IS_NONE
+            QueryRead, "Reads a prepared query", "query:read", answers=QUERIES, guard=filtered, others=NO_SUCH_QUERY
         ),
         PUT=_write(update, "Replaces a prepared query", Body(FIELDS, optional=True)),
         DELETE=_write(delete, "Deletes a prepared query"),
@@ -411,7 +411,7 @@ ROUTES = (
             ANY_OBJECT,
             guard=filtered,
             filters=Filters(HEALTH),
-            others=THERE_IS_NONE,
+            others=NO_SUCH_QUERY,
         ),
     ),
     QueryRoute(
@@ -422,7 +422,7 @@ ROUTES = (
             "query:read",
             answers=ANY_OBJECT,
             guard=filtered,
-            others=THERE_IS_NONE,
+            others=NO_SUCH_QUERY,
         ),
     ),
 )

@@ -68,8 +68,10 @@ def consistency_head(mode: ReadMode) -> bytes:
 
 
 class CatalogRead:
-    """A Question made of functions: index, watch, and body. ``hit``: it is answered from the cache; None: nobody
-    asked for that. ``mode``: told in the response unless it is None."""
+    """A ``StateQuery`` made of three functions: index, watch and body.
+
+    ``hit``: whether it is a cache hit; None without ``?cached``. ``mode``: reported in a header unless it is None.
+    """
 
     __slots__ = ("_body", "_consistency", "hit", "index", "watch")
 
@@ -107,24 +109,24 @@ def read_records(
     show: Callable[[Any], Any],
     version: Callable[[Store], int] | None = None,
 ) -> CatalogRead:
-    """A read of records: those that ``filter`` lets through, in the order of ``near``.
+    """A query for the records that match ``filter``, sorted by ``near``.
 
-    ``rows``: all that are looked at. ``find``: what the answer shows of some of them. ``version``: changes with
-    everything that the answer shows, so that an answer is kept until then. None: it is made anew each time.
+    ``rows``: the candidates. ``find``: the results for a batch of them. ``version``: changes whenever the response
+    would, which is cached until then. None: no caching.
     """
     near = call.near
 
-    def made(store: Store) -> Steps:
+    def encode(store: Store) -> Steps:
         found: list[Any] = []
         yield from search(store, rows, lambda part: found.extend(call.chosen(find(store, part))))
         yield from shown(nearest_first(store.catalog, near, found) if near else found, show)
 
     def body(store: Store) -> Steps:
         if version is None or near:
-            return made(store)
-        return kept_answer(call.api, store, call.question, version=version, make=made)
+            return encode(store)
+        return kept_answer(call.api, store, call.question, version=version, make=encode)
 
-    return CatalogRead(call.options.mode, index, watch, body)  # by position, which is quicker
+    return CatalogRead(call.options.mode, index, watch, body)  # positional arguments are faster
 
 
 def kept_answer(
@@ -135,11 +137,11 @@ def kept_answer(
     version: Callable[[Store], int],
     make: Callable[[Store], Steps],
 ) -> Steps:
-    """What ``make`` gives, or has given to somebody who may see the same. Kept while ``version`` is the same."""
+    """The chunks of ``make``, cached per key and permissions while ``version`` stays the same."""
     sight = store.sight if isinstance(store, SeenStore) else None
-    asked = (*question, store.viewer)
+    key = (*question, store.viewer)
     now = (store.epoch, version(store))
-    found = api.kept.find(asked, now)
+    found = api.kept.find(key, now)
     if found is not None:
         if sight is not None:
             sight.left_out |= found.left_out
@@ -155,19 +157,19 @@ def kept_answer(
     if size <= KEPT_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):  # nothing has changed meanwhile
         body = parts[0] if len(parts) == 1 else b"[%b]" % b",".join(part[1:-1] for part in parts)
         left_out = sight is not None and sight.left_out
-        api.kept.keep(asked, now, KeptBody(now[1], body, left_out), len(body) + len(repr(question)))
+        api.kept.keep(key, now, KeptBody(now[1], body, left_out), len(body) + len(repr(question)))
 
 
 class CachedRead(BlockingRead):
-    """May be answered from the cache."""
+    """A blocking read that supports ``?cached``."""
 
     PARAMETERS = f"{BlockingRead.PARAMETERS} cached"
 
     def _answering(self, handler: AnyHandler) -> Handler:
-        ask = cast(Callable[[Call], CatalogRead], handler)
+        make_query = cast(Callable[[Call], CatalogRead], handler)
 
         def answer(call: Call) -> Answer:
-            question = ask(call)
+            question = make_query(call)
             if "cached" in call.query and call.api.config.http.use_cache:
                 question.hit = call.api.asked_before.is_repeated(cached_as(call))
                 if question.hit:
@@ -178,7 +180,7 @@ class CachedRead(BlockingRead):
 
 
 def node_meta_filter(call: Call) -> dict[str, str]:
-    """The metadata that ``node-meta`` asks for. If a key is given twice, the last value counts."""
+    """The node metadata that ``node-meta`` requires. If a key is given twice, the last value counts."""
     wanted = {}
     for pair in call.query.all("node-meta"):
         key, _, value = pair.partition(":")

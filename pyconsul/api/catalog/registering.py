@@ -32,7 +32,7 @@ from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.txn import node_error, service_error
 
 WRITE_REQUEST = Field("WriteRequest", "", ANY)
-"""Sent by Consul's own client; nothing in it counts."""
+"""Sent by Consul's own client, and ignored."""
 
 _CHECK = nested(*CHECK, go="HealthCheck")
 REGISTRATION = (
@@ -73,7 +73,7 @@ async def register(call: Call) -> Response:
         raise call.api.as_leader(error)  # noqa: B904 - the same error
     if call.access is not UNCHECKED:
         may_register(call.access, call.api.consensus.store.catalog, command)
-    too_much = excess(call.api.consensus.store, [NodeOp("set", command.node)])  # it may be a new name for a large node
+    too_much = excess(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
     if too_much:
         raise call.api.as_leader(CallerError(too_much[0].what, 500))
     return await write(call.api, command)
@@ -90,7 +90,7 @@ async def deregister(call: Call) -> Response:
 
 
 async def write(api: Api, command: Command[bool]) -> Response:
-    """Replicates a command and answers ``true``."""
+    """Replicates a command and responds with ``true``."""
     try:
         await api.consensus.write(command)
     except PyconsulError as error:

@@ -1,4 +1,4 @@
-"""Which rights changes of the catalog need. HTTP reference, "Access control"."""
+"""ACL enforcement for catalog writes. HTTP reference, "Access control"."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pyconsul.state.catalog import Catalog, same
 from pyconsul.state.fsm.commands import Deregister, Register
 
 Needed = tuple[str, str | bytes]
-"""A right, and the name of the resource."""
+"""A permission, and the name of the resource."""
 
 
 def may_register(access: Resolved, catalog: Catalog, command: Register) -> None:
-    """Raises CallerError (403). Whoever repeats what the catalog has of the node needs no right to it."""
+    """Raises CallerError (403). A registration that leaves the node unchanged needs no ``node:write``."""
     name, service = command.node.node, command.service
     if _changes_node(catalog, command.node, command.skip_node_update):
         for needed in for_node(catalog, command.node):
@@ -40,7 +40,7 @@ def may_register(access: Resolved, catalog: Catalog, command: Register) -> None:
 
 
 def for_node(catalog: Catalog, node: Node) -> Iterator[Needed]:
-    """To write a node. If another one has its ID, that one is removed."""
+    """The permissions to write a node. If another node has its ID, that one is removed, so it counts too."""
     yield "node:write", node.node
     other = catalog.node_by_id(node.id) if node.id else None
     if other is not None and other.node.lower() != node.node.lower():
@@ -48,7 +48,7 @@ def for_node(catalog: Catalog, node: Node) -> Iterator[Needed]:
 
 
 def for_check(catalog: Catalog, check: Check) -> Needed:
-    """What writing a check needs: the right to its service, or else to its node."""
+    """The permission to write a check: that on its service, or else on its node."""
     if not check.service_id:
         return "node:write", check.node
     service = catalog.service(check.node, check.service_id)
@@ -61,7 +61,7 @@ def _changes_node(catalog: Catalog, node: Node, skip_update: bool) -> bool:
 
 
 def may_deregister(access: Resolved, catalog: Catalog, command: Deregister) -> None:
-    """Raises CallerError: 403, or 500 for what is not there. Whoever may write the node may remove all of it."""
+    """Raises CallerError: 403, or 500 for an unknown ID. ``node:write`` allows removing anything on the node."""
     node = command.node
     if access.allows("node:write", node):
         return

@@ -11,7 +11,7 @@ from pyconsul.model.catalog import Service
 from pyconsul.state.catalog import CONNECT_PROXY
 
 GATEWAYS = {"mesh-gateway": True, "terminating-gateway": True, "ingress-gateway": False, "api-gateway": False}
-"""Whether they need a port."""
+"""The kinds of gateways, and whether each needs a port."""
 PROXIES = (CONNECT_PROXY, *GATEWAYS)
 NOT_FOR_GATEWAYS = (
     "DestinationServiceName",
@@ -33,10 +33,10 @@ _SAME_UPSTREAM = (
     ("peer", "DestinationPeer"),
     ("datacenter", "Datacenter"),
 )
-"""What tells upstreams apart, with the names in the error message."""
+"""The fields that identify an upstream, with their names in the error message."""
 
 Rule = tuple[object, str]
-"""Whether it is broken, and the message then."""
+"""Whether the rule is violated, and the error message."""
 
 
 def kind_errors(service: Service, sidecar: dict[str, Any] | None = None) -> str:
@@ -76,7 +76,7 @@ def kind_errors(service: Service, sidecar: dict[str, Any] | None = None) -> str:
 
 
 def socket_dir_errors(config: dict[str, Any] | None) -> Iterator[str]:
-    """Envoy makes sockets in this folder, and their paths must be short."""
+    """Envoy creates Unix sockets in this directory, and their paths must be short."""
     folder = (config or {}).get(_SOCKET_DIR)
     length = len(folder.encode("utf-8", "surrogatepass")) if isinstance(folder, str) else 0
     if length > _SOCKET_DIR_BYTES_MAX:
@@ -84,13 +84,13 @@ def socket_dir_errors(config: dict[str, Any] | None) -> Iterator[str]:
 
 
 def sidecar_of(given: dict[str, Any]) -> dict[str, Any] | None:
-    """What a definition says of a sidecar, both as fields of AGENT_SERVICE."""
+    """The sidecar in a service definition, both as fields of AGENT_SERVICE."""
     sidecar: dict[str, Any] | None = given.get("connect", {}).get("SidecarService")
     return sidecar
 
 
 def _upstream_errors(upstreams: Sequence[dict[str, Any]]) -> Iterator[str]:
-    """The first error of each."""
+    """The first error of each upstream."""
     known, bound = set(), set()
     for upstream in upstreams:
         given = upstream.get

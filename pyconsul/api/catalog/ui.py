@@ -1,6 +1,4 @@
-"""``/v1/internal/ui/…``: nodes and services with their health, as Consul's own web page asks for them. HTTP reference,
-"For web UIs".
-"""
+"""``/v1/internal/ui/…``: nodes and services with their health, for Consul's web UI. HTTP reference, "For web UIs"."""
 
 from __future__ import annotations
 
@@ -42,7 +40,7 @@ from pyconsul.state.store import Store
 from pyconsul.system.time_slices import part_by_part
 
 LIST = list_of(ANY_OBJECT)
-SHOWN_OF_NODES = ("ID", "Node", "Address", "TaggedAddresses", "Meta")
+NODE_FIELDS = ("ID", "Node", "Address", "TaggedAddresses", "Meta")
 STATUSES = (PASSING, WARNING, CRITICAL)
 SOURCE = "external-source"
 """The key of a service's metadata that names the program that registered it."""
@@ -82,7 +80,7 @@ def nodes(call: Call) -> UiRead:
             lambda store: store.catalog.nodes(),
             lambda part: found.extend(call.chosen(_of_node(store, node) for node in part)),
         )
-        yield from shown(found, _show)
+        yield from shown(found, _serialize_node)
 
     return UiRead(body)
 
@@ -93,12 +91,12 @@ class NodeRead(UiRead):
     __slots__ = ("_name",)
 
     def __init__(self, name: str) -> None:
-        super().__init__(self._shown)
+        super().__init__(self._encode)
         self._name = name
 
-    def _shown(self, store: Store) -> bytes:
+    def _encode(self, store: Store) -> bytes:
         node = store.catalog.node(self._name)
-        return json.encode(None if node is None else _show(_of_node(store, node)))
+        return json.encode(None if node is None else _serialize_node(_of_node(store, node)))
 
     def answer(self, store: Store, meta: ReadMeta) -> Response:
         return Response(404) if store.catalog.node(self._name) is None else super().answer(store, meta)
@@ -108,7 +106,7 @@ def _of_node(store: Store, node: Node) -> NodeHealth:
     return NodeHealth(node, store.catalog.services_of_node(node.node), store.catalog.checks_of_node(node.node))
 
 
-def _show(health: NodeHealth) -> dict[str, Any]:
+def _serialize_node(health: NodeHealth) -> dict[str, Any]:
     node, services, checks = health
     return {
         "ID": node.id,
@@ -125,7 +123,7 @@ def _show(health: NodeHealth) -> dict[str, Any]:
 
 
 class Summary:
-    """What the instances of a service have in common."""
+    """The summary of a service's instances."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -137,7 +135,7 @@ class Summary:
         self.native = False
         self.proxy_modes: set[str] = set()
         self.statuses: dict[tuple[str, str], str] = {}
-        """How the checks of all instances, their nodes and their proxies are: those of a node count once."""
+        """The statuses of the checks of all instances, their nodes and their proxies. A node's checks count once."""
 
     def add(self, instance: Health) -> None:
         node, service, checks = instance
@@ -177,11 +175,11 @@ class Summary:
 
 
 def services(call: Call) -> UiRead:
-    return UiRead(lambda store: summed_up(store, lambda store: store.catalog.services(), call.chosen))
+    return UiRead(lambda store: summarize(store, lambda store: store.catalog.services(), call.chosen))
 
 
 class GatewayRead(UiRead):
-    """A read of the services behind a gateway. Its index stands still while there are none."""
+    """A read of the services behind a gateway. While there are none, only config entries advance its index."""
 
     __slots__ = ()
 
@@ -196,7 +194,7 @@ def _behind(store: Store, gateway: str) -> list[str]:
 
 def gateway_services(call: Call) -> UiRead:
     def show(store: Store, names: list[str]) -> bytes | Steps:
-        return summed_up(store, lambda store: [each for each in store.catalog.services() if each.service in names])
+        return summarize(store, lambda store: [each for each in store.catalog.services() if each.service in names])
 
     return GatewayRead(call.argument_text, show)
 
@@ -216,7 +214,7 @@ def with_health(store: Store, services: Iterable[Service]) -> Iterator[Health]:
 
 
 class Summaries:
-    """One for each service; also for one of which only proxies are left."""
+    """A summary for each service, even if only its proxies are left."""
 
     def __init__(self, instances: Iterable[Health] = ()) -> None:
         self._by_name: dict[str, Summary] = {}
@@ -240,7 +238,7 @@ class Summaries:
         return [self._by_name[name] for name in sorted(self._by_name)]
 
 
-def summed_up(
+def summarize(
     store: Store,
     services: Callable[[Store], Sequence[Service]],
     chosen: Callable[[Iterable[Health]], Iterable[Health]] = iter,
@@ -250,11 +248,11 @@ def summed_up(
     yield from shown(summaries.sorted(), Summary.shown)
 
 
-# Everything
+# Overview
 
 
 async def overview(call: Call) -> Response:
-    """How many are in each state. A node or an instance is in that of its own worst check."""
+    """Counts nodes, instances and checks by status. A node or instance has the status of its own worst check."""
     await call.api.consensus.read(call.options.mode)
     return answer_in_steps(_overview(call.api.consensus.store.catalog), b"")
 
@@ -308,7 +306,7 @@ def metrics_proxy(call: Call) -> Response:
 
 OF_NODES = Filters(
     (
-        *(field._replace(attribute=f"node.{field.attribute}") for field in NODE if field.name in SHOWN_OF_NODES),
+        *(field._replace(attribute=f"node.{field.attribute}") for field in NODE if field.name in NODE_FIELDS),
         Field("Services", "services", fields_of_each(nested(*SERVICE))),
         Field("Checks", "checks", fields_of_each(nested(*CHECK))),
     )
@@ -326,7 +324,7 @@ def _route(
     others: dict[int, str] | None = None,
     of: NameOf | None = None,
 ) -> Route:
-    """``of``: names a service that the token must be allowed to read."""
+    """``resource``: names a service that the token must be allowed to read."""
     check = needs(missing) if missing else None
     right = "node:read service:read" if of is None else "service:read"
     endpoint = BlockingRead(

@@ -58,7 +58,7 @@ class UsageRead:
 
 
 class GlobalRead(UsageRead):
-    """The same of all datacenters."""
+    """The usage of all datacenters."""
 
     __slots__ = ("_call",)
 

@@ -1,1 +1,1 @@
-"""The servers themselves, for those who run them."""
+"""Endpoints for operators: status, Raft peers, autopilot, the keyring, snapshots. Each module exports ``ROUTES``."""

@@ -1,4 +1,4 @@
-"""``/v1/internal/ui/docker-damages``: finds damaged Docker networks, for the web page (docs/design/docker.md).
+"""``/v1/internal/ui/docker-damages``: finds damaged Docker networks, for the web UI (docs/design/docker.md).
 
 Consul has no such endpoint.
 """
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from pyconsul.docker.look import Look
 
 
-def _may_look(call: Call) -> None:
-    """At all of it: who sees only some keys would find damage where there is none."""
+def _may_read_prefix(call: Call) -> None:
+    """Requires the whole prefix: a filtered view would show damage where there is none."""
     call.access.require("key_prefix:read", _prefix(call))
 
 
@@ -31,22 +31,22 @@ def _prefix(call: Call) -> str:
 
 
 async def damages(call: Call) -> Response:
-    """Answers at once if nothing seems wrong; otherwise looks again after ``wait``. ``prefix`` ends in ``docker/``."""
+    """Responds at once if nothing seems wrong, else checks again after ``wait``. ``prefix`` ends in ``docker/``."""
     from pyconsul.docker.look import NETWORK_KEYS
     from pyconsul.docker.rules import LASTS_S, find_damages
 
     options = call.options
     root = _prefix(call) + NETWORK_KEYS
-    before, meta = await _look(call.api, options.mode, root)
+    before, meta = await _read_networks(call.api, options.mode, root)
     found = await asyncio.to_thread(find_damages, before, before)
     if found:
         await asyncio.sleep(options.wait_ns / SECOND or LASTS_S)
-        now, meta = await _look(call.api, options.mode, root)
+        now, meta = await _read_networks(call.api, options.mode, root)
         found = await asyncio.to_thread(find_damages, before, now)
     return json_response(found, head=read_head(call.api.consensus.store.kv.index_of_prefix(root.encode()), meta))
 
 
-async def _look(api: Api, mode: ReadMode, root: str) -> tuple[Look, ReadMeta]:
+async def _read_networks(api: Api, mode: ReadMode, root: str) -> tuple[Look, ReadMeta]:
     from pyconsul.docker.look import Look
 
     meta = await api.consensus.read(mode)
@@ -62,7 +62,7 @@ ROUTES = (
             "key:read",
             "prefix wait",
             answers=list_of(ANY_OBJECT),
-            guard=_may_look,
+            guard=_may_read_prefix,
         ),
     ),
 )

@@ -30,9 +30,9 @@ KEY = (
 
 
 async def list_keys(call: Call) -> Response:
-    answers = await _ask_all(call, "list", "", _relay_factor(call), _local_only(call))
-    _raise_errors(answers)
-    return json_response([_fields(answer) for answer in answers])
+    replies = await _in_all_pools(call, "list", "", _relay_factor(call), _local_only(call))
+    _raise_errors(replies)
+    return json_response([_fields(reply) for reply in replies])
 
 
 async def install(call: Call) -> Response:
@@ -51,19 +51,19 @@ async def _change(call: Call, operation: KeyOperation) -> Response:
     relay_factor = _relay_factor(call)
     if _local_only(call):
         raise CallerError("Invalid use of local-only: local-only can only be set for list requests")
-    _raise_errors(await _ask_all(call, operation, call.given.get("key", ""), relay_factor, local_only=False))
+    _raise_errors(await _in_all_pools(call, operation, call.given.get("key", ""), relay_factor, local_only=False))
     return EMPTY
 
 
-async def _ask_all(
+async def _in_all_pools(
     call: Call, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
 ) -> list[KeyringAnswer]:
-    """The pool over all datacenters, then that of each. ``local_only``: that of this one."""
-    answers = await call.api.backend.agent.keyring(operation, key, relay_factor, local_only)
+    """Runs the operation in the WAN pool, then in each datacenter's LAN pool. ``local_only``: only in this LAN pool."""
+    replies = await call.api.backend.agent.keyring(operation, key, relay_factor, local_only)
     others = call.api.others
     if local_only or others is None:
-        return answers
-    return answers + await others.keyring(operation, key, relay_factor, call.judged_token)
+        return replies
+    return replies + await others.keyring(operation, key, relay_factor, call.judged_token)
 
 
 def _relay_factor(call: Call) -> int:
@@ -88,22 +88,22 @@ def _local_only(call: Call) -> bool:
         raise CallerError(f"Error parsing local-only: {error}") from error
 
 
-def _fields(answer: KeyringAnswer) -> dict[str, Any]:
-    fields: dict[str, Any] = {"WAN": answer.wan, "Datacenter": answer.datacenter, "Segment": ""}
-    if answer.messages:
-        fields["Messages"] = a_map(answer.messages)
-    keys, primary = a_map(answer.keys), a_map(answer.primary_keys)
-    return fields | {"Keys": keys, "PrimaryKeys": primary, "NumNodes": answer.nodes}
+def _fields(reply: KeyringAnswer) -> dict[str, Any]:
+    fields: dict[str, Any] = {"WAN": reply.wan, "Datacenter": reply.datacenter, "Segment": ""}
+    if reply.messages:
+        fields["Messages"] = a_map(reply.messages)
+    keys, primary = a_map(reply.keys), a_map(reply.primary_keys)
+    return fields | {"Keys": keys, "PrimaryKeys": primary, "NumNodes": reply.nodes}
 
 
-def _raise_errors(answers: Sequence[KeyringAnswer]) -> None:
+def _raise_errors(replies: Sequence[KeyringAnswer]) -> None:
     """Raises CallerError (500) with the errors of all pools, if there are any."""
     texts = []
-    for answer in answers:
-        if answer.error:
-            pool = "WAN" if answer.wan else f"{answer.datacenter} (LAN)"
-            texts.append(f"{pool} error: {answer.error}")
-            texts += [f"{node}: {message}" for node, message in sorted(answer.messages.items())]
+    for reply in replies:
+        if reply.error:
+            pool = "WAN" if reply.wan else f"{reply.datacenter} (LAN)"
+            texts.append(f"{pool} error: {reply.error}")
+            texts += [f"{node}: {message}" for node, message in sorted(reply.messages.items())]
     if texts:
         head = f"{len(texts)} error{'' if len(texts) == 1 else 's'} occurred:"
         raise CallerError(head + "".join(f"\n\t* {text}" for text in texts) + "\n\n", 500)

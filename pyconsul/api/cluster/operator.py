@@ -46,7 +46,7 @@ async def raft_configuration(call: Call) -> Response:
     ]
     config = call.api.config
     warnings = [not_in_force(config)] if keeps_own_data(config, call.api.consensus.store) else []
-    return json_response({"Servers": servers, "Index": 0}, head=unlogged_head(warnings))  # Consul tells no index
+    return json_response({"Servers": servers, "Index": 0}, head=unlogged_head(warnings))  # Consul reports no index
 
 
 def _one_peer(call: Call) -> None:
@@ -91,9 +91,7 @@ def parse_cas(text: str) -> int:
 
 
 async def set_autopilot_configuration(call: Call) -> Response:
-    """Replaces the configuration. With ``cas``, only if its ModifyIndex matches; the answer is ``true`` or
-    ``false``.
-    """
+    """Replaces the configuration. With ``cas``, only if its ModifyIndex matches. Returns ``true`` or ``false``."""
     cas_index = parse_cas(call.query.get("cas")) if "cas" in call.query else -1
     try:
         written = await call.api.consensus.write(AutopilotConfigSet({**DEFAULTS, **call.given}, cas_index))
@@ -107,12 +105,12 @@ async def autopilot_health(call: Call) -> Response:
     state = await call.api.backend.operators.autopilot_state()
     if state is None:
         return json_response({"Healthy": False, "FailureTolerance": 0, "Servers": None}, 429)
-    answer = {
+    health = {
         "Healthy": state.healthy,
         "FailureTolerance": state.failure_tolerance,
         "Servers": [_health_fields(server) for server in state.servers],
     }
-    return json_response(answer, 200 if state.healthy else 429)
+    return json_response(health, 200 if state.healthy else 429)
 
 
 async def autopilot_state(call: Call) -> Response:
@@ -174,8 +172,8 @@ def _state_fields(server: AutopilotServer) -> dict[str, Any]:
 _PEERS = "/v1/operator/raft"
 _AUTOPILOT = "/v1/operator/autopilot"
 
-_HAND_OVER = (transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT)
-"""For both methods, which pyconsul 0.1.0 documented. Each needs an endpoint of its own: metrics name its method."""
+_TRANSFER_LEADER = (transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT)
+"""For both methods, which pyconsul 0.1.0 documented. Each needs its own endpoint, since metrics label the method."""
 
 ROUTES = (
     Route(
@@ -185,7 +183,7 @@ ROUTES = (
         f"{_PEERS}/peer",
         DELETE=Write(remove_peer, "Removes a Raft peer", "operator:write", "id address", check=_one_peer),
     ),
-    Route(f"{_PEERS}/transfer-leader", POST=Write(*_HAND_OVER), PUT=Write(*_HAND_OVER)),
+    Route(f"{_PEERS}/transfer-leader", POST=Write(*_TRANSFER_LEADER), PUT=Write(*_TRANSFER_LEADER)),
     Route(
         f"{_AUTOPILOT}/configuration",
         GET=Read(autopilot_configuration, "Autopilot's configuration", "operator:read", answers=ANY_OBJECT),

@@ -1,4 +1,4 @@
-"""Endpoints of features that are not supported: they answer as Consul does where nobody uses them."""
+"""Cluster peering is not supported: ``/v1/peerings`` responds as Consul does when there are no peerings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/snapshot``: the whole state as an archive, and back."""
+"""``/v1/snapshot``: saves and restores snapshot archives."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HEAD = b"Content-Type: application/x-gzip\r\n"
 
 
 async def _archives(api: Api) -> Archives:
-    # Rarely needed, and the largest part of all endpoints: a thread loads it, because that takes too long for the loop.
+    # Rarely needed and slow to import, so a thread imports it: that would block the event loop.
     await asyncio.to_thread(import_module, "pyconsul.server.archives")
     from pyconsul.server.archives import Archives
 

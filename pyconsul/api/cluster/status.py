@@ -1,4 +1,4 @@
-"""``/v1/status/…`` and ``/v1/catalog/datacenters``: answered by the agent itself, so they work without a leader."""
+"""``/v1/status/…`` and ``/v1/catalog/datacenters``: served from local knowledge, so they work without a leader."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Keys, sessions and transactions."""
+"""Endpoints of the KV store: keys, their history, sessions and transactions. Endpoint modules export ``ROUTES``."""

@@ -1,4 +1,4 @@
-"""Who changes keys, as the history tells it."""
+"""The audit header of a KV write: who made it, for the key history."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from pyconsul.api.call import Call
 from pyconsul.model.history import Author
 
 BY_KEY, BY_TXN, BY_SESSION, BY_UNDO = "kv", "txn", "session", "undo"
-"""The ways to change a key."""
+"""The endpoints through which a key can change."""
 
-KNOWN_MAX = 1024
-"""So many clients are remembered: most write again."""
+CACHE_SIZE = 1024
+"""Size of the cache of encoded headers: most clients write again."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
-def author(call: Call, way: str) -> bytes:
-    """An ``Author`` in msgpack."""
-    known = call.api.authors
-    who = call.access, call.peer, way
-    found = known.get(who)
+def author(call: Call, via: str) -> bytes:
+    """The encoded audit header of a call, in MessagePack."""
+    cache = call.api.authors
+    key = call.access, call.peer, via
+    found = cache.get(key)
     if found is None:
-        if len(known) >= KNOWN_MAX:
-            known.clear()
-        found = known[who] = _encode(Author(call.access.accessor_id, call.access.name[:200], call.peer, way))
+        if len(cache) >= CACHE_SIZE:
+            cache.clear()
+        found = cache[key] = _encode(Author(call.access.accessor_id, call.access.name[:200], call.peer, via))
     return found

@@ -1,6 +1,6 @@
-"""``/v1/history/`` and ``/v1/undo/``: what keys were, and how they become so again. HTTP reference, "History of keys".
+"""``/v1/history/`` and ``/v1/undo/``: former values of keys, and restoring them. HTTP reference, "History of keys".
 
-Consul has no such endpoints. The history is read in a thread, because it takes a while.
+Consul has no such endpoints. The history is read in a thread, because that is slow.
 """
 
 from __future__ import annotations
@@ -42,18 +42,18 @@ OFF = (
 )
 CHANGES_DEFAULT = 100
 CHANGES_MAX = 1000
-ANSWER_BYTES = 8 << 20
-"""A list of changes ends behind so many bytes of values."""
-UNDONE_AT_ONCE = 2000
-"""Keys in one entry of the log, which must not keep the event loop busy for long."""
-UNDONE_BYTES = 8 << 20
+PAGE_BYTES = 8 << 20
+"""A page of changes ends after this many bytes of values."""
+UNDO_BATCH_KEYS = 2000
+"""Keys per Raft log entry: applying one must not block the event loop for long."""
+UNDO_BATCH_BYTES = 8 << 20
 
 reading = WorkThread("history")
 _author_of = msgspec.msgpack.Decoder(Author).decode
 
 
-async def _kept(call: Call) -> ReadMeta:
-    """Raises CallerError if there is no history."""
+async def _require_history(call: Call) -> ReadMeta:
+    """Waits as the consistency mode requires. Raises CallerError if the history is disabled."""
     meta = await call.api.consensus.read(call.options.mode)
     if not call.api.consensus.store.history.on:
         raise CallerError(OFF, 404)
@@ -61,8 +61,8 @@ async def _kept(call: Call) -> ReadMeta:
 
 
 async def _past(call: Call) -> tuple[Past, ReadMeta]:
-    """The past of what the call names, as far as its token may see it. Raises CallerError if there is no history."""
-    meta = await _kept(call)
+    """The history of the requested keys, filtered by ACLs. Raises CallerError if the history is disabled."""
+    meta = await _require_history(call)
     store = call.api.consensus.store
     recurse, allows = "recurse" in call.query, call.access.allows
     if recurse:
@@ -71,7 +71,7 @@ async def _past(call: Call) -> tuple[Past, ReadMeta]:
 
 
 async def _read(work: Callable[[], T]) -> T:
-    """Raises CallerError for what is not in the history."""
+    """Runs ``work`` in the history thread. Raises CallerError (404) for what the history does not retain."""
     try:
         return await reading.run(work)
     except NotKeptError as error:
@@ -82,7 +82,7 @@ def _may_write(call: Call) -> None:
     call.access.require("key_prefix:write" if "recurse" in call.query else "key:write", call.argument)
 
 
-# What happened, and what was
+# Reads
 
 
 async def history(call: Call) -> Response:
@@ -90,26 +90,26 @@ async def history(call: Call) -> Response:
     past, meta = await _past(call)
     head = read_head(past.index, meta)
     if "at" in call.query:
-        return await _read(lambda: _former(call, past, head))
+        return await _read(lambda: _entries_at(call, past, head))
     return await _read(lambda: Response(200, _changes(call, past), JSON_HEAD + head, True))
 
 
 def _changes(call: Call, past: Past) -> bytes:
     query = call.query
     separator, with_values = query.raw("separator"), "facts" not in query
-    place: Place | None = None
+    cursor: Place | None = None
     if "latest" in query:
         found = past.latest(_limit(call, CHANGES_MAX), separator, only_deleted="deleted" in query)
     else:
-        before = _place(query.get("before"))
-        found, place = past.changes(_limit(call, CHANGES_DEFAULT), before, separator)
-        fitting = _fitting(found) if with_values else len(found)
-        if fitting < len(found):
-            found = found[:fitting]
-            place = behind(found, before)
+        before = _parse_cursor(query.get("before"))
+        found, cursor = past.changes(_limit(call, CHANGES_DEFAULT), before, separator)
+        length = _page_length(found) if with_values else len(found)
+        if length < len(found):
+            found = found[:length]
+            cursor = behind(found, before)
     since = {"Index": past.since, "Time": _time(past.since_at)}
-    following = "" if place is None else f"{place.at}+{place.shown}"
-    parts = b",".join(json.encode(_show_change(each, with_values)) for each in found)
+    following = "" if cursor is None else f"{cursor.at}+{cursor.shown}"
+    parts = b",".join(json.encode(_serialize_change(each, with_values)) for each in found)
     return b'{"Since":%b,"Next":%b,"Changes":[%b]}' % (json.encode(since), json.encode(following), parts)
 
 
@@ -124,8 +124,8 @@ def _number(call: Call, name: str) -> int:
         raise CallerError(f"{name}: {error}") from error
 
 
-def _place(text: str) -> Place | None:
-    """An index, or what ``Next`` said."""
+def _parse_cursor(text: str) -> Place | None:
+    """Parses the pagination cursor: an index, or the value of ``Next``."""
     if not text:
         return None
     index, plus, shown = text.partition("+" if "+" in text else " ")  # a plus that was not escaped is a space
@@ -135,16 +135,16 @@ def _place(text: str) -> Place | None:
         raise CallerError(f"before: {quote(text)} is neither an index nor what Next said") from error
 
 
-def _fitting(found: list[Shown]) -> int:
+def _page_length(found: list[Shown]) -> int:
     size = 0
     for number, each in enumerate(found):
         size += sum(len(known.value or b"") for known in (each.before, each.after) if known is not None)
-        if size > ANSWER_BYTES:
+        if size > PAGE_BYTES:
             return max(1, number)
     return len(found)
 
 
-def _show_change(shown: Shown, with_values: bool) -> dict[str, Any]:
+def _serialize_change(shown: Shown, with_values: bool) -> dict[str, Any]:
     change = shown.change
     by = _author_of(change.by) if change.by else Author()
     return {
@@ -153,14 +153,14 @@ def _show_change(shown: Shown, with_values: bool) -> dict[str, Any]:
         "Time": _time(change.at),
         "By": {"AccessorID": by.accessor, "Name": by.name, "Address": by.address},
         "Way": by.way,
-        "Before": _show_known(shown.before, with_values),
-        "After": _show_known(shown.after, with_values),
+        "Before": _serialize_value(shown.before, with_values),
+        "After": _serialize_value(shown.after, with_values),
         "Count": change.count,
         "First": {"Index": change.first_index, "Time": _time(change.first_at)},
     }
 
 
-def _show_known(known: Known | None, with_value: bool) -> dict[str, Any] | None:
+def _serialize_value(known: Known | None, with_value: bool) -> dict[str, Any] | None:
     if known is None:
         return None
     return {"Value": known.value if with_value else None, "Size": known.size, "Flags": known.flags}
@@ -170,8 +170,8 @@ def _time(at_ms: int) -> str:
     return format_time(at_ms * 1_000_000)
 
 
-def _former(call: Call, past: Past, head: bytes) -> Response:
-    """The keys as they were."""
+def _entries_at(call: Call, past: Past, head: bytes) -> Response:
+    """The keys as they were at the time ``at``."""
     index = index_of(call.query.get("at"), past, call.api.clock.wall())
     entries, unknown = [], []
     for key, was in past.state(index):
@@ -190,16 +190,16 @@ def _former(call: Call, past: Past, head: bytes) -> Response:
     first = next(parts)
     if len(first) == len(entries):
         return Response(200, encode_entries(first), JSON_HEAD + head, True)
-    return StreamedResponse(pieces=_in_parts(first, parts), head=JSON_HEAD + head, is_json=True)
+    return StreamedResponse(pieces=_stream(first, parts), head=JSON_HEAD + head, is_json=True)
 
 
-async def _in_parts(first: list[KVEntry], others: Iterable[list[KVEntry]]) -> AsyncGenerator[bytes, None]:
+async def _stream(first: list[KVEntry], others: Iterable[list[KVEntry]]) -> AsyncGenerator[bytes, None]:
     yield encode_entries(first)
     for part in others:
         yield encode_entries(part)
 
 
-# Undoing
+# Undo
 
 
 def _undo(call: Call, past: Past) -> Undo:
@@ -207,33 +207,33 @@ def _undo(call: Call, past: Past) -> Undo:
     return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change())
 
 
-def _show_undo(undo: Undo, index: int, with_values: bool) -> bytes:
-    def show(change: Restored) -> bytes:
+def _encode_undo(undo: Undo, index: int, with_values: bool) -> bytes:
+    def encode_change(change: Restored) -> bytes:
         now = change.now
         before = None if now is None else Known(now.value, len(now.value), now.flags, 0, 0)
         return json.encode(
             {
                 "Key": to_text(change.key),
-                "Before": _show_known(before, with_values),
-                "After": _show_known(change.then, with_values),
+                "Before": _serialize_value(before, with_values),
+                "After": _serialize_value(change.then, with_values),
             }
         )
 
     left = [{"Key": to_text(key), "Why": why} for key, why in undo.left]
-    changes = b",".join(map(show, undo.changes))
+    changes = b",".join(map(encode_change, undo.changes))
     return b'{"To":%d,"Index":%d,"Changes":[%b],"Left":%b}' % (undo.to, index, changes, json.encode(left))
 
 
-async def look(call: Call) -> Response:
-    """What an undo would do."""
+async def preview_undo(call: Call) -> Response:
+    """A dry run of ``undo``."""
     past, meta = await _past(call)
     with_values = "facts" not in call.query
-    body = await _read(lambda: _show_undo(_undo(call, past), past.index, with_values))
+    body = await _read(lambda: _encode_undo(_undo(call, past), past.index, with_values))
     return Response(200, body, JSON_HEAD + read_head(past.index, meta), True)
 
 
 async def undo(call: Call) -> Response:
-    """Brings keys back to what they were."""
+    """Restores keys to their former values."""
     past, _ = await _past(call)
     seen = _number(call, "cas") if "cas" in call.query else None
 
@@ -247,23 +247,23 @@ async def undo(call: Call) -> Response:
 
     found = await _read(plan)
     done = 0
-    for part in _at_once(found.changes):
+    for part in _batches(found.changes):
         result = await call.api.consensus.write(Txn([_operation(change) for change in part]), author(call, BY_UNDO))
         if result.errors:
             so_far = f" ({done} keys were brought back before)" if done else ""
             raise CallerError(f"nothing was undone{so_far}, somebody was faster: {result.errors[0].what}", 409)
         done += len(part)
     with_values = "facts" not in call.query
-    body = await _read(lambda: _show_undo(found, past.index, with_values))
+    body = await _read(lambda: _encode_undo(found, past.index, with_values))
     return Response(200, body, JSON_HEAD, True)
 
 
-def _at_once(changes: list[Restored]) -> Iterator[list[Restored]]:
+def _batches(changes: list[Restored]) -> Iterator[list[Restored]]:
     part: list[Restored] = []
     size = 0
     for change in changes:
         length = 0 if change.then is None else change.then.size
-        if part and (len(part) == UNDONE_AT_ONCE or size + length > UNDONE_BYTES):
+        if part and (len(part) == UNDO_BATCH_KEYS or size + length > UNDO_BATCH_BYTES):
             yield part
             part, size = [], 0
         part.append(change)
@@ -273,19 +273,19 @@ def _at_once(changes: list[Restored]) -> Iterator[list[Restored]]:
 
 
 def _operation(change: Restored) -> KVOp:
-    """It fails if somebody has changed the key meanwhile."""
+    """A check-and-set operation: it fails if the key has changed meanwhile."""
     index = 0 if change.now is None else change.now.modify_index
     if change.then is None:
         return KVOp("delete-cas", change.key, index=index)
     return KVOp("cas", change.key, change.then.value or b"", change.then.flags, index)
 
 
-# Forgetting
+# Purge
 
 
 async def forget(call: Call) -> Response:
-    """Drops all that the history has of a key, or of all that start with it."""
-    await _kept(call)  # else the command would end the way back to an older version, for nothing
+    """Purges the history of a key, or of a prefix."""
+    await _require_history(call)  # otherwise the command would rule out a downgrade, for nothing
     await call.api.consensus.write(HistoryForget(call.argument, "recurse" in call.query))
     return TRUE
 
@@ -316,7 +316,7 @@ ROUTES = (
     Route(
         "/v1/undo/{key}",
         GET=Read(
-            look,
+            preview_undo,
             "Shows what it takes to bring a key or a folder back",
             "key:read",
             "recurse to facts",

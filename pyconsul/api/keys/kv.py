@@ -32,11 +32,12 @@ from pyconsul.state.store import Store
 MISSING_KEY = "Missing key name"
 TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}kv_max_value_size."
 
-WHOLE_ENTRIES = 4096
-WHOLE_BYTES = 1_048_576
-WHOLE_NAME_LISTS = 16
-"""An answer is made whole from up to so many lists of 1,024 names. Longer ones are encoded in parts, as fast as their
-client reads: no more than a part is held for it."""
+UNSTREAMED_ENTRIES_MAX = 4096
+UNSTREAMED_BYTES_MAX = 1_048_576
+NAME_LISTS_PER_CHUNK = 16
+"""A response is encoded at once from up to this many lists of 1,024 names. Longer ones are streamed with backpressure:
+only one chunk is buffered.
+"""
 
 
 class KeyRead:
@@ -56,15 +57,15 @@ class KeyRead:
 
     def answer(self, store: Store, meta: ReadMeta) -> Response:
         if not self.raw:
-            return _shown(self.key, store, meta)
+            return _entry_response(self.key, store, meta)
         entry = store.kv.get(self.key)
         if entry is None:
             return Response(404, b"", read_head(store.kv.index, meta))
         return Response(200, entry.value, RAW_HEAD + read_head(entry.modify_index, meta))
 
 
-def _shown(key: bytes, store: Store, meta: ReadMeta) -> Response:
-    """The response to a read of one key."""
+def _entry_response(key: bytes, store: Store, meta: ReadMeta) -> Response:
+    """The JSON response for one key."""
     entry = store.kv.get(key)
     if entry is None:
         return Response(404, b"", read_head(store.kv.index, meta))
@@ -72,53 +73,53 @@ def _shown(key: bytes, store: Store, meta: ReadMeta) -> Response:
 
 
 def _plain(call: Call, meta: ReadMeta) -> Response:
-    """The response to a read of one key that waits for no change."""
+    """The response to a non-blocking read of one key."""
     if call.api.resolver is not None:
         try:
             call.admit()
         except PyconsulError as error:
             call.forwarded = meta.forwarded
             return call.failed(error)
-    return _shown(call.argument, call.api.consensus.store, meta)
+    return _entry_response(call.argument, call.api.consensus.store, meta)
 
 
 class PlainRead(Deferred):
-    """A read of one key that only has to ask the leader or a majority: the most common read at a follower."""
+    """A non-blocking read of one key that waits for the leader or a quorum: the most common read on a follower."""
 
     __slots__ = ("_call",)
 
     def __init__(self, call: Call) -> None:
         super().__init__()
         self._call = call
-        call.api.consensus.read_then(call.options.mode, self._allowed)
+        call.api.consensus.read_then(call.options.mode, self._readable)
 
-    def _allowed(self, meta: ReadMeta | PyconsulError) -> None:
+    def _readable(self, meta: ReadMeta | PyconsulError) -> None:
         turns = self._call.api.turns
-        if turns.is_over():  # thousands may be allowed together
-            turns.later(partial(self._answer_now, meta))
+        if turns.is_over():  # thousands may be released together
+            turns.later(partial(self._respond_now, meta))
         else:
-            self._answer_now(meta)
+            self._respond_now(meta)
 
-    def _answer_now(self, meta: ReadMeta | PyconsulError) -> None:
+    def _respond_now(self, meta: ReadMeta | PyconsulError) -> None:
         self.resolve(error_response(meta) if isinstance(meta, PyconsulError) else _plain(self._call, meta))
 
 
 class ListRead:
-    """A read of all entries under a prefix, as far as the request's token may see them.
+    """A read of all entries under a prefix, filtered by ACLs.
 
-    Answers are kept for whoever asks with the same parameters.
+    Responses are cached by parameters and permissions.
     """
 
-    __slots__ = ("_asked", "_call", "_kept", "prefix")
+    __slots__ = ("_cache", "_cache_key", "_call", "prefix")
 
     def __init__(self, call: Call) -> None:
-        self._kept = call.api.kept
+        self._cache = call.api.kept
         self._call = call
-        self._asked = call.question
+        self._cache_key = call.question
         self.prefix = call.argument
 
     def index(self, store: Store) -> int:
-        found = self._kept.find((self._asked, None), _version(store))
+        found = self._cache.find((self._cache_key, None), _version(store))
         return found.index if found is not None else store.kv.index_of_prefix(self.prefix)
 
     def watch(self, store: Store, wake: Wake) -> Watched:
@@ -126,16 +127,16 @@ class ListRead:
 
     def answer(self, store: Store, meta: ReadMeta) -> Response:
         access = self._call.access
-        sees_all = access.allows("key_prefix:read", self.prefix)
-        question = (self._asked, None if sees_all else access.authorizer)
-        found = self._kept.find(question, _version(store))
+        reads_all = access.allows("key_prefix:read", self.prefix)
+        question = (self._cache_key, None if reads_all else access.authorizer)
+        found = self._cache.find(question, _version(store))
         if found is None:
             sight = Sight(access)
-            index, body = self.encoded(store, None if sees_all else sight)
+            index, body = self.encoded(store, None if reads_all else sight)
             if not isinstance(body, bytes):
                 return StreamedResponse(pieces=body, head=JSON_HEAD + read_head(index, meta) + sight.head, is_json=True)
             found = KeptBody(index, body, sight.left_out)
-            self._kept.keep(question, _version(store), found, len(body) + len(repr(self._asked)))
+            self._cache.keep(question, _version(store), found, len(body) + len(repr(self._cache_key)))
         head = read_head(found.index, meta) + filtered_head(access, found.left_out)
         if not found.body:
             return Response(404, b"", head)
@@ -146,16 +147,16 @@ class ListRead:
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
         if sight is not None:
             found = sight.keys(self.prefix, found)
-        if len(found) > WHOLE_ENTRIES:
-            return index, _in_parts(found)
+        if len(found) > UNSTREAMED_ENTRIES_MAX:
+            return index, _stream_entries(found)
         entries = found.values()
-        if sum(map(_size, entries)) > WHOLE_BYTES:
-            return index, _in_parts(entries)
+        if sum(map(_size, entries)) > UNSTREAMED_BYTES_MAX:
+            return index, _stream_entries(entries)
         return index, encode_entries(entries) if entries else b""
 
 
 def _version(store: Store) -> tuple[object, int, int]:
-    """Changes with every list of keys: by any change of a key, and by a tombstone that is removed."""
+    """The cache version for lists: it changes with any key, and when a tombstone is removed."""
     return store.epoch, store.kv.index, store.kv.tombstones.oldest
 
 
@@ -163,7 +164,7 @@ def _size(entry: KVEntry) -> int:
     return len(entry.value)
 
 
-async def _in_parts(entries: Iterable[KVEntry]) -> AsyncGenerator[bytes, None]:
+async def _stream_entries(entries: Iterable[KVEntry]) -> AsyncGenerator[bytes, None]:
     for part in in_parts(entries, _size):
         yield encode_entries(part)
 
@@ -178,28 +179,28 @@ class KeysRead(ListRead):
         if sight is not None:
             found = sight.keys(self.prefix, found)
         cut = cut_names(found.lists(), self.prefix, _separator(self._call.query))
-        names = list(chain.from_iterable(islice(cut, WHOLE_NAME_LISTS)))
-        if len(found.blocks) > WHOLE_NAME_LISTS:
-            return index, _names_in_parts(names, cut)
+        names = list(chain.from_iterable(islice(cut, NAME_LISTS_PER_CHUNK)))
+        if len(found.blocks) > NAME_LISTS_PER_CHUNK:
+            return index, _stream_names(names, cut)
         return index, encode_keys(names) if names or not self.prefix else b""
 
 
-async def _names_in_parts(names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
-    """A part is empty if many names are cut to one that was given before."""
+async def _stream_names(names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
+    """A chunk is empty if all of its names collapse into one that was already sent."""
     yield encode_keys(names)
-    while lists := list(islice(more, WHOLE_NAME_LISTS)):
+    while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
         names = list(chain.from_iterable(lists))
         yield encode_keys(names) if names else b""
 
 
 def _one_or_list(call: Call) -> None:
-    """Raises CallerError if the key is missing, unless a list is asked for."""
+    """Raises CallerError if the key is missing, unless a list is requested."""
     if not call.argument and "keys" not in call.query and "recurse" not in call.query:
         raise CallerError(MISSING_KEY)
 
 
 class KeyReads(Read):
-    """The kind of endpoint: reads of one key are refused, lists leave out what the token may not see."""
+    """The KV read endpoint: without permission a single key is denied, while lists are filtered."""
 
     judges_late = True
     keeps_access = True
@@ -214,7 +215,7 @@ def _may_read(call: Call) -> None:
 
 
 def may_list(call: Call) -> None:
-    """Whoever lists keys may need a right to do so, besides that to read them."""
+    """With ``enable_key_list_policy``, listing needs ``key:list`` in addition to read permission."""
     if call.api.config.acl.enable_key_list_policy:
         call.access.require("key:list", call.argument)
 
@@ -227,7 +228,7 @@ def get(call: Call) -> Answer:
     """Reads one key, a list of entries, or a list of names."""
     query, key, options = call.query, call.argument, call.options
     if not options.index and not query.wanted:
-        # The hot path: nothing to look at but the key.
+        # The hot path: a plain read of one key.
         meta = call.api.consensus.read_now(options.mode)
         if meta is not None:
             return _plain(call, meta)
@@ -334,7 +335,7 @@ def _separator(query: Query) -> bytes:
 
 
 def parse_number(text: str) -> int:
-    """The number in ``flags`` or ``cas``. A wrong one is answered with 500, as by Consul."""
+    """The number in ``flags`` or ``cas``. An invalid one gives 500, as in Consul."""
     try:
         return parse_uint(text)
     except DecodeError as error:

@@ -1,4 +1,4 @@
-"""Moments in the past, as people name them: an index, a duration ago, or a time."""
+"""Parses a point in time of the key history: a Raft index, a duration ago, or a timestamp."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _DAY = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 def index_of(text: str, past: Past, now_s: float) -> int:
-    """Raises CallerError for what is no moment, and NotKeptError for one before the history."""
+    """The Raft index at that time. Raises CallerError for invalid text, and NotKeptError before the history begins."""
     try:
         if text.isascii() and text.isdigit():
             return parse_uint(text)

@@ -105,7 +105,7 @@ def of_node(call: Call) -> SessionsRead:
 
 
 def renew(call: Call) -> Answer:
-    """The leader answers at once."""
+    """On the leader, this responds without starting a task."""
     began = call.api.clock.monotonic()
     session = call.api.consensus.renew_now(call.argument_text)
     return in_task(_renew(call, began)) if session is None else _renewed(call, began, session)

@@ -46,8 +46,8 @@ TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}txn_m
 
 _VERB = Field("Verb", "verb", A_TEXT)
 _NODE = Field("Node", "node", A_TEXT)
-_OF_AGENT = (PARTITION, Field("Datacenter", "", A_TEXT), Field("ContentHash", "", A_TEXT))
-"""A service may be written as an agent showed it."""
+_AGENT_FIELDS = (PARTITION, Field("Datacenter", "", A_TEXT), Field("ContentHash", "", A_TEXT))
+"""Accepted and ignored, so that a service can be written back as an agent returned it."""
 
 
 def _of(name: str, kind: Kind, *more: Field) -> Field:
@@ -72,7 +72,7 @@ OPERATION = (
         ),
     ),
     _of("Node", nested(*NODE, PARTITION, go="api.Node")),
-    _of("Service", nested(*SERVICE, *_OF_AGENT, go="api.AgentService"), _NODE),
+    _of("Service", nested(*SERVICE, *_AGENT_FIELDS, go="api.AgentService"), _NODE),
     _of("Check", nested(*CHECK, PARTITION, go="api.HealthCheck")),
 )
 """The kinds of operations. If one names several, the first counts; all of them must be well-formed."""
@@ -82,7 +82,7 @@ _read_operation = Reader(OPERATION, go="api.TxnOp")
 show_node = NODE.serialize
 show_service = SERVICE.view(Tags={"empty": None}).serialize
 show_check = CHECK.view(ServiceTags={"empty": None}).serialize
-"""Tags that were not given are null in results, where other answers have an empty list."""
+"""Tags that were not given are null in results, where other responses have an empty list."""
 
 
 class Operations(Body):
@@ -104,7 +104,7 @@ class Operations(Body):
 
 
 def transaction(call: Call) -> Answer:
-    """Answers read-only transactions from the store. All others are replicated."""
+    """Serves read-only transactions from the store. All others are replicated."""
     given: list[TxnOp] = call.given["operations"]
     access = call.access
     if is_read(given):
@@ -120,16 +120,16 @@ def transaction(call: Call) -> Answer:
     store = call.api.consensus.store
     refused = refusals(access, store.catalog, given)
     if not (refused or is_plain(given)):
-        refused = _wrong_services(given) or excess(store, given)
+        refused = _service_errors(given) or excess(store, given)
     if refused:
-        return _answer(TxnResult([], refused), b"", b"")
+        return _response(TxnResult([], refused), b"", b"")
     answer = TxnWrite(access)
     call.api.consensus.submit(Txn(given), answer.done, author(call, BY_TXN))
     return answer
 
 
-def _wrong_services(ops: list[TxnOp]) -> list[OpError]:
-    """Those that break a rule of their kind."""
+def _service_errors(ops: list[TxnOp]) -> list[OpError]:
+    """Errors for services that are invalid for their kind."""
     services = [(at, op.service) for at, op in enumerate(ops) if isinstance(op, ServiceOp) and op.verb != "get"]
     return [OpError(at, errors) for at, service in services if (errors := kind_errors(service))]
 
@@ -148,7 +148,7 @@ class TxnWrite(Deferred):
             self.resolve(error_response(result, RAFT_PREFIX))
         else:
             visible = shown_results(Sight(self._access), result.results)
-            self.resolve(_answer(TxnResult(visible, result.errors), b"", b""))
+            self.resolve(_response(TxnResult(visible, result.errors), b"", b""))
 
 
 def _read(api: Api, ops: list[TxnOp], access: Resolved, meta: ReadMeta) -> Response:
@@ -165,10 +165,10 @@ def _read(api: Api, ops: list[TxnOp], access: Resolved, meta: ReadMeta) -> Respo
         % (index, meta.last_contact_ms * 1_000_000, known, b"true" if sight.head else b"false")
     )
     head = b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, meta.last_contact_ms)
-    return _answer(result, more, head)
+    return _response(result, more, head)
 
 
-def _answer(result: TxnResult, more: bytes, head: bytes) -> Response:
+def _response(result: TxnResult, more: bytes, head: bytes) -> Response:
     if result.errors:
         errors = json.encode([{"OpIndex": error.op_index, "What": error.what} for error in result.errors])
         return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD + head, True)
@@ -176,7 +176,7 @@ def _answer(result: TxnResult, more: bytes, head: bytes) -> Response:
     first = _encoded(next(parts, []))
     second = next(parts, None)
     if second is not None:
-        return StreamedResponse(pieces=_in_parts(first, chain([second], parts), more), head=JSON_HEAD + head)
+        return StreamedResponse(pieces=_stream(first, chain([second], parts), more), head=JSON_HEAD + head)
     return Response(200, b'{"Results":[%b],"Errors":null%b}' % (first, more), JSON_HEAD + head, True)
 
 
@@ -184,8 +184,8 @@ def _size(result: OpResult) -> int:
     return len(result.entry.value) if isinstance(result, KVResult) else 0
 
 
-async def _in_parts(first: bytes, others: Iterable[list[OpResult]], more: bytes) -> AsyncGenerator[bytes, None]:
-    """A long answer."""
+async def _stream(first: bytes, others: Iterable[list[OpResult]], more: bytes) -> AsyncGenerator[bytes, None]:
+    """Streams a long response."""
     yield b'{"Results":[%b' % first
     for part in others:
         yield b",%b" % _encoded(part)
@@ -194,10 +194,10 @@ async def _in_parts(first: bytes, others: Iterable[list[OpResult]], more: bytes)
 
 def _encoded(results: list[OpResult]) -> bytes:
     """The JSON of a list, without its brackets."""
-    return json.encode(list(map(_shown, results)))[1:-1]
+    return json.encode(list(map(_serialize, results)))[1:-1]
 
 
-def _shown(result: OpResult) -> dict[str, object]:
+def _serialize(result: OpResult) -> dict[str, object]:
     if isinstance(result, KVResult):
         return {"KV": serialize_entry(result.entry)}
     if isinstance(result, NodeResult):
@@ -246,17 +246,17 @@ _read_key_operations = msgspec.json.Decoder(list[_OnlyKey]).decode
 
 
 def key_operations(body: bytes) -> list[KVOp] | None:
-    """Nearly every transaction: operations on keys, with names as Consul's clients write them.
+    """Fast path for nearly every transaction: KV operations only, with field names as Consul's clients spell them.
 
-    None for all others, also for a mistake: the general way gives the same for these, or says what is wrong, in ten
-    times the time.
+    None for all others, also for invalid ones. The general decoder gives the same result, or the error message, but is
+    ten times slower.
     """
     found = []
     try:
         for each in _read_key_operations(body):
             given = each.KV
             flags, index = given.Flags, given.Index
-            if type(flags) is not int or type(index) is not int:  # 1.0 is no whole number for Consul
+            if type(flags) is not int or type(index) is not int:  # Consul rejects 1.0 as an integer
                 return None
             if not 0 <= flags | index <= UINT64_MAX:
                 return None

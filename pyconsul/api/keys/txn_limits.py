@@ -1,7 +1,7 @@
-"""What one transaction, or a new name for a node, may end at most. It is applied in one step, and everybody waits.
+"""Limits the cascading deletes of one transaction or node rename, which is applied in one step on the event loop.
 
-Outside of transactions, much that ends together ends in steps (server/replication/parts_first.py). A transaction may
-still fail, so nothing can end before it.
+Outside of transactions, a large cascade is split into several Raft entries (server/replication/parts_first.py). A
+transaction may still fail, so nothing can be deleted ahead of it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyconsul.state.store import Store
 KEYS_MAX = 12_000
 """Locked keys that may be released together, 3 µs each."""
 KEYS_PER_RECORD = 6
-"""A service, check or session takes as long as so many keys."""
+"""Deleting a service, check or session costs as much as releasing this many keys."""
 
 TOO_MUCH = (
     "too much would end at once: {} services and checks, {} sessions with {} locked keys. End them first, "
@@ -26,20 +26,20 @@ DELETES = ("delete", "delete-cas")
 
 
 def excess(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
-    """Errors of operations that go too far; most often none."""
-    return _excess_locks(store, ops) or _excess_ends(store, ops)
+    """Errors for operations that exceed a limit; usually none."""
+    return _lock_errors(store, ops) or _cascade_errors(store, ops)
 
 
-def _excess_locks(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
-    """One for each lock that its session may not have any more."""
+def _lock_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
+    """An error for each lock beyond the limits of its session."""
     locks = [(at, op) for at, op in enumerate(ops) if isinstance(op, KVOp) and op.verb == "lock"]
     return [OpError(at, why) for at, op in locks if (why := store.locks.refusal(op.key, op.session))]
 
 
-def _excess_ends(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
-    """One for the operation with which it is too much."""
+def _cascade_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
+    """An error for the operation at which the cascade becomes too large."""
     records, keys = 0, 0
-    ended: set[str] = set()
+    invalidated: set[str] = set()
     for at, op in enumerate(ops):
         if isinstance(op, KVOp) or op.verb == "get":
             continue
@@ -47,16 +47,16 @@ def _excess_ends(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
             records += len(store.catalog.services_of_node(node)) + len(store.catalog.checks_of_node(node))
         records += len(_checks_of_service(store, op))
         for session in _sessions(store, op):
-            if session.id not in ended:
-                ended.add(session.id)
+            if session.id not in invalidated:
+                invalidated.add(session.id)
                 keys += store.kv.count_held(session.id)
-        if keys + KEYS_PER_RECORD * (records + len(ended)) > KEYS_MAX:
-            return [OpError(at, TOO_MUCH.format(records, len(ended), keys))]
+        if keys + KEYS_PER_RECORD * (records + len(invalidated)) > KEYS_MAX:
+            return [OpError(at, TOO_MUCH.format(records, len(invalidated), keys))]
     return []
 
 
 def _nodes(store: Store, op: TxnOp) -> Iterator[str]:
-    """The node that an operation ends."""
+    """The node that an operation deletes or renames."""
     if isinstance(op, NodeOp):
         renamed = store.catalog.node_by_id(op.node.id) if op.node.id else None
         if op.verb in DELETES:
@@ -66,14 +66,14 @@ def _nodes(store: Store, op: TxnOp) -> Iterator[str]:
 
 
 def _checks_of_service(store: Store, op: TxnOp) -> Sequence[Check]:
-    """Those that end with a service."""
+    """The checks that are deleted with a service."""
     if isinstance(op, ServiceOp) and op.verb in DELETES:
         return store.catalog.check_table.find("instance", (op.service.node.lower(), op.service.id.lower()))
     return ()
 
 
 def _sessions(store: Store, op: TxnOp) -> Iterator[Session]:
-    """Those that end with a node or a check."""
+    """The sessions that an operation invalidates, through a node or a check."""
     for node in _nodes(store, op):
         yield from store.sessions.of_node(node)
     for check in _checks_of_service(store, op):

@@ -1,4 +1,4 @@
-"""Which rights the operations of a transaction need: a read without it has no result, anything else fails."""
+"""ACL enforcement for transactions: without permission, a get has no result and any other operation fails."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from pyconsul.model.txn import CheckResult, KVOp, KVResult, NodeOp, NodeResult, 
 from pyconsul.state.catalog import Catalog
 
 _FILTERED = ("get", "get-or-empty", "get-tree")
-_KV_RIGHTS = {"check-index": "key:read", "check-session": "key:read", "delete-tree": "key_prefix:write"}
+_KV_PERMISSIONS = {"check-index": "key:read", "check-session": "key:read", "delete-tree": "key_prefix:write"}
 
 
 def refusals(access: Resolved, catalog: Catalog, ops: Sequence[TxnOp]) -> list[OpError]:
-    """One for each operation that the token may not do."""
-    refused: list[OpError] = []
+    """An error for each operation that the token may not perform."""
+    errors: list[OpError] = []
     if access.authorizer is MANAGE_ALL:
-        return refused
+        return errors
     for at, op in enumerate(ops):
-        for right, name in _needed(catalog, op):
+        for right, name in _required(catalog, op):
             if not access.allows(right, name):
-                refused.append(OpError(at, access.refusal(right, name)))
+                errors.append(OpError(at, access.refusal(right, name)))
                 break
-    return refused
+    return errors
 
 
-def _needed(catalog: Catalog, op: TxnOp) -> Iterable[Needed]:
+def _required(catalog: Catalog, op: TxnOp) -> Iterable[Needed]:
     if op.verb in _FILTERED:
         return
     if isinstance(op, KVOp):
-        yield _KV_RIGHTS.get(op.verb, "key:write"), op.key
+        yield _KV_PERMISSIONS.get(op.verb, "key:write"), op.key
     elif isinstance(op, NodeOp):
         yield from for_node(catalog, op.node)
     elif isinstance(op, ServiceOp):
@@ -49,13 +49,13 @@ def _needed(catalog: Catalog, op: TxnOp) -> Iterable[Needed]:
 
 
 def shown_results(sight: Sight, results: Iterable[OpResult]) -> list[OpResult]:
-    """The results that the token may see."""
+    """The results that the token may read."""
     if sight.is_whole:
         return list(results)
-    return [result for result in results if _is_shown(sight, result)]
+    return [result for result in results if _is_readable(sight, result)]
 
 
-def _is_shown(sight: Sight, result: OpResult) -> bool:
+def _is_readable(sight: Sight, result: OpResult) -> bool:
     if isinstance(result, KVResult):
         return sight.sees("key:read", result.entry.key)
     if isinstance(result, NodeResult):

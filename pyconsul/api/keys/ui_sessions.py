@@ -1,5 +1,4 @@
-"""``/v1/internal/ui/sessions``: sessions with their keys and their remaining time, for the web page
-(docs/design/ui.md).
+"""``/v1/internal/ui/sessions``: sessions with their keys and remaining TTL, for the web UI (docs/design/ui.md).
 
 Consul has no such endpoint.
 """
@@ -25,19 +24,17 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import part_by_part
 
 HELD_KEYS_MAX = 100
-"""So many keys are listed for each session; a page shows no more."""
+"""Keys listed per session; the UI shows no more."""
 
 
 async def sessions(call: Call) -> Response:
-    """A stale read that never waits. ``ExpiresInMs`` is null for sessions without a TTL, and while there is no
-    leader.
-    """
+    """A stale, non-blocking read. ``ExpiresInMs`` is null for sessions without a TTL, and while there is no leader."""
     times = await call.api.consensus.session_times()
     meta = await call.api.consensus.read(ReadMode.STALE)
     store, sight = call.api.consensus.store, Sight(call.access)
     found: list[Any] = []
 
-    def show(session: Session) -> dict[str, Any]:
+    def serialize(session: Session) -> dict[str, Any]:
         fields = as_dict(show_session(session))
         held = sight.only(store.sessions.keys_of(session.id, HELD_KEYS_MAX), "key:read", bytes)
         fields["HeldKeys"] = [to_text(key) for key in held]
@@ -46,7 +43,7 @@ async def sessions(call: Call) -> Response:
         return fields
 
     def find(some: Sequence[Session]) -> None:
-        found.extend(map(show, sight.only(some, "session:read", lambda session: session.node)))
+        found.extend(map(serialize, sight.only(some, "session:read", lambda session: session.node)))
 
     for _ in part_by_part(store.sessions.list(), find):
         await call.api.turns.next()

@@ -1,4 +1,4 @@
-"""``merge-central-config``: proxies and gateways, with what config entries say of them.
+"""``merge-central-config``: merges config entries into the registrations of proxies and gateways.
 
 HTTP reference, "Parameters of reads".
 """
@@ -43,7 +43,7 @@ def read_of_instances(
     show: Callable[[Any], Any],
     version: Callable[[Store], int] | None,
 ) -> CatalogRead:
-    """As ``read_records``, of records with a ``service``. If config entries count, it also changes with them."""
+    """Like ``read_records``, for records with a ``service``. When merging, config entries also wake the query."""
     if not is_merged(call):
         return read_records(call, index=index, watch=watch, rows=rows, find=find, show=show, version=version)
 
@@ -55,7 +55,7 @@ def read_of_instances(
 
 
 def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:
-    """The same, moved by config entries, too."""
+    """Extends an index and a watch to cover config entries."""
 
     def watch_both(store: Store, wake: Wake) -> Watched:
         both = AnyOf(wake)
@@ -67,22 +67,22 @@ def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:
 
 
 def merged(store: Store, service: Service) -> Service:
-    """What the registration itself says counts, then the service's defaults, then those of all proxies."""
+    """The service with central config merged in. Precedence: the registration, service-defaults, proxy-defaults."""
     if not service.kind:
         return service
     proxy = dict(service.proxy or {})
     is_sidecar = service.kind == CONNECT_PROXY
     upstreams = [dict(upstream) for upstream in proxy.get("Upstreams") or ()]
-    asking = Asking(
+    request = Asking(
         proxy.get("DestinationServiceName", "") if is_sidecar else service.service,
         proxy.get("Mode", ""),
         proxy.get("MeshGateway"),
         [_id_of(upstream) for upstream in upstreams if _is_service(upstream)] if is_sidecar else (),
     )
-    found = resolved(find_in(store.config_entries), asking)
+    found = resolved(find_in(store.config_entries), request)
     defaults = {name: found.fields[name] for name in SETTINGS if name in found.fields}
-    config = _filled(proxy.get("Config") or {}, found.config)
-    proxy = _filled(proxy, defaults) | ({"Config": dict(sorted(config.items()))} if config else {})
+    config = _with_defaults(proxy.get("Config") or {}, found.config)
+    proxy = _with_defaults(proxy, defaults) | ({"Config": dict(sorted(config.items()))} if config else {})
     extensions = [
         whole("Extension", {name: each[name] for name in _EXTENSION if name in each}) for each in _extensions(found)
     ]
@@ -110,10 +110,10 @@ def _id_of(upstream: Fields) -> Upstream:
 
 
 def _merge_upstream(upstream: Fields, config: Fields) -> None:
-    """The gateway's mode has a place of its own, and a peer knows its protocol best."""
+    """The mesh gateway mode has its own field. For a peer's service, the central protocol is not merged."""
     own, gateway = upstream.get("Config") or {}, config.get("mesh_gateway", {})
-    left_out = ("mesh_gateway", "protocol") if upstream.get("DestinationPeer") else ("mesh_gateway",)
-    merged_ = _filled(own, {name: value for name, value in config.items() if name not in left_out})
+    excluded = ("mesh_gateway", "protocol") if upstream.get("DestinationPeer") else ("mesh_gateway",)
+    merged_ = _with_defaults(own, {name: value for name, value in config.items() if name not in excluded})
     if merged_:
         upstream["Config"] = dict(sorted(merged_.items()))
     if gateway.get("Mode") and not (upstream.get("MeshGateway") or {}).get("Mode"):
@@ -121,7 +121,7 @@ def _merge_upstream(upstream: Fields, config: Fields) -> None:
 
 
 def _implied(upstream: Upstream, config: Fields) -> Fields:
-    """One that only config entries name."""
+    """An upstream that only config entries define."""
     peer = {"DestinationPeer": upstream.peer} if upstream.peer else {}
     return {
         "DestinationType": "",
@@ -136,13 +136,13 @@ def _implied(upstream: Upstream, config: Fields) -> Fields:
     }
 
 
-def _filled(own: Fields, defaults: Fields) -> Fields:
-    """What is missing or empty is taken from the defaults, at every depth."""
+def _with_defaults(own: Fields, defaults: Fields) -> Fields:
+    """Deep merge: missing or empty values are taken from the defaults."""
     found = dict(own)
     for name, value in defaults.items():
         given = found.get(name)
         if isinstance(given, dict) and isinstance(value, dict):
-            found[name] = _filled(given, value)
+            found[name] = _with_defaults(given, value)
         elif not given:
             found[name] = value
     return found

@@ -1,4 +1,4 @@
-"""Whether the discovery chains that a change of a config entry concerns still hold together."""
+"""Validates the discovery chains that a change of a config entry affects."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ PROXY_DEFAULTS = "proxy-defaults"
 
 
 async def check_chains(api: Api, kind: str, name: str, fields: Fields | None) -> None:
-    """``fields``: None if the entry goes. Raises CallerError if what held before would not hold with this change."""
+    """Raises CallerError if the change introduces an error. ``fields``: None if the entry is deleted."""
     entries = api.consensus.store.config_entries
     before = find_in(entries)
 
     def after(wanted: str, of: str) -> Fields | None:
         return fields if (wanted, of.lower()) == (kind, name.lower()) else before(wanted, of)
 
-    for check, service in _concerned(entries, kind, name, fields):
+    for check, service in _affected(entries, kind, name, fields):
         if api.turns.is_over():
             await api.turns.next()
         error = _error(check, after, service)
@@ -45,8 +45,8 @@ def _error(check: Check, find: Find, service: str) -> ChainError | None:
     return None
 
 
-def _concerned(entries: ConfigEntries, kind: str, name: str, fields: Fields | None) -> Iterator[tuple[Check, str]]:
-    """What to check, and for which service or gateway."""
+def _affected(entries: ConfigEntries, kind: str, name: str, fields: Fields | None) -> Iterator[tuple[Check, str]]:
+    """The checks to run, each with its service or gateway."""
     if kind in (INTENTIONS, INGRESS) and fields is not None:
         yield (_permissions, name) if kind == INTENTIONS else (_listeners(exactly=True), name)
     if kind not in (PROXY_DEFAULTS, *OF_SERVICES):
@@ -54,7 +54,7 @@ def _concerned(entries: ConfigEntries, kind: str, name: str, fields: Fields | No
     services = dict.fromkeys([name] if kind != PROXY_DEFAULTS else [])
     for each in RULES:
         for entry in entries.of_kind(each):
-            if kind == PROXY_DEFAULTS or name in _led_to(each, entry.fields):
+            if kind == PROXY_DEFAULTS or name in _referenced_services(each, entry.fields):
                 services[entry.name] = None
     for service in services:
         yield _chain, service
@@ -62,28 +62,28 @@ def _concerned(entries: ConfigEntries, kind: str, name: str, fields: Fields | No
         if kind == PROXY_DEFAULTS or entry.name in services:
             yield _permissions, entry.name
     for entry in entries.of_kind(INGRESS):
-        if kind == PROXY_DEFAULTS or name in _led_to(INGRESS, entry.fields):
+        if kind == PROXY_DEFAULTS or name in _referenced_services(INGRESS, entry.fields):
             yield _listeners(exactly=False), entry.name
 
 
-def _led_to(kind: str, fields: Fields) -> set[str]:
-    """The services that an entry names."""
-    places: list[Fields] = []
+def _referenced_services(kind: str, fields: Fields) -> set[str]:
+    """The services that an entry refers to."""
+    targets: list[Fields] = []
     if kind == ROUTER:
-        places = [route.get("Destination", {}) for route in fields.get("Routes", ())]
+        targets = [route.get("Destination", {}) for route in fields.get("Routes", ())]
     elif kind == SPLITTER:
-        places = fields.get("Splits", [])
+        targets = fields.get("Splits", [])
     elif kind == RESOLVER:
-        places = [fields.get("Redirect", {})]
+        targets = [fields.get("Redirect", {})]
         for failover in fields.get("Failover", {}).values():
-            places += failover.get("Targets") or [failover]
+            targets += failover.get("Targets") or [failover]
     else:
-        places = [
+        targets = [
             {"Service": service.get("Name")}
             for listener in fields.get("Listeners", ())
             for service in listener.get("Services", ())
         ]
-    return {place["Service"] for place in places if place.get("Service") and not place.get("Peer")}
+    return {target["Service"] for target in targets if target.get("Service") and not target.get("Peer")}
 
 
 def _chain(find: Find, service: str) -> None:
@@ -91,7 +91,7 @@ def _chain(find: Find, service: str) -> None:
 
 
 def _permissions(find: Find, service: str) -> None:
-    """Rules about requests need a protocol that has some."""
+    """L7 intentions need an HTTP-based protocol."""
     sources = (find(INTENTIONS, service) or {}).get("Sources", ())
     if service == "*" or not any(source.get("Permissions") for source in sources):
         return
@@ -104,7 +104,7 @@ def _permissions(find: Find, service: str) -> None:
 
 
 def _listeners(exactly: bool) -> Check:
-    """Checks a gateway's listeners. Unless ``exactly``, one for TCP may stay though its service speaks HTTP."""
+    """Checks the protocols of a gateway's listeners. Unless ``exactly``, a TCP listener may front an HTTP service."""
 
     def check(find: Find, gateway: str) -> None:
         for listener in (find(INGRESS, gateway) or {}).get("Listeners", ()):

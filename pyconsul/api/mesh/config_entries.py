@@ -53,7 +53,7 @@ def _may_delete(call: Call) -> None:
 
 
 def read(call: Call) -> CatalogRead:
-    """One entry, or with a kind alone all entries of it."""
+    """One entry, or all entries of a kind if the path has no name."""
     kind, name = _named(call)
 
     def body(store: Store) -> bytes:
@@ -115,8 +115,8 @@ def parse_cas(text: str) -> int:
         raise CallerError(f"Invalid cas value: {error}") from error
 
 
-_RIGHTS_TO_WRITE = "mesh:write service:write intention:write operator:write"
-"""Which of them is needed depends on the kind."""
+_WRITE_PERMISSIONS = "mesh:write service:write intention:write operator:write"
+"""Which of these permissions is needed depends on the kind."""
 
 ROUTES = (
     Route(
@@ -124,7 +124,7 @@ ROUTES = (
         PUT=PrimaryWrite(
             write,
             "Creates or replaces a config entry",
-            _RIGHTS_TO_WRITE,
+            _WRITE_PERMISSIONS,
             "cas",
             DONE,
             EntryBody(Reader(())),
@@ -145,7 +145,7 @@ ROUTES = (
         DELETE=PrimaryWrite(
             delete,
             "Deletes a config entry",
-            _RIGHTS_TO_WRITE,
+            _WRITE_PERMISSIONS,
             "cas",
             ANY_OBJECT,
             guard=_may_delete,

@@ -1,4 +1,4 @@
-"""Which config entries there are, and what must be right about them before they are stored."""
+"""Decodes, validates and serializes config entries of all kinds."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import ONLY_NAMES, check_kind, read, whole
 
-_NOT_KEPT = ("Kind", "Name", "CreateIndex", "ModifyIndex")
+_NOT_STORED = ("Kind", "Name", "CreateIndex", "ModifyIndex")
 
-_REFUSED = {
+_UNSUPPORTED = {
     "control-plane-request-limit": ("control-plane-request-limit is an enterprise-only feature", 500),
     "bound-api-gateway": ("Permission denied: only writeable by controller", 403),
     "sameness-group": ("sameness-groups are an enterprise-only feature", 500),
 }
 
 UNREADABLE = "Request decoding failed: "
-"""How errors of ``entry_of`` begin when a request is not understood."""
+"""The prefix of decoding errors from ``entry_of``."""
 
 
 def decode(given: dict[str, Any], by_hand: bool = False) -> tuple[str, dict[str, Any]]:
-    """The kind of an entry, and its fields under their names. Raises DecodeError.
+    """The kind of an entry, and its fields under their canonical names. Raises DecodeError.
 
-    ``by_hand``: it comes from a file that somebody wrote (``config_fields.read``).
+    ``by_hand``: it comes from a handwritten file (``config_fields.read``).
     """
     kind = given.get("Kind", given.get("kind"))
     if kind is None:
@@ -36,7 +36,7 @@ def decode(given: dict[str, Any], by_hand: bool = False) -> tuple[str, dict[str,
 
 
 def shown(entry: ConfigEntry) -> dict[str, Any]:
-    """The entry as answers have it: with some of its fields even if they are empty."""
+    """The entry as a JSON object, in which some fields appear even if they are empty."""
     indexes = {"CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index}
     return whole(entry.kind, {"Kind": entry.kind, "Name": entry.name, **entry.fields, **indexes})
 
@@ -47,8 +47,8 @@ def entry_of(given: dict[str, Any]) -> ConfigEntry:
         kind, fields = decode(given)
     except DecodeError as error:
         raise CallerError(f"{UNREADABLE}{error}") from error
-    if kind in _REFUSED:
-        raise CallerError(*_REFUSED[kind])
+    if kind in _UNSUPPORTED:
+        raise CallerError(*_UNSUPPORTED[kind])
     name = fields.get("Name") or ONLY_NAMES.get(kind, "")
     if not name:
         raise CallerError("Name is required", 500)
@@ -56,28 +56,28 @@ def entry_of(given: dict[str, Any]) -> ConfigEntry:
     if name != only:
         raise CallerError(f'invalid name ("{name}"), only "{only}" is supported', 500)
     refuse(together(meta(fields.get("Meta", {}))))
-    kept = {field: value for field, value in fields.items() if field not in _NOT_KEPT}
+    stored = {field: value for field, value in fields.items() if field not in _NOT_STORED}
     if kind == INTENTIONS:
-        kept["Sources"] = _without_legacy(kept.get("Sources", []))
-    return checked(kind, name, kept)
+        stored["Sources"] = _without_legacy(stored.get("Sources", []))
+    return checked(kind, name, stored)
 
 
 def checked(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry:
-    """The entry, with its fields in the form in which they are stored. Raises CallerError."""
-    from pyconsul.api.mesh.config_rules.by_kind import RULES  # much that most agents never need
+    """Normalizes and validates the fields, and returns the entry. Raises CallerError."""
+    from pyconsul.api.mesh.config_rules.by_kind import RULES  # large, and most agents never need it
 
     refuse(RULES[kind](name, fields))
     return ConfigEntry(kind, name, fields)
 
 
 def refuse(errors: Errors) -> None:
-    """Raises CallerError for the first one, if there is any."""
+    """Raises CallerError for the first error, if there is any."""
     for error in errors:
         raise CallerError(error, 500)
 
 
 def _without_legacy(sources: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Only the older endpoints for intentions set these fields. They find an intention by its ID."""
+    """Only the legacy intention endpoints, which find an intention by its ID, may set these fields."""
     for at, source in enumerate(sources):
         if source.get("LegacyMeta"):
             raise CallerError(f"Sources[{at}].LegacyMeta must be omitted", 500)

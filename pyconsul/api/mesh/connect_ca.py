@@ -1,4 +1,4 @@
-"""``/v1/connect/ca/…``: the certificate authority for services. HTTP reference, "Connect"."""
+"""``/v1/connect/ca/…``: the Connect CA, its roots and leaf certificates. HTTP reference, "Connect"."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ CONNECT_IS_OFF = "Connect must be enabled in order to use this endpoint"
 
 
 class RootRead(BlockingRead):
-    """The first question has the first root made."""
+    """A read that initializes the CA first, if there is no root yet."""
 
     def _answering(self, handler: AnyHandler) -> Handler:
         read = super()._answering(handler)
@@ -65,7 +65,7 @@ def roots(call: Call) -> CatalogRead:
 
 
 class PemRead(CatalogRead):
-    """The certificates of the roots alone."""
+    """Only the root certificates, as PEM."""
 
     __slots__ = ()
 
@@ -76,7 +76,7 @@ class PemRead(CatalogRead):
 
 
 def roots_or_pem(call: Call) -> CatalogRead:
-    """The same, with ``pem`` as certificates one after the other."""
+    """Like ``roots``; with ``pem``, the concatenated certificates."""
     read = roots(call)
     return PemRead(call.options.mode, index=read.index, watch=read.watch, body=_roots) if wants_pem(call) else read
 
@@ -91,7 +91,7 @@ def wants_pem(call: Call) -> bool:
 
 def _roots(store: Store) -> bytes:
     authority = store.authority.current
-    if authority is None:  # a snapshot from before the first root was restored while somebody waited
+    if authority is None:  # a snapshot without a root was restored while the query blocked
         return json.encode({"ActiveRootID": "", "TrustDomain": "", "Roots": []})
     return json.encode(
         {
@@ -111,7 +111,7 @@ async def configuration(call: Call) -> Response:
     answer = {
         "Provider": PROVIDER,
         "Config": config,
-        "State": config.pop("test_state", None),  # the built-in provider keeps no other
+        "State": config.pop("test_state", None),  # the built-in provider has no other state
         "ForceWithoutCrossSigning": False,
         "CreateIndex": authority.create_index,
         "ModifyIndex": authority.modify_index,
@@ -120,14 +120,14 @@ async def configuration(call: Call) -> Response:
 
 
 async def configure(call: Call) -> Response:
-    """Replaces the configuration. A change of the key makes a new root, which the old one signs too."""
+    """Replaces the configuration. A change of the key rotates the root, and the old root cross-signs the new one."""
     check_enabled(call.api)
     await call.api.backend.authority.configure(call.given.get("provider", ""), call.given.get("config", {}))
     return Response(200)
 
 
 class LeafRead:
-    """A read of a service's certificate that waits for the next one."""
+    """A blocking query for a service's leaf certificate, which returns after the next renewal."""
 
     def __init__(self, certificates: ServiceCertificates, service: str, index: int) -> None:
         self._certificates = certificates
@@ -135,21 +135,21 @@ class LeafRead:
         self._index = index
 
     def has_news(self) -> bool:
-        held = self._certificates.get(self._service)
-        return held is None or held.index > self._index
+        cached = self._certificates.get(self._service)
+        return cached is None or cached.index > self._index
 
     def watch(self, wake: Wake) -> Watched:
         return self._certificates.watch(self._service, wake)
 
     def answer(self) -> Response:
-        held = self._certificates.get(self._service)
-        if held is None:
+        cached = self._certificates.get(self._service)
+        if cached is None:
             return error_response(CallerError("the certificate has expired and could not be renewed", 500))
-        return _leaf(self._service, held)
+        return _leaf(self._service, cached)
 
 
 def leaf(call: Call) -> Answer:
-    """A certificate for a service, with its private key, which only this agent has."""
+    """A leaf certificate for a service, with its private key, which only this agent has."""
     check_enabled(call.api)
     index, wait_ns = blocking_options(call.query)
     certificates, service = call.api.backend.certificates, call.argument_text
@@ -166,20 +166,20 @@ async def _first_leaf(certificates: ServiceCertificates, service: str) -> Respon
     return _leaf(service, await certificates.obtain(service))
 
 
-def _leaf(service: str, held: HeldCertificate) -> Response:
-    certificate = held.certificate
+def _leaf(service: str, cached: HeldCertificate) -> Response:
+    certificate = cached.certificate
     fields = {
         "SerialNumber": certificate.serial,
         "CertPEM": certificate.chain,
-        "PrivateKeyPEM": held.private_key,
+        "PrivateKeyPEM": cached.private_key,
         "Service": service,
         "ServiceURI": certificate.uri,
         "ValidAfter": format_time(certificate.not_before * SECOND),
         "ValidBefore": format_time(certificate.not_after * SECOND),
-        "CreateIndex": held.index,
-        "ModifyIndex": held.index,
+        "CreateIndex": cached.index,
+        "ModifyIndex": cached.index,
     }
-    return json_response(fields, head=read_head(held.index, ReadMeta(True, 0, False)))
+    return json_response(fields, head=read_head(cached.index, ReadMeta(True, 0, False)))
 
 
 CONFIGURATION = Reader(

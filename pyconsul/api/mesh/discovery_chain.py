@@ -1,4 +1,4 @@
-"""``/v1/discovery-chain``: where a proxy finds a service. HTTP reference, "Connect"."""
+"""``/v1/discovery-chain``: the compiled discovery chain of a service. HTTP reference, "Connect"."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ GATEWAY_MODES = ("", "none", "local", "remote")
 
 
 class Overrides(Body):
-    """What counts in place of config entries."""
+    """Settings that override config entries."""
 
     def read(self, call: Call) -> dict[str, Any]:
         try:
@@ -44,7 +44,7 @@ class Overrides(Body):
 
 
 def chain(call: Call) -> CatalogRead:
-    """It follows config entries that the token may not see, too, as requests do."""
+    """Compiles from unfiltered config entries: traffic also follows those that the token may not read."""
     check_enabled(call.api)
     datacenter = call.query.get("compile-dc") or call.api.backend.datacenter
 

@@ -1,4 +1,4 @@
-"""Which services config entries connect with gateways: ``/v1/catalog/gateway-services``, and for ``health/ingress``."""
+"""The services that config entries link to gateways, for ``/v1/catalog/gateway-services`` and ``health/ingress``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which rule of the intentions decides about a connection. HTTP reference, "Intentions"."""
+"""Matches intentions, and decides whether a connection is allowed. HTTP reference, "Intentions"."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyconsul.state.store import Store
 
 Source = dict[str, Any]
 Rule = tuple[ConfigEntry, Source]
-"""A source, with the entry of its destination."""
+"""An intention: the config entry of its destination, and one of its sources."""
 
 BY_DEFAULT = "Default behavior configured by ACLs"
 
@@ -25,9 +25,9 @@ def all_rules(store: Store) -> Iterator[Rule]:
 
 
 def rules_for(store: Store, by: str, name: str) -> list[Rule]:
-    """The rules with this source or destination, or with a wildcard in its place. The first one that matches counts.
+    """The intentions that match this source or destination, wildcards included, by precedence.
 
-    As in Consul, destinations are the same in any case of letters, and sources are not.
+    As in Consul, destinations are compared ignoring case, and sources are not.
     """
     return in_order(
         (entry, source)
@@ -45,13 +45,13 @@ def in_order(rules: Iterable[Rule]) -> list[Rule]:
 
 
 def deciding(store: Store, source: str, destination: str) -> Rule | None:
-    """The rule about this connection; None: the default counts."""
+    """The intention that decides this connection; None: the default policy applies."""
     rules = rules_for(store, "destination", destination)
     return next((rule for rule in rules if rule[1]["Name"] in (source, "*")), None)
 
 
 def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> list[str]:
-    """Those that a service may connect to, at least with some requests."""
+    """The candidates that a service may connect to, at least with some requests."""
     rules: dict[str, tuple[int, Source]] = {}
     for rank, (entry, rule) in enumerate(rules_for(api.consensus.store, "source", source)):
         rules.setdefault(entry.name.lower(), (rank, rule))
@@ -68,9 +68,9 @@ def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> li
 
 
 def verdict(api: Api, source: str, destination: str) -> tuple[bool, str]:
-    """Whether a service may connect to another, and why. Rules about HTTP requests cannot be judged here: they deny.
+    """Whether a service may connect to another, and why. L7 intentions cannot be evaluated here, so they deny.
 
-    All rules count, also those that the token may not see.
+    All intentions count, also those that the token may not read.
     """
     found = deciding(api.consensus.store, source, destination)
     if found is None:

@@ -40,7 +40,7 @@ from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
 
 Change = Callable[[list[Source]], list[Source] | None]
-"""New sources of a destination; None: nothing to change."""
+"""Returns the new sources of a destination; None: nothing to change."""
 
 NOT_FOUND = "Intention not found"
 _SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
@@ -66,10 +66,10 @@ SELECTABLE = (
     Field("Precedence", "Precedence", INTEGER),
     Field("Meta", "Meta", TEXT_MAP),
 )
-"""What filters know of an intention, as it is shown."""
+"""The selectors that filters can use on a serialized intention."""
 
 
-# Rights
+# ACL enforcement
 
 
 def _destination(call: Call) -> str:
@@ -159,7 +159,7 @@ def match_query(call: Call) -> tuple[str, dict[str, str]]:
 
 
 def match(call: Call) -> CatalogRead:
-    """For each name, the rules with this source or destination, in the order in which they count."""
+    """For each name, the intentions with this source or destination, by precedence."""
     by, names = match_query(call)
     return _read(
         call,
@@ -201,7 +201,7 @@ def _uuid(call: Call) -> str:
 
 
 async def authorize(call: Call) -> Response:
-    """Whether a service that showed this certificate may connect to the target."""
+    """Whether the service with this client certificate may connect to the target."""
     given = call.given
     if not given.get("target"):
         raise CallerError("Target service must be specified")
@@ -235,7 +235,7 @@ async def create(call: Call) -> Response:
 
 
 def _errors(source: str, destination: str, given: dict[str, Any]) -> Errors:
-    """What is wrong with an intention that gets an ID."""
+    """Validation errors of a legacy intention, which has an ID."""
     for field, name in (("SourceName", source), ("DestinationName", destination)):
         if partial_wildcard(name):
             yield f"{field}: {NO_PARTIAL_WILDCARD}"
@@ -271,9 +271,9 @@ async def delete_by_id(call: Call) -> Response:
 
 
 async def upsert(call: Call) -> Response:
-    """Creates or replaces the rule for a source and a destination."""
+    """Creates or replaces the intention for a source and a destination."""
     source, destination, given = service_named(call, "source"), service_named(call, "destination"), dict(call.given)
-    _pair(given)  # the query names them
+    _pair(given)  # drops source and destination: the query names them
 
     def replace(sources: list[Source]) -> list[Source]:
         return [*(each for each in sources if each["Name"] != source), _source(source, given)]
@@ -317,14 +317,14 @@ def _now(api: Api) -> str:
 
 
 async def _change(api: Api, destination: str, change: Change) -> None:
-    """Changes the entry of a destination, again if somebody else was faster. Without sources, the entry goes."""
+    """Updates a destination's entry with check-and-set, retrying on conflict. An entry without sources is deleted."""
     check_enabled(api)
     written = False
     while not written:
         await api.consensus.read(ReadMode.DEFAULT)
         entries = api.consensus.store.config_entries
         old = entries.get(INTENTIONS, destination)
-        fields = {} if old is None else from_record(INTENTIONS, old.fields)  # without what older versions kept
+        fields = {} if old is None else from_record(INTENTIONS, old.fields)  # drops fields that older versions stored
         stored = fields.get("Sources", [])
         sources = change(stored)
         if sources is None:
@@ -332,7 +332,7 @@ async def _change(api: Api, destination: str, change: Change) -> None:
         cas_index = old.modify_index if old is not None else 0
         if sources:
             name, fields = old.name if old is not None else destination, {**fields, "Sources": sources}
-            if len(sources) < len(stored):  # nothing that was stored by another version keeps a rule from being deleted
+            if len(sources) < len(stored):  # no validation, so that another version's data cannot block a delete
                 new = ConfigEntry(INTENTIONS, name, fields)
             else:
                 new = checked(INTENTIONS, name, fields)

@@ -1,4 +1,4 @@
-"""How config entries are looked up by what is computed from them."""
+"""The lookup function through which the mesh's computations read config entries."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What config entries say of a service and its upstreams, for a proxy of it.
+"""Resolves the central config of a service and its upstreams, for its proxy.
 
-Of a service, ``service-defaults`` count, then ``proxy-defaults``. Of an upstream, what the service that connects says
-of it counts most, then what it says of all upstreams, then how the upstream itself wants to be spoken to.
+For the service, ``service-defaults`` take precedence over ``proxy-defaults``. For an upstream, the order is: the
+downstream service's override for it, that service's upstream defaults, then the upstream's own protocol.
 """
 
 from __future__ import annotations
@@ -14,8 +14,16 @@ from pyconsul.api.mesh.lookup import Fields, Find
 TRANSPARENT = "transparent"
 ANY = "*"
 
-_OF_ALL = ("Mode", "TransparentProxy", "MutualTLSMode", "MeshGateway", "Expose", "EnvoyExtensions", "AccessLogs")
-_OF_SERVICE = ("Mode", "MutualTLSMode", "Destination", "Meta")
+_FROM_PROXY_DEFAULTS = (
+    "Mode",
+    "TransparentProxy",
+    "MutualTLSMode",
+    "MeshGateway",
+    "Expose",
+    "EnvoyExtensions",
+    "AccessLogs",
+)
+_FROM_SERVICE_DEFAULTS = ("Mode", "MutualTLSMode", "Destination", "Meta")
 _PARTS = ("TransparentProxy", "Expose", "MeshGateway")
 _CONFIG = {
     "protocol": "Protocol",
@@ -36,14 +44,14 @@ _EVEN_EMPTY = {"limits": "Limits", "passive_health_check": "PassiveHealthCheck"}
 
 
 class Upstream(NamedTuple):
-    """``peer``: the cluster that offers it; empty for this one."""
+    """``peer``: the cluster peer that exports it; empty for a local service."""
 
     name: str
     peer: str = ""
 
 
 class Asking(NamedTuple):
-    """A proxy, with what its registration says."""
+    """The proxy to resolve for, with the settings from its registration."""
 
     service: str
     mode: str = ""
@@ -52,48 +60,50 @@ class Asking(NamedTuple):
 
 
 class Resolved(NamedTuple):
-    """``fields``: by the names of their settings. ``config``: for the proxy, as it knows them. ``upstreams``: the same
-    of each; ``*`` stands for those that nobody names."""
+    """``fields``: the settings by name. ``config``: the opaque proxy config.
+
+    ``upstreams``: the opaque config of each upstream; ``*`` stands for all that are not named.
+    """
 
     fields: Fields
     config: Fields
     upstreams: dict[Upstream, Fields]
 
 
-def resolved(find: Find, asking: Asking) -> Resolved:
-    of_all, own = find("proxy-defaults", "global") or {}, find("service-defaults", asking.service) or {}
-    fields = {name: of_all[name] for name in _OF_ALL if of_all.get(name)}
-    fields |= {name: own[name] for name in _OF_SERVICE if own.get(name)}
+def resolved(find: Find, request: Asking) -> Resolved:
+    proxy_defaults, own = find("proxy-defaults", "global") or {}, find("service-defaults", request.service) or {}
+    fields = {name: proxy_defaults[name] for name in _FROM_PROXY_DEFAULTS if proxy_defaults.get(name)}
+    fields |= {name: own[name] for name in _FROM_SERVICE_DEFAULTS if own.get(name)}
     for name in _PARTS:
         part = {**fields.get(name, {}), **{key: value for key, value in own.get(name, {}).items() if value}}
         if part:
             fields[name] = part
     if own.get("EnvoyExtensions"):
         fields["EnvoyExtensions"] = [*fields.get("EnvoyExtensions", ()), *own["EnvoyExtensions"]]
-    config = {**(of_all.get("Config") or {}), **_renamed(_CONFIG, own)}
-    if not asking.upstreams and TRANSPARENT not in (asking.mode, fields.get("Mode")):
+    config = {**(proxy_defaults.get("Config") or {}), **_renamed(_CONFIG, own)}
+    if not request.upstreams and TRANSPARENT not in (request.mode, fields.get("Mode")):
         return Resolved(fields, config, {})
-    return Resolved(fields, config, _upstreams(find, asking, fields.get("MeshGateway", {})))
+    return Resolved(fields, config, _upstreams(find, request, fields.get("MeshGateway", {})))
 
 
-def _upstreams(find: Find, asking: Asking, gateway: Fields) -> dict[Upstream, Fields]:
-    of_all, own = find("proxy-defaults", "global") or {}, find("service-defaults", asking.service) or {}
-    protocol = str((of_all.get("Config") or {}).get("protocol") or "").lower()
-    own_gateway = {"mesh_gateway": asking.gateway} if (asking.gateway or {}).get("Mode") else {}
+def _upstreams(find: Find, request: Asking, gateway: Fields) -> dict[Upstream, Fields]:
+    proxy_defaults, own = find("proxy-defaults", "global") or {}, find("service-defaults", request.service) or {}
+    protocol = str((proxy_defaults.get("Config") or {}).get("protocol") or "").lower()
+    own_gateway = {"mesh_gateway": request.gateway} if (request.gateway or {}).get("Mode") else {}
     configured = own.get("UpstreamConfig", {})
     exact = {Upstream(each["Name"], each.get("Peer", "")): each for each in configured.get("Overrides", ())}
     by_default = _of_upstream(configured.get("Defaults", {}))
     if gateway and "Defaults" in configured:
         by_default.setdefault("mesh_gateway", gateway)
-    of_any = {name: value for name, value in (of_all.get("Config") or {}).items() if name == "mesh_gateway"}
-    of_any |= ({"mesh_gateway": gateway} if gateway else {}) | by_default | own_gateway
-    found = {Upstream(ANY): of_any}
-    for upstream in dict.fromkeys((*asking.upstreams, *exact)):
-        wished = (find("service-defaults", upstream.name) or {}).get("Protocol") if not upstream.peer else ""
+    wildcard = {name: value for name, value in (proxy_defaults.get("Config") or {}).items() if name == "mesh_gateway"}
+    wildcard |= ({"mesh_gateway": gateway} if gateway else {}) | by_default | own_gateway
+    found = {Upstream(ANY): wildcard}
+    for upstream in dict.fromkeys((*request.upstreams, *exact)):
+        upstream_protocol = (find("service-defaults", upstream.name) or {}).get("Protocol") if not upstream.peer else ""
         found[upstream] = {
             **({"protocol": protocol} if protocol else {}),
-            **of_any,
-            **({"protocol": wished} if wished else {}),
+            **wildcard,
+            **({"protocol": upstream_protocol} if upstream_protocol else {}),
             **({"mesh_gateway": gateway} if gateway else {}),
             **by_default,
             **own_gateway,

@@ -1,4 +1,4 @@
-"""``/v1/internal/ui/service-topology``: who connects to a service, and what it connects to.
+"""``/v1/internal/ui/service-topology``: the upstreams and downstreams of a service.
 
 HTTP reference, "For web UIs".
 """
@@ -30,13 +30,13 @@ from pyconsul.state.store import Store
 PREPARED_QUERY = "prepared_query"
 """The type of a destination that is no service."""
 REGISTERED = "proxy-registration"
-"""How a connection is known."""
+"""The ``Source`` of a connection: how it was found."""
 
 Decision = dict[str, Any]
 
 
 class Connections(NamedTuple):
-    """Whom a service talks to. ``upstreams``, ``downstreams``: by name, what intentions say of each."""
+    """``upstreams``, ``downstreams``: the intention decision for each, by service name."""
 
     protocol: str
     is_transparent: bool
@@ -59,7 +59,7 @@ def check_kind(call: Call) -> None:
 
 
 def connections(call: Call) -> Callable[[Store], Connections]:
-    """Finds those of the service that is asked for. Raises CallerError."""
+    """Returns the function that computes the topology of the requested service. Raises CallerError."""
     name, kind = call.argument_text, _kind(call)
     if not call.api.config.connect.enabled:
         chain = f'failed to fetch discovery chain for "{name}": no cluster ca config setup'
@@ -88,8 +88,8 @@ def topology(call: Call) -> UiRead:
         shown = {
             "Protocol": found.protocol,
             "TransparentProxy": found.is_transparent,
-            "Upstreams": _shown(store, found.upstreams),
-            "Downstreams": _shown(store, found.downstreams),
+            "Upstreams": _summaries(store, found.upstreams),
+            "Downstreams": _summaries(store, found.downstreams),
             "FilteredByACLs": isinstance(store, SeenStore) and store.has_hidden,
         }
         return json.encode(shown)
@@ -130,7 +130,7 @@ def _destinations(proxy: Service) -> Iterator[str]:
             yield upstream.get("DestinationName", "")
 
 
-def _shown(store: Store, decisions: dict[str, Decision]) -> list[dict[str, Any]]:
+def _summaries(store: Store, decisions: dict[str, Decision]) -> list[dict[str, Any]]:
     """Summaries of the services at the other end of connections, and whether each is allowed."""
     services = [each for each in store.catalog.services() if each.service in decisions]
     return [

@@ -1,4 +1,4 @@
-"""Finds the files of the web page: in the package, or in a folder that the operator chose."""
+"""Finds the static files of the web UI: in the package, or in a directory that the operator chose."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from pyconsul.errors import ConfigError
 DIST = Path(__file__).parent / "dist"
 INDEX = "index.html"
 BUILT_CONTENT_PATH = '="/ui/'
-"""How the built ``index.html`` names its own files; written anew for another content path."""
+"""How the built ``index.html`` refers to its assets; rewritten for another content path."""
 
 CODINGS = {"gzip": ".gz", "br": ".br"}
 CUSTOM_FILE_BYTES_MAX = 64 * 1024 * 1024
 
 
 class Asset:
-    """A file: its bytes as they are, and in the codings it was compressed to beforehand."""
+    """A static file: its bytes, and precompressed variants by content coding."""
 
     __slots__ = ("body", "coded", "etag", "hashed")
 
@@ -28,18 +28,18 @@ class Asset:
         self.body = body
         self.coded = dict(coded or {})
         self.hashed = hashed
-        """Whether the name changes with the content, so that it may be kept for ever."""
+        """Whether the name contains a content hash, so that it may be cached forever."""
         self.etag = f'"{hashlib.sha256(body).hexdigest()[:20]}"'
 
 
 class Files(Protocol):
-    """``find`` takes a path below the content path, "" for the page itself; None: no such file."""
+    """``find`` takes a path below the content path, "" for ``index.html``; None: no such file."""
 
     def find(self, name: str) -> Asset | None: ...
 
 
 class BuiltFiles:
-    """What the build left in ``dist``; read once, since it is small. Raises ConfigError when the page is not there."""
+    """The build output in ``dist``; read once, since it is small. Raises ConfigError if it is missing."""
 
     def __init__(self, content_path: str, datacenter: str, dist: Path = DIST) -> None:
         if not (dist / INDEX).is_file():
@@ -58,9 +58,9 @@ class BuiltFiles:
     def _read(path: Path, hashed: bool) -> Asset:
         coded = {}
         for coding, suffix in CODINGS.items():
-            twin = path.with_name(path.name + suffix)
-            if twin.is_file():
-                coded[coding] = twin.read_bytes()
+            compressed = path.with_name(path.name + suffix)
+            if compressed.is_file():
+                coded[coding] = compressed.read_bytes()
         return Asset(path.read_bytes(), coded, hashed)
 
     def find(self, name: str) -> Asset | None:
@@ -68,7 +68,7 @@ class BuiltFiles:
 
 
 class FolderFiles:
-    """The operator's own folder (``-ui-dir``), read at each request; nothing outside of it is served."""
+    """The operator's directory (``-ui-dir``), read on each request. Nothing outside of it is served."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder.resolve()
@@ -80,5 +80,5 @@ class FolderFiles:
             if not inside or not path.is_file() or path.stat().st_size > CUSTOM_FILE_BYTES_MAX:
                 return None
             return Asset(path.read_bytes())
-        except (OSError, ValueError):  # a name that no file can have, or a file that just went
+        except (OSError, ValueError):  # an invalid file name, or a file that was just deleted
             return None

@@ -1,6 +1,6 @@
-"""Serves the web page.
+"""Serves the web UI, a single-page application.
 
-Every path that is not a file returns the page, whose script reads the address, for example
+Every path that is not a file returns ``index.html``, whose script routes by the URL, for example
 ``/ui/dc1/kv/docker/nodes/``. Only missing files below ``assets/`` are 404.
 """
 
@@ -17,11 +17,11 @@ from pyconsul.net.http.response import Response
 
 ASSETS = "assets/"
 ALLOW = b"Allow: GET,HEAD\r\n"
-UNTOLD = b'data-access=""'
+ACCESS_PLACEHOLDER = b'data-access=""'
 
 
 class UiHandler:
-    """Serves ``files`` below ``api.ui_path``. ``by_token``: access control lists decide what a request may do."""
+    """Serves ``files`` below ``api.ui_path``. ``by_token``: ACLs are enabled."""
 
     def __init__(self, files: Files, api: Api, by_token: bool) -> None:
         self._files = files
@@ -43,11 +43,13 @@ class UiHandler:
             if asset is None:
                 return Response(404)
         if name in ("", INDEX):
-            asset = Asset(asset.body.replace(UNTOLD, b'data-access="%b"' % self._access(request)))
+            asset = Asset(asset.body.replace(ACCESS_PLACEHOLDER, b'data-access="%b"' % self._access(request)))
         return self._serve(request, name or INDEX, asset)
 
     def _access(self, request: Request) -> bytes:
-        """What the page knows before it asks, so that it offers nothing that is refused."""
+        """The access mode that is embedded in ``index.html``, so that the UI offers no action that would be
+        rejected.
+        """
         if not may_write(parse_networks(self._api.config.http.allow_write_http_from), request.peer):
             return b"read-only"
         return b"by-token" if self._by_token else b"open"

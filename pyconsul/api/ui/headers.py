@@ -1,4 +1,4 @@
-"""The headers of the web page's responses: security, caching, compression."""
+"""The response headers of the web UI: security, caching, compression."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ SECURITY_HEADERS = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "X-Frame-Options": "DENY",
 }
-"""Nothing from elsewhere, no inline script or style, no markup made from text, no frames around the page."""
+"""Same-origin resources only, no inline script or style, no markup from strings, no framing."""
 
 IMMUTABLE = b"Cache-Control: public, max-age=31536000, immutable\r\n"
-"""For files whose name holds a hash of what is in them."""
+"""For files whose name contains a content hash."""
 
 REVALIDATE = b"Cache-Control: no-cache\r\n"
 
@@ -50,7 +50,7 @@ def content_type(name: str) -> bytes:
 
 
 def accepted_codings(accept_encoding: bytes | None) -> list[str]:
-    """What the client takes of br and gzip, the smaller first; a quality of 0 refuses."""
+    """Which of br and gzip the client accepts, br first. A quality of 0 excludes one."""
     taken = set()
     for part in (accept_encoding or b"").decode("latin-1").lower().split(","):
         coding, _, parameter = part.partition(";")

@@ -520,7 +520,7 @@ async def test_queries_that_are_kept_are_answered_as_the_first_time() -> None:
 
 def test_no_more_than_some_queries_are_kept() -> None:
     flags = Flags()
-    for number in range(2 * Flags.KEPT_MAX):
+    for number in range(2 * Flags.ENTRIES_MAX):
         raw = b"flag%d" % number
         flags.keep(raw, Query.parse(raw))
     flags.keep(b"a=1", Query.parse(b"a=1"))
@@ -528,5 +528,5 @@ def test_no_more_than_some_queries_are_kept() -> None:
     long.keep(b"a" * 1000, Query.parse(b"a" * 1000))
     assert long.find(b"a" * 1000) is None
     assert flags.find(b"flag0") is not None
-    assert flags.find(b"flag%d" % Flags.KEPT_MAX) is None
+    assert flags.find(b"flag%d" % Flags.ENTRIES_MAX) is None
     assert flags.find(b"a=1") is None

@@ -276,7 +276,7 @@ async def test_a_long_list_is_made_step_by_step(
 ) -> None:
     """However many keys there are, and whatever part of them is shown."""
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
-    monkeypatch.setattr("pyconsul.api.keys.kv.WHOLE_ENTRIES", 64)
+    monkeypatch.setattr("pyconsul.api.keys.kv.UNSTREAMED_ENTRIES_MAX", 64)
     monkeypatch.setattr("pyconsul.net.http.large_answers.PART_ROWS", 64)
     looked: set[Block[Any]] = set()
     names = vars(Block)["names"].fget

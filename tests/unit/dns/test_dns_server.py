@@ -16,7 +16,7 @@ from pyconsul.dns import server as module
 from pyconsul.dns import wire
 from pyconsul.dns.any_address import IS_SUPPORTED
 from pyconsul.dns.directory import Asked, Done, OwnDirectory
-from pyconsul.dns.server import LARGE_ANSWERS_MAX, WAITING_MAX, DnsServer, LargeAnswers
+from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, LargeAnswers
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
@@ -114,13 +114,13 @@ async def test_many_questions_at_once(port: int, directory: SlowDirectory) -> No
     """Of one connection only some wait at a time; all are answered."""
     directory.is_slow = True
     reader, writer = await asyncio.open_connection(HOST, port)
-    writer.write(framed(QUESTION) * WAITING_MAX * 3)
+    writer.write(framed(QUESTION) * PIPELINED_MAX * 3)
     for _ in range(3):
-        while len(directory.waiting) < WAITING_MAX:
+        while len(directory.waiting) < PIPELINED_MAX:
             await asyncio.sleep(0)
-        assert len(directory.waiting) == WAITING_MAX
+        assert len(directory.waiting) == PIPELINED_MAX
         directory.answer()
-        for _ in range(WAITING_MAX):
+        for _ in range(PIPELINED_MAX):
             assert len((await read_message(reader)).answer) == 1
     writer.close()
 

@@ -24,8 +24,8 @@ class SameRoot:
 @pytest.mark.parametrize("jump_hours", [73, -2])
 async def test_another_one_is_due_after_the_clock_has_jumped(monkeypatch: pytest.MonkeyPatch, jump_hours: int) -> None:
     """A host was suspended, or the certificate was signed while the clock was ahead."""
-    monkeypatch.setattr(certificates, "AGAIN_SECONDS", 0.01)
-    monkeypatch.setattr(certificates, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(certificates, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(certificates, "POLL_SECONDS", 0.01)
     clock = MovableClock()
     authority: Any = SameRoot()
     begins = int(clock.wall())

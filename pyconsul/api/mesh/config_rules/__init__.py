@@ -1,5 +1,7 @@
-"""What must be right about config entries, with Consul's words for what is wrong.
+"""Normalizes and validates config entries, with Consul's error messages.
 
-There is one function for each kind. It brings the fields of an entry into the form in which they are stored, and yields
-what is wrong with them. It is left at the first error: what follows may rely on what was checked before.
+There is one generator for each kind. It normalizes the fields of an entry in place, and yields the errors. Callers stop
+at the first error, so its later code may rely on the earlier checks.
+
+The interface is ``by_kind.RULES``, and ``references`` for rules that involve other entries.
 """

@@ -115,13 +115,13 @@ def inline_certificate(name: str, fields: Fields) -> Errors:
         yield "failed to parse private key PEM"
     if "-----BEGIN " not in certificate:
         yield "failed to parse certificate PEM"
-    from cryptography import x509  # takes long to load
+    from cryptography import x509  # slow to import
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     try:
-        # Whether its factors are prime takes a second for a long key, and harms only who made it.
+        # Validating the primes takes a second for a long key, and a bad key harms only its owner.
         key = load_pem_private_key(private_key.encode(), None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         yield "tls: failed to parse private key"

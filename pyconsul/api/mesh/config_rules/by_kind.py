@@ -1,4 +1,4 @@
-"""The rules for each kind."""
+"""The validation function for each kind of config entry."""
 
 from __future__ import annotations
 
@@ -27,4 +27,4 @@ RULES: dict[str, Callable[[str, Fields], Errors]] = {
     "service-splitter": chains.service_splitter,
     "tcp-route": api_gateways.tcp_route,
 }
-"""They get the name of an entry and its other fields."""
+"""Each gets the name of an entry and its other fields."""

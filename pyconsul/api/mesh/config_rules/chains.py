@@ -1,4 +1,4 @@
-"""Rules for ``service-router``, ``service-splitter`` and ``service-resolver``: where requests for a service go."""
+"""Rules for the entries of discovery chains: ``service-router``, ``service-splitter`` and ``service-resolver``."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def _enterprise(target: Fields) -> Errors:
 
 
 def _own_subset(name: str, target: Fields, subsets: Fields) -> bool:
-    """Whether a subset of this service that the target names is there; true for those of others."""
+    """False if the target names a subset of this service that is not defined."""
     subset = target.get("ServiceSubset", "")
     return not subset or target.get("Service", name) != name or subset in subsets
 

@@ -13,7 +13,7 @@ from pyconsul.api.mesh.config_rules.parts import (
 from pyconsul.codec.quote import quote
 
 _NO_LIMITS = {"MaxConnections": 0, "MaxPendingRequests": 0, "MaxConcurrentRequests": 0}
-"""Clients read these of an ingress gateway's defaults without asking whether they are there."""
+"""Clients read these fields of an ingress gateway's defaults without checking that they exist."""
 
 
 def ingress_gateway(name: str, fields: Fields) -> Errors:
@@ -47,7 +47,7 @@ def _ingress_listener(gateway: Fields, listener: Fields, port: int) -> Errors:
         if name in names:
             yield f"Service {name} cannot be added multiple times ({at})"
         names.add(name)
-        yield from _secrets(gateway, listener, service, at)
+        yield from _sds(gateway, listener, service, at)
         for host in service.get("Hosts", []):
             if host in hosts:
                 yield f"Hosts must be unique within a specific listener ({at})"
@@ -70,8 +70,8 @@ def _ingress_service(service: Fields, name: str, protocol: str, at: str) -> Erro
         yield f"Associating hosts to a wildcard service is not supported ({at})"
 
 
-def _secrets(gateway: Fields, listener: Fields, service: Fields, at: str) -> Errors:
-    """Where Envoy gets certificates: a cluster, and a resource there. The inner parts may leave out the cluster."""
+def _sds(gateway: Fields, listener: Fields, service: Fields, at: str) -> Errors:
+    """Validates SDS settings, which need a cluster and a resource. Listeners and services may inherit the cluster."""
     of_all = gateway.get("SDS", {})
     of_listener, of_service = (part.get("TLS", {}).get("SDS", {}) for part in (listener, service))
     if "CertResource" in of_all and "ClusterName" not in of_all:

@@ -12,10 +12,10 @@ ACTIONS = ("allow", "deny")
 
 
 def service_intentions(name: str, fields: Fields) -> Errors:
-    """``name``: of the destination. The sources are stored in the order in which they count."""
+    """``name``: of the destination. The sources are stored by precedence."""
     if partial_wildcard(name):
         yield f"Name: {NO_PARTIAL_WILDCARD}"
-    yield from _token_check(fields)
+    yield from _jwt_requirement(fields)
     sources = fields.get("Sources", [])
     if not sources:
         yield "At least one source is required"
@@ -27,7 +27,7 @@ def service_intentions(name: str, fields: Fields) -> Errors:
     for at, source in enumerate(sources):
         yield from within(f"Sources[{at}]", _source(source, name))
         for permission in source.get("Permissions", []):
-            yield from _token_check(permission)
+            yield from _jwt_requirement(permission)
         if source["Name"] in names:
             yield f"Sources[{at}] defines {quote(source['Name'])} more than once"
         names.add(source["Name"])
@@ -67,13 +67,13 @@ def _permission(where: str, permission: Fields) -> Errors:
         yield f"{where}.HTTP should not be empty"
 
 
-def _token_check(part: Fields) -> Errors:
+def _jwt_requirement(part: Fields) -> Errors:
     providers = part.get("JWT", {}).get("Providers", [])
     return together("JWT provider name is required" for provider in providers if "Name" not in provider)
 
 
 def _precedence(source: str, destination: str) -> int:
-    """Rules with names win over those with wildcards; the destination counts more."""
+    """Exact names win over wildcards; the destination weighs more than the source."""
     return (6 if destination == "*" else 9) - (source == "*")
 
 

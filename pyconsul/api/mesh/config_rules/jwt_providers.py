@@ -1,4 +1,4 @@
-"""Rules for ``jwt-provider``: who signs the tokens that requests carry."""
+"""Rules for ``jwt-provider``: an issuer of the JWTs that requests carry."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from pyconsul.errors import DecodeError
 _CLOCK_SKEW_S = 30
 _URI = re.compile("/|[a-zA-Z][a-zA-Z0-9+.-]*:")
 _DISCOVERY = ("STATIC", "STRICT_DNS", "LOGICAL_DNS", "EDS", "ORIGINAL_DST")
-_PLACES = {"Header": "header", "QueryParam": "query param", "Cookie": "cookie"}
-_AUTHORITY = ("Filename", "EnvironmentVariable", "InlineString", "InlineBytes")
+_LOCATIONS = {"Header": "header", "QueryParam": "query param", "Cookie": "cookie"}
+_TRUSTED_CA = ("Filename", "EnvironmentVariable", "InlineString", "InlineBytes")
 
 
 def jwt_provider(name: str, fields: Fields) -> Errors:
@@ -52,16 +52,16 @@ def _remote(keys: Fields) -> Errors:
     secured = cluster.get("TLSCertificates")
     if secured is not None and count(secured, ("CaCertificateProviderInstance", "TrustedCA")) != 1:
         yield "must specify exactly one of: CaCertificateProviderInstance or TrustedCA for JKWS' TLSCertificates"
-    if secured and "TrustedCA" in secured and count(secured["TrustedCA"], _AUTHORITY) != 1:
-        ways = "Filename, EnvironmentVariable, InlineString or InlineBytes"
-        yield f"must specify exactly one of: {ways} for JWKS' TrustedCA"
+    if secured and "TrustedCA" in secured and count(secured["TrustedCA"], _TRUSTED_CA) != 1:
+        choices = "Filename, EnvironmentVariable, InlineString or InlineBytes"
+        yield f"must specify exactly one of: {choices} for JWKS' TrustedCA"
 
 
 def _locations(fields: Fields) -> Errors:
     for location in fields.get("Locations", []):
-        if count(location, _PLACES) != 1:
+        if count(location, _LOCATIONS) != 1:
             yield "must set exactly one of: JWT location header, query param or cookie"
         else:
-            ((place, found),) = location.items()
+            ((where, found),) = location.items()
             if "Name" not in found:
-                yield f"JWT location {_PLACES[place]} name must be specified"
+                yield f"JWT location {_LOCATIONS[where]} name must be specified"

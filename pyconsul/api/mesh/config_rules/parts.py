@@ -30,19 +30,19 @@ _EXTENSIONS = tuple(f"builtin/{name}" for name in ("lua", "aws/lambda", "propert
 
 
 def within(where: str, errors: Iterable[str]) -> Errors:
-    """The errors with their place in front."""
+    """Prefixes each error with its location."""
     return (where + error for error in errors)
 
 
 def together(errors: Iterable[str]) -> Errors:
-    """All errors as one."""
+    """Combines all errors into one multierror."""
     found = list(errors)
     if found:
         yield error_list(found)
 
 
 def count(part: Fields, names: Iterable[str]) -> int:
-    """How many of the fields are there."""
+    """How many of the fields are set."""
     return sum(name in part for name in names)
 
 
@@ -57,7 +57,7 @@ def meta(pairs: dict[str, str]) -> Errors:
 
 
 def request_match(where: str, joint: str, match: Fields) -> Errors:
-    """Which HTTP requests are meant. ``joint`` stands between the place and a field."""
+    """Validates an HTTP match. ``joint`` separates the location from a field name in messages."""
     at = where + joint
     for name in _PATHS[:2]:
         if not match.get(name, "/").startswith("/"):
@@ -80,7 +80,7 @@ def request_match(where: str, joint: str, match: Fields) -> Errors:
 
 
 def tls(least: str, most: str, ciphers: list[str]) -> Errors:
-    """Versions of TLS, which may be empty, and ciphers."""
+    """Validates the minimum and maximum TLS version, which may be empty, and the cipher suites."""
     for version in (least, most):
         if version and version not in _TLS_VERSIONS:
             yield f"no matching TLS version found for {version}, please specify one of [{', '.join(_TLS_VERSIONS)}]"
@@ -107,7 +107,7 @@ def mutual_tls_mode(fields: Fields) -> Errors:
 
 
 def extensions(fields: Fields) -> Errors:
-    """What is wrong with extensions of Envoy. Their arguments and versions are not checked."""
+    """Validates Envoy extensions. Their arguments and versions are not checked."""
     for at, extension in enumerate(fields.get("EnvoyExtensions", [])):
         name = extension.get("Name", "")
         if not name:
@@ -117,7 +117,7 @@ def extensions(fields: Fields) -> Errors:
 
 
 def is_domain(name: str) -> bool:
-    """Whether DNS could say it, whatever its characters are."""
+    """Whether its labels and its length fit DNS. The characters are not checked."""
     labels = [len(label.encode()) for label in name.removesuffix(".").split(".")]
     return all(0 < length < 64 for length in labels) and sum(labels) + len(labels) <= 256
 

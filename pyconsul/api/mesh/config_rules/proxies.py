@@ -1,4 +1,4 @@
-"""Rules for ``service-defaults``, ``proxy-defaults``, ``mesh`` and ``exported-services``: what holds for proxies."""
+"""Rules for ``service-defaults``, ``proxy-defaults``, ``mesh`` and ``exported-services``."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def service_defaults(name: str, fields: Fields) -> Errors:
     if name == "*":
         yield "service-defaults name must be the name of a service, and not a wildcard"
     yield from mutual_tls_mode(fields)
-    _in_small_letters(fields)
+    _lowercase_protocol(fields)
     yield from together(_service_defaults(fields))
 
 
@@ -55,7 +55,7 @@ def _service_defaults(fields: Fields) -> Errors:
     yield from extensions(fields)
 
 
-def _in_small_letters(part: Fields) -> None:
+def _lowercase_protocol(part: Fields) -> None:
     if "Protocol" in part:
         part["Protocol"] = part["Protocol"].lower()
 
@@ -67,7 +67,7 @@ def _balance(direction: str, part: Fields) -> Errors:
 
 
 def _upstream(upstream: Fields) -> Errors:
-    _in_small_letters(upstream)
+    _lowercase_protocol(upstream)
     if upstream.get("ConnectTimeoutMs", 0) < 0:
         del upstream["ConnectTimeoutMs"]
     first = [next(errors, "") for errors in (_health(upstream), _limits(upstream), _balance("outbound", upstream))]
@@ -78,19 +78,19 @@ def _health(upstream: Fields) -> Errors:
     check = upstream.get("PassiveHealthCheck", {})
     if check.get("Interval", 0) < 0:
         yield "passive health check interval cannot be negative"
-    for name, told in (
+    for name, label in (
         ("EnforcingConsecutive5xx", "enforcing_consecutive_5xx"),
         ("MaxEjectionPercent", "max_ejection_percent"),
     ):
         if check.get(name, 0) > 100:
-            yield f"passive health check {told} must be a percentage between 0 and 100"
+            yield f"passive health check {label} must be a percentage between 0 and 100"
     if check.get("BaseEjectionTime", 0) < 0:
         yield "passive health check base_ejection_time cannot be negative"
 
 
 def _limits(upstream: Fields) -> Errors:
     limits = upstream.get("Limits", {})
-    return (f"{told} cannot be negative" for name, told in _LIMITS.items() if limits.get(name, 0) < 0)
+    return (f"{label} cannot be negative" for name, label in _LIMITS.items() if limits.get(name, 0) < 0)
 
 
 def _destination(destination: Fields) -> Errors:

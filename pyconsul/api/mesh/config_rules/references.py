@@ -1,4 +1,4 @@
-"""Rules about an entry and others that are there."""
+"""Rules about references between config entries."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _OTHER_GATEWAY = {INGRESS: TERMINATING, TERMINATING: INGRESS}
 
 
 def against_write(entries: ConfigEntries, new: ConfigEntry) -> Errors:
-    """What others have against a new entry, or against what replaces one."""
+    """Conflicts of a new or replaced entry with the existing ones."""
     other = _OTHER_GATEWAY.get(new.kind, "")
     if other and entries.get(other, new.name) is not None:
         yield (
@@ -41,7 +41,7 @@ def against_delete(entries: ConfigEntries, kind: str, name: str) -> Errors:
 
 
 def _providers(intentions: Fields) -> Iterator[str]:
-    """Those that check tokens for a service."""
+    """The names of the JWT providers that a service's intentions refer to."""
     permissions = (each for source in intentions["Sources"] for each in source.get("Permissions") or ())
     for part in (intentions, *permissions):
         for provider in (part.get("JWT") or {}).get("Providers") or ():

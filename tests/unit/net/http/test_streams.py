@@ -21,7 +21,7 @@ import pytest
 from pyconsul.api.app import App
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
-from pyconsul.api.keys.kv import WHOLE_ENTRIES, WHOLE_NAME_LISTS
+from pyconsul.api.keys.kv import NAME_LISTS_PER_CHUNK, UNSTREAMED_ENTRIES_MAX
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.json import encode_keys, pretty
 from pyconsul.model.kv import encode_entries
@@ -252,7 +252,9 @@ async def test_a_long_list_of_entries_is_the_same_in_parts(value: bytes) -> None
     backend = LocalBackend()
     server = await local_server(None, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
-    entries = [backend.consensus.store.kv.set(2, b"k/%05d" % number, value, 0) for number in range(WHOLE_ENTRIES + 1)]
+    entries = [
+        backend.consensus.store.kv.set(2, b"k/%05d" % number, value, 0) for number in range(UNSTREAMED_ENTRIES_MAX + 1)
+    ]
     expected = encode_entries(entries)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     for query, body in ((b"", expected), (b"&pretty", pretty(expected))):
@@ -269,7 +271,7 @@ async def test_a_long_list_of_names_is_the_same_in_parts() -> None:
     backend = LocalBackend()
     server = await local_server(None, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
-    names = [b"k/%06d" % number for number in range(WHOLE_NAME_LISTS * BLOCK_MAX + 1)]
+    names = [b"k/%06d" % number for number in range(NAME_LISTS_PER_CHUNK * BLOCK_MAX + 1)]
     for name in names:
         backend.consensus.store.kv.set(2, name, b"", 0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
