@@ -6,7 +6,7 @@ another type there. A field that is missing counts as empty, and one that a late
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import cached_property
 from types import UnionType
 from typing import Any, Generic, Self, TypeVar, get_origin
@@ -26,7 +26,7 @@ NOT_IN_PROTOBUF = 0
 class FieldTable(tuple[Field, ...], Generic[R]):
     """A record's fields in JSON, in their order, and the converters that follow from them. ``table_of`` makes one.
 
-    Each converter is built when it is first used.
+    Each converter is compiled when it is first used, because lists and archives may have millions of records.
     """
 
     record: type[R]
@@ -52,7 +52,7 @@ class FieldTable(tuple[Field, ...], Generic[R]):
 
     @cached_property
     def to_msgpack(self) -> Converter:
-        """From a record to a dict. It is compiled, because an archive may have millions of records."""
+        """From a record to a dict."""
         names: dict[str, Any] = {}
         items = []
         for at, field in enumerate(field for field in (*self, *self.msgpack_only) if field.in_responses):
@@ -66,39 +66,39 @@ class FieldTable(tuple[Field, ...], Generic[R]):
 
     def from_msgpack(self, value: Any, **others: Any) -> R:
         """The record in a MessagePack map. ``others``: attributes that the table does not carry. Raises DecodeError."""
-        decoders, found = self._decoders, self._zeros | others
-        for name, item in an_object(value).items():
-            decoder = decoders.get(name)
-            if decoder is None or item is None:
-                continue
-            attribute, decode = decoder
-            try:
-                if attribute:
-                    found[attribute] = decode(item)
-                else:
-                    found |= decode(item)
-            except DecodeError as error:
-                raise DecodeError(f"{self.record.__name__}.{as_json(name)}: {error}") from None
-        return self.record(**found)
+        given = an_object(value)
+        decode = self._from_bytes if type(next(iter(given), None)) is bytes else self._from_texts
+        try:
+            record: R = decode(given.get, **others)
+        except DecodeError as error:
+            raise DecodeError(f"{self.record.__name__}: {error}") from None
+        return record
 
     @cached_property
-    def _decoders(self) -> dict[str | bytes, tuple[str, Converter]]:
-        """The attribute and the decoder of each stored field. Without an attribute, the decoder returns several."""
-        found: dict[str | bytes, tuple[str, Converter]] = {}
+    def _from_bytes(self) -> Callable[..., Any]:
+        return self._compile_decoder(str.encode)
+
+    @cached_property
+    def _from_texts(self) -> Callable[..., Any]:
+        return self._compile_decoder(str)
+
+    def _compile_decoder(self, key: Callable[[str], str | bytes]) -> Callable[..., Any]:
+        """A function of the map's ``get``, with a keyword argument for each attribute that the table lacks."""
+        zeros = {field.name: _zero(field) for field in msgspec.structs.fields(self.record)}
+        names = {"record": self.record, **{f"zero_{name}": zero for name, zero in zeros.items()}}
+        values = {}
         for field in (*self, *self.msgpack_only):
-            if field.split or field.attribute in self.record.__struct_fields__:
-                decoder = ("", _splitter(field)) if field.split else (field.attribute, _decoder(field.kind))
-                found[field.name] = found[field.name.encode()] = decoder
-        return found
-
-    @cached_property
-    def _zeros(self) -> dict[str, Any]:
-        """Go's zero values for the attributes that have no default."""
-        return {
-            field.name: None if isinstance(field.type, UnionType) else (get_origin(field.type) or field.type)()
-            for field in msgspec.structs.fields(self.record)
-            if field.required
-        }
+            for at, attribute in enumerate(field.split or {field.attribute} & zeros.keys()):
+                names[f"decode_{attribute}"] = _decoder(field.kind)
+                value = f"decode_{attribute}(item)"
+                if field.split:
+                    value += f".get({field.kind.inner[at].attribute!r}, zero_{attribute})"
+                values[attribute] = f"zero_{attribute} if (item := get({key(field.name)!r})) is None else {value}"
+        others = "".join(f", {name}=zero_{name}" for name in zeros if name not in values)
+        compiled: Callable[..., Any] = eval(
+            f"lambda get{others}: record({', '.join(values.get(name, name) for name in zeros)})", names
+        )
+        return compiled
 
 
 def table_of(
@@ -141,10 +141,11 @@ def _decoder(kind: Kind) -> Converter:
     return kind.from_msgpack or (lambda value: kind.read(to_json(value)))
 
 
-def _splitter(field: Field) -> Converter:
-    decode = _decoder(field.kind)
-    attributes = dict(zip((inner.attribute for inner in field.kind.inner), field.split, strict=True))
-    return lambda value: {attributes[name]: item for name, item in decode(value).items()}
+def _zero(field: msgspec.structs.FieldInfo) -> Any:
+    """The default of an attribute, or else Go's zero value. Records share it, since nobody changes their values."""
+    if not field.required:
+        return field.default_factory() if field.default is msgspec.NODEFAULT else field.default
+    return None if isinstance(field.type, UnionType) else (get_origin(field.type) or field.type)()
 
 
 # Between JSON and MessagePack, without making records

@@ -259,13 +259,13 @@ def _flag(value: Any) -> bool:
 
 
 def _integer(value: Any) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or not -(2**63) <= value < 2**63:
+    if type(value) is not int or not -(2**63) <= value < 2**63:
         raise _wrong_type(value, "int")
     return value
 
 
 def _unsigned(value: Any) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= UINT64_MAX:
+    if type(value) is not int or not 0 <= value <= UINT64_MAX:
         raise _wrong_type(value, "uint64")
     return value
 

@@ -13,7 +13,7 @@ from pyconsul.codec.fields import (
     Field,
     Kind,
 )
-from pyconsul.model.common import READ_ONLY_INDEXES
+from pyconsul.model.common import INDEXES
 
 _DURATION_TEXT = DURATION._replace(read=lambda value: format_duration(DURATION.read(value)), serialize=None)
 """Stored in Go's notation."""
@@ -31,7 +31,9 @@ _SETTINGS: dict[str, tuple[Kind, bool | int | str]] = {
 DEFAULTS = {name: default for name, (_, default) in _SETTINGS.items()}
 """A new cluster has these settings unless its first leader is configured otherwise. An update resets what it leaves
 out."""
-AUTOPILOT = (*(Field(name, name, kind) for name, (kind, _) in _SETTINGS.items()), *READ_ONLY_INDEXES)
+_FIELDS = tuple(Field(name, name, kind) for name, (kind, _) in _SETTINGS.items())
+AUTOPILOT = (*_FIELDS, *INDEXES)
+AUTOPILOT_REQUEST = (*_FIELDS, *(field._replace(attribute="") for field in INDEXES))
 
 
 class AutopilotConfig(msgspec.Struct, array_like=True, frozen=True):

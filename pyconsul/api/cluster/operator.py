@@ -14,7 +14,7 @@ from pyconsul.codec.fields import Reader
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError, DecodeError
-from pyconsul.model.autopilot import AUTOPILOT, DEFAULTS, AutopilotServer
+from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
@@ -193,7 +193,9 @@ ROUTES = (
             "operator:write",
             "cas",
             DONE,
-            Body(Reader(AUTOPILOT, go="api.AutopilotConfiguration"), refusal="Error parsing autopilot config: "),
+            Body(
+                Reader(AUTOPILOT_REQUEST, go="api.AutopilotConfiguration"), refusal="Error parsing autopilot config: "
+            ),
         ),
     ),
     Route(

@@ -96,7 +96,7 @@ async def test_no_record_that_cannot_be_read_again_reaches_the_log() -> None:
     """All servers would fail at it, at each start."""
     api = LocalApi()
     answer = await api.respond("PUT", "/v1/snapshot", archive_of(kinds.SESSION, {"ID": "1", "Name": 5}))
-    assert answer.status == 500 and b"Session.Name" in answer.body
+    assert answer.status == 500 and b"unreadable Session record" in answer.body
     answer = await api.respond("PUT", "/v1/snapshot", archive_of(kinds.TOMBSTONE, {"Key": 5, "ModifyIndex": 1}))
     assert answer.status == 500 and b"Expected `bytes`, got `int`" in answer.body
     assert api.backend.consensus.store.restoring is None

@@ -125,6 +125,6 @@ def test_msgpack_is_read_with_valid_text_and_without_unknown_fields(value: objec
     assert msgpack_to_json(THING)(value) == {"Name": "a\ufffd", "AllTags": ["x"]}
 
 
-def test_a_wrong_type_in_msgpack_names_the_field() -> None:
-    with pytest.raises(DecodeError, match=r"^Thing\.Size: "):
+def test_a_wrong_type_in_msgpack_names_the_record() -> None:
+    with pytest.raises(DecodeError, match=r"^Thing: .* string into Go value of type int"):
         table_of(Thing, *THING).from_msgpack({b"Size": b"1"})
