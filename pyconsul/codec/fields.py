@@ -339,7 +339,7 @@ def _msgpack_text(value: Any) -> str:
 
 
 def _wrong_type(value: Any, wanted: str) -> WrongTypeError:
-    kinds = {dict: "object", list: "array", str: "string", bool: "bool", type(None): "null"}
+    kinds = {dict: "object", list: "array", str: "string", bytes: "string", bool: "bool", type(None): "null"}
     given = kinds.get(type(value), "number")
     if given == "number" and wanted in ("int", "uint64"):  # a fraction, or out of range
         given = f"number {value}"
