@@ -1,4 +1,4 @@
-"""Messages of Protocol Buffers, written from tables: the name of a field in a record, its number, and its kind."""
+"""Encodes Protocol Buffers messages from tables: each field's name in the record, its number, and its kind."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from pyconsul.errors import DecodeError
 VARINT, FIXED_64, SIZED, FIXED_32 = 0, 1, 2, 5
 
 PREFIX_BYTES = 5
-"""Of a ``framed`` message."""
+"""The size of the prefix that ``framed`` adds."""
 
 Kind = Callable[[int, Any], bytes]
-"""Writes the field with this number; nothing for what is empty."""
+"""Encodes a field with this number; nothing for a zero value."""
 
 
 def varint(value: int) -> bytes:
-    """Negative numbers are those of 64 bits."""
+    """Negative numbers are encoded as 64-bit two's complement."""
     value &= 2**64 - 1
     found = bytearray()
     while value > 127:
@@ -48,7 +48,7 @@ def duration(number: int, value: str | int) -> bytes:
 
 
 def message(*fields: tuple[str, int, Kind]) -> Kind:
-    """``""`` as the name of a field: it is made of the record itself."""
+    """The kind of a nested message. A field with the name ``""`` is encoded from the record itself."""
 
     def write(number: int, record: Any) -> bytes:
         parts = []
@@ -62,7 +62,7 @@ def message(*fields: tuple[str, int, Kind]) -> Kind:
 
 
 def each(kind: Kind) -> Kind:
-    """Writes each item of a list, also texts that are empty."""
+    """The kind of a repeated field. Empty items are encoded too."""
 
     def write(number: int, values: Iterable[Any]) -> bytes:
         return b"".join(kind(number, value) or sized(number, b"") for value in values)
@@ -83,7 +83,7 @@ def free(number: int, value: dict[str, Any]) -> bytes:
 
 
 def _value(number: int, value: Any) -> bytes:
-    """What it is, also if it is empty."""
+    """Encodes a google.protobuf.Value, also an empty one."""
     if value is None:
         written = varint(1 << 3 | VARINT) + b"\0"
     elif isinstance(value, bool):
@@ -100,12 +100,12 @@ def _value(number: int, value: Any) -> bytes:
 
 
 def framed(message: bytes) -> bytes:
-    """With the prefix of gRPC: not compressed, and its length."""
+    """Adds gRPC's message prefix: uncompressed, and the length."""
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 
 def read(data: bytes) -> dict[int, int | bytes]:
-    """The fields of a message by number; of one given twice, the last. Raises DecodeError."""
+    """Decodes a message's fields by number; of duplicates the last wins. Raises DecodeError."""
     found: dict[int, int | bytes] = {}
     at = 0
     while at < len(data):

@@ -1,7 +1,7 @@
 """Addresses in the configuration: IP addresses, templates like ``{{ GetPrivateIP }}``, and Unix sockets.
 
-Supports the go-sockaddr templates that configurations use: a source, followed by filters after ``|``. A template that
-finds nothing gives an empty text. An invalid one raises ConfigError.
+Supports the go-sockaddr templates that configurations use: a source, followed by filters after ``|``. A template
+without a match expands to an empty string. An invalid one raises ConfigError.
 """
 
 from __future__ import annotations
@@ -68,9 +68,7 @@ def parse_ip(text: str) -> str | None:
 
 
 def is_any(text: str) -> bool:
-    """Whether this is 0.0.0.0, :: or [::], which means all addresses of the host and cannot be dialled from
-    elsewhere.
-    """
+    """Whether this is a wildcard address (0.0.0.0, :: or [::]), which other hosts cannot dial."""
     ip = parse_ip(text)
     return ip is not None and ipaddress.ip_address(ip).is_unspecified
 
@@ -126,9 +124,11 @@ def _source(words: list[str], network: Network) -> Found:
         return _on_default_route(up, network)
     if name in ("GetPrivateInterfaces", "GetPrivateIP", "GetPrivateIPs") and not arguments:
         private = [address for address in up if address.private and not address.ip.is_link_local]
-        return _named(name, "GetPrivateInterfaces", _in_order(private, name, network))
+        return _named(name, "GetPrivateInterfaces", _default_route_first(private, name, network))
     if name in ("GetPublicInterfaces", "GetPublicIP", "GetPublicIPs") and not arguments:
-        return _named(name, "GetPublicInterfaces", _in_order([each for each in up if each.public], name, network))
+        return _named(
+            name, "GetPublicInterfaces", _default_route_first([each for each in up if each.public], name, network)
+        )
     if name in ("GetInterfaceIP", "GetInterfaceIPs") and len(arguments) == 1:
         return _named(name, "", _on_interface(up, arguments[0], name == "GetInterfaceIPs"))
     raise ConfigError(f"template: function {quote(name)} not defined, or with wrong arguments")
@@ -152,7 +152,7 @@ def _by_size(address: InterfaceAddress) -> tuple[int, int]:
     return address.ip.version, address.prefix_length
 
 
-def _in_order(addresses: list[InterfaceAddress], name: str, network: Network) -> list[InterfaceAddress]:
+def _default_route_first(addresses: list[InterfaceAddress], name: str, network: Network) -> list[InterfaceAddress]:
     """The interface with the default route comes first, except in the lists of IPs."""
     ordered = sorted(addresses, key=_by_size)
     if name.endswith("IPs"):

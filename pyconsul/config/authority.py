@@ -1,4 +1,4 @@
-"""The configuration of the built-in certificate authority: ``connect.ca_config``, and the same over HTTP."""
+"""The configuration of the built-in Connect CA: ``connect.ca_config``, and the same over HTTP."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LEAF_SECONDS_MIN, LEAF_SECONDS_MAX = 3600, 365 * 24 * 3600
 
 
 class AuthoritySettings(msgspec.Struct, frozen=True):
-    """What signing needs to know. A root is made anew when a field of ``identity`` changes."""
+    """The settings for signing. The root is rotated when a field of ``identity`` changes."""
 
     leaf_seconds: float
     intermediate_seconds: float
@@ -40,19 +40,19 @@ class AuthoritySettings(msgspec.Struct, frozen=True):
 
 
 def normal_names(config: Mapping[str, Any]) -> dict[str, Any]:
-    """Files write ``leaf_cert_ttl``, the API ``LeafCertTTL``."""
+    """Normalizes the key names: files write ``leaf_cert_ttl``, the API ``LeafCertTTL``."""
     return {_BY_SPELLING.get(name.replace("_", "").lower(), name): value for name, value in config.items()}
 
 
 def shown(config: Mapping[str, Any]) -> dict[str, Any]:
-    """The configuration as it is stored and told."""
+    """The configuration with its defaults, as it is stored and returned by the API."""
     return {name: value for name, value in {**DEFAULTS, **config}.items() if name != "ClusterID"}
 
 
 def read_settings(config: Mapping[str, Any]) -> AuthoritySettings:
-    """Takes values in all types that Consul takes. Raises CallerError (500) for others.
+    """Accepts values in all types that Consul accepts. Raises CallerError (500) for others.
 
-    Limits are not checked: what is stored has to work, whichever version of Consul or pyconsul accepted it.
+    Limits are not checked: a stored configuration has to work, whichever version of Consul or pyconsul accepted it.
     """
     config = {**DEFAULTS, **{name: value for name, value in normal_names(config).items() if value is not None}}
     leaf, intermediate, root = (_duration(config, name) / SECOND for name in DEFAULTS)
@@ -65,7 +65,7 @@ def read_settings(config: Mapping[str, Any]) -> AuthoritySettings:
 
 
 def check_config(provider: str, config: Mapping[str, Any]) -> None:
-    """For a new configuration. Raises CallerError (500) with what is wrong."""
+    """Validates a new configuration. Raises CallerError (500)."""
     if provider != PROVIDER:
         raise CallerError(f'unknown CA provider "{provider}": only the built-in "{PROVIDER}" is there', 500)
     found = read_settings(config)
@@ -95,7 +95,7 @@ def check_config(provider: str, config: Mapping[str, Any]) -> None:
 
 
 def _duration(config: Mapping[str, Any], name: str) -> int:
-    """Nanoseconds, given as a text or as their number."""
+    """Nanoseconds, from a duration string or a number."""
     value = config[name]
     if not isinstance(value, str):
         return _number(value, f"{name} must be a duration, such as 72h")
@@ -105,9 +105,9 @@ def _duration(config: Mapping[str, Any], name: str) -> int:
         raise CallerError(f"{name}: {error}", 500) from error
 
 
-def _number(value: Any, complaint: str) -> int:
-    """In Consul's calls and snapshots, a number that came as JSON is a float."""
+def _number(value: Any, message: str) -> int:
+    """In Consul's RPCs and snapshots, a number that came from JSON is a float."""
     with suppress(TypeError, ValueError, OverflowError):
         if not isinstance(value, bool):
             return int(value)
-    raise CallerError(complaint, 500)
+    raise CallerError(message, 500)

@@ -85,7 +85,7 @@ def validate_files(
     network: Network | None = None,
     hostname: Callable[[], str] = socket.gethostname,
 ) -> RuntimeConfig:
-    """The configuration of these files and folders alone. Raises ConfigError."""
+    """The configuration of these files and directories alone. Raises ConfigError."""
     return _Builder(from_files(paths, config_format), network or Network(), hostname).build()
 
 
@@ -210,8 +210,8 @@ class _Builder:
             )
         limits, warnings = checks.fitting(config.limits)
         self._warnings += warnings
-        told = tuple(map(redact, self._warnings))
-        return msgspec.structs.replace(config, limits=limits, encrypt_key=key, warnings=told)
+        redacted = tuple(map(redact, self._warnings))
+        return msgspec.structs.replace(config, limits=limits, encrypt_key=key, warnings=redacted)
 
     def _node_name(self) -> str:
         return (self._values.text("node_name") or self._hostname()).strip()
@@ -267,9 +267,9 @@ class _Builder:
             self._warnings.append(
                 "client_addr is empty, client services (DNS, HTTP, HTTPS, GRPC) will not be listening for connections"
             )
-        bind = self._reachable(bind, advertise, advertise_wan)
-        lan_bind = self._reachable(values.one_ip("serf_lan", values.text("serf_lan")) or bind, advertise)
-        wan_bind = self._reachable(values.one_ip("serf_wan", values.text("serf_wan")) or bind, advertise_wan)
+        bind = self._dual_stack(bind, advertise, advertise_wan)
+        lan_bind = self._dual_stack(values.one_ip("serf_lan", values.text("serf_lan")) or bind, advertise)
+        wan_bind = self._dual_stack(values.one_ip("serf_wan", values.text("serf_wan")) or bind, advertise_wan)
         wan_on = ports.serf_wan > 0
         return Addresses(
             bind=bind,
@@ -288,8 +288,8 @@ class _Builder:
             tagged=self._tagged(advertise, advertise_wan),
         )
 
-    def _reachable(self, bind: str, *advertised: str) -> str:
-        """The address to bind. If all of the host are meant and others come by IPv6, it is "::", which takes both."""
+    def _dual_stack(self, bind: str, *advertised: str) -> str:
+        """The address to bind. A wildcard becomes the dual-stack "::" if an IPv6 address is advertised."""
         by_ipv6 = is_any(bind) and any(":" in address for address in advertised)
         return "::" if by_ipv6 and self._network.has_ipv6() else bind
 
@@ -343,7 +343,7 @@ class _Builder:
         return found
 
     def _check_others(self) -> None:
-        """Consul's warnings about values that have no effect."""
+        """Consul's errors and warnings for recursors, request limits and metric filters."""
         values = self._values
         if any(is_any(recursor) for recursor in values.hosts("recursors", split=True)):
             raise ConfigError(f"DNS recursor address cannot be {checks.ANY_ADDRESS}")
@@ -375,7 +375,7 @@ class _Builder:
                     self._values.check_duration(f"check[].{name}", text)
 
     def _check_status(self, check: dict[str, object]) -> None:
-        """A check begins with this status. Consul takes any text, which then is neither good nor bad."""
+        """Normalizes a check's initial status. Consul accepts any string; here an unknown one becomes critical."""
         given = check.get("status")
         if not isinstance(given, str) or not given:
             return
@@ -408,7 +408,7 @@ def _unserved(tree: Tree, dev: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:
     for path, key in sorted(leaves(CONFIG.keys)):
         value = look_up(tree, path)
         off = value <= 0 if isinstance(value, int | float) else value in (None, "", [], {}, *key.off)
-        if path in ("acl.policy_ttl", "acl.role_ttl"):  # they are only passed on to agents of Consul
+        if path in ("acl.policy_ttl", "acl.role_ttl"):  # they are only sent to Consul's agents, by auto-config
             is_used = look_up(tree, "auto_config.authorization.enabled") or value in (None, key.default)
             found[IGNORED] += () if is_used else (path,)
         elif key.effect != SERVED and not off and not (dev and look_up(DEV, path) == value):

@@ -1,6 +1,4 @@
-"""Checks of the complete configuration, with Consul's order and messages. Each raises ConfigError for the first
-error.
-"""
+"""Validates the complete configuration, with Consul's order and messages. Raises ConfigError for the first error."""
 
 from __future__ import annotations
 
@@ -39,14 +37,14 @@ _DEPLOYMENT_TABLE = "See https://www.consul.io/docs/internals/consensus.html#dep
 
 
 def check_ports(ports: Ports) -> None:
-    """Agents cannot do without these two."""
+    """The server and Serf LAN ports cannot be disabled."""
     for name, port in (("server", ports.server), ("serf-lan", ports.serf_lan)):
         if port <= 0:
             raise ConfigError(f"{name}-port must be greater than zero")
 
 
 def check_names(config: RuntimeConfig, raft_protocol: int) -> None:
-    """Checks datacenter, data directory, path of the web page and node name."""
+    """Checks datacenter, data directory, the web UI's content path and node name."""
     if raft_protocol != 3:
         raise ConfigError(f"raft_protocol version {raft_protocol} is not supported by this version of Consul")
     if not config.datacenter:
@@ -89,7 +87,7 @@ def check_advertised(advertise: str, advertise_wan: str) -> None:
 def check_bootstrap(config: RuntimeConfig) -> list[str]:
     """Checks the bootstrap settings and returns warnings.
 
-    A server that has been in a cluster never waits for others again: how many it expects is no reason for a warning.
+    ``bootstrap_expect`` has no effect on a server that has Raft state already, so it causes no warning there.
     """
     expect = config.bootstrap_expect
     if config.bootstrap and expect > 0:
@@ -126,7 +124,7 @@ def check_bootstrap(config: RuntimeConfig) -> list[str]:
 
 
 def fitting(limits: Limits) -> tuple[Limits, list[str]]:
-    """Returns limits whose sizes can be stored, and warnings about those that were too large."""
+    """Clamps the size limits to what fits into a log entry. Returns them with a warning for each one clamped."""
     sizes = {"kv_max_value_size": limits.kv_max_value_size, "txn_max_req_len": limits.txn_max_req_len}
     warnings = [
         f"limits.{name} = {size}: {CHANGE_BYTES_MAX} bytes count, as a change must fit into one entry of the log"
@@ -156,14 +154,14 @@ def check_unique(groups: Iterable[tuple[str, Iterable[ListenAddress]]]) -> None:
     in_use: dict[tuple[str, str], str] = {}
     for name, addresses in groups:
         for address in addresses:
-            place = (address.network, str(address))
-            if place in in_use:
-                raise ConfigError(f"{name} address {address} already configured for {in_use[place]}")
-            in_use[place] = name
+            endpoint = (address.network, str(address))
+            if endpoint in in_use:
+                raise ConfigError(f"{name} address {address} already configured for {in_use[endpoint]}")
+            in_use[endpoint] = name
 
 
 def check_descriptors(conns_per_client_max: int) -> None:
-    if sys.platform == "win32":  # no such limit; settings of tests are read there, too
+    if sys.platform == "win32":  # no such limit; the testing package reads settings there, too
         return
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)  # the agent raises its soft limit to the hard one
     if limit != resource.RLIM_INFINITY and conns_per_client_max > limit - DESCRIPTORS_RESERVED:
@@ -191,7 +189,7 @@ def check_setup(config: RuntimeConfig) -> None:
         raise ConfigError(f"Invalid log level: {config.log.level}. Valid log levels are: [{valid}]")
     check_tls(config.tls, config.server)
     if config.introductions.enabled:
-        from pyconsul.config.introductions import check_introductions  # much that most agents never need
+        from pyconsul.config.introductions import check_introductions  # lazily: most agents never need it
 
         check_introductions(config)
     if config.data_dir and is_there(Path(config.data_dir, "mdb")):
@@ -210,7 +208,7 @@ def check_setup(config: RuntimeConfig) -> None:
 
 
 def has_consuls_state(config: RuntimeConfig) -> bool:
-    """Whether Consul has kept a server's state in the data directory."""
+    """Whether the data directory holds the Raft state of a Consul server."""
     raft = Path(config.data_dir, "raft")
     return config.server and not config.dev and (is_there(raft / "raft.db") or is_there(raft / "wal"))
 

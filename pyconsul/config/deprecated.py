@@ -1,4 +1,4 @@
-"""Keys of earlier releases: where their values stand today."""
+"""Deprecated configuration keys, and their replacements."""
 
 from __future__ import annotations
 
@@ -36,21 +36,21 @@ MOVED = {
     "ui_dir": "ui_config.dir",
     "ui_content_path": "ui_config.content_path",
 }
-"""By their old names, in the order in which Consul warns of them."""
+"""The new key for each deprecated one, in the order of Consul's warnings."""
 
 TLS_VERSIONS = {"tls10": "TLSv1_0", "tls11": "TLSv1_1", "tls12": "TLSv1_2", "tls13": "TLSv1_3"}
-"""As the old ``tls_min_version`` writes them."""
+"""The new spellings of the deprecated values of ``tls_min_version``."""
 
 _IMPLIED = {
     "acl_datacenter": ("acl.enabled", True),
     "acl_replication_token": ("acl.enable_token_replication", True),
     "verify_incoming": ("tls.grpc.verify_incoming", False),
 }
-"""What an old key switches besides; off only where nothing else is said."""
+"""The other setting that a deprecated key implies. False applies only if that key is not set."""
 
 
 def modernize(tree: Tree) -> list[str]:
-    """Moves the values of one source to their new places, unless something stands there. Returns warnings."""
+    """Moves one source's deprecated keys to their replacements, unless those are set. Returns warnings."""
     warnings = []
     if tree.pop("acl_enforce_version_8", None) is not None:
         warnings.append('config key "acl_enforce_version_8" is deprecated and should be removed')
@@ -63,10 +63,10 @@ def modernize(tree: Tree) -> list[str]:
             version = TLS_VERSIONS[str(value)]
             warnings.append(f"'tls_min_version' value '{value}' is deprecated, please specify '{version}' instead")
             value = version
-        there = look_up(tree, new)
-        if isinstance(value, list) and isinstance(there, list):
-            put(tree, new, [*there, *value])
-        elif there is None:
+        current = look_up(tree, new)
+        if isinstance(value, list) and isinstance(current, list):
+            put(tree, new, [*current, *value])
+        elif current is None:
             put(tree, new, value)
         if old in _IMPLIED:
             path, wanted = _IMPLIED[old]

@@ -31,7 +31,7 @@ def _with_keys() -> Iterator[tuple[Flag, str]]:
 
 
 OLD_FLAGS = {"join": "retry-join", "join-wan": "retry-join-wan"}
-"""Still understood, with a warning."""
+"""Deprecated flags: accepted, with a warning."""
 
 PATHS = {flag.name: (flag, path) for flag, path in sorted(_with_keys(), key=lambda pair: pair[0].name)}
 """Flags that stand for a key, with its dotted name."""
@@ -50,7 +50,7 @@ AGENT_FLAGS = FlagSet(
 
 
 def config_of_flags(parsed: ParsedFlags) -> tuple[Tree, Tree]:
-    """The configuration set by these flags. Lists are separate, because they are merged at another place."""
+    """The configuration set by these flags. Lists are separate, because they are merged first."""
     lists: Tree = {}
     others: Tree = {}
     for flag, path in PATHS.values():

@@ -63,7 +63,7 @@ class InterfaceAddress(msgspec.Struct, frozen=True):
 
 def host_interfaces() -> list[InterfaceAddress]:
     """All IP addresses of this host, in the system's order. Raises StorageError if the system call fails."""
-    from pyconsul.config.getifaddrs import getifaddrs  # with all of ctypes, which agents with -bind need not load
+    from pyconsul.config.getifaddrs import getifaddrs  # lazily: ctypes is not needed with -bind
 
     return getifaddrs()
 
@@ -79,7 +79,7 @@ def default_route_names(table: Path = Path("/proc/net/route")) -> list[str]:
 
 
 def has_ipv6() -> bool:
-    """Whether IPv6 can be used here. Containers often have it switched off, and some kernels do not know it."""
+    """Whether IPv6 is usable. Containers often have it disabled, and some kernels lack it."""
     try:
         with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
             probe.bind(("::1", 0))

@@ -1,4 +1,4 @@
-"""Which agents of Consul get their configuration from a server: those whose JWT says so (``auto_config``)."""
+"""Authorizes the ``auto_config`` requests of Consul's client agents, by their intro tokens (JWTs)."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from pyconsul.config.sections import Introductions
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.model.acl import AuthMethod
 
-_PLACE = "auto_config.authorization"
+_SECTION = "auto_config.authorization"
 _placeholder = re.compile(r"\$\{\s*(node|segment|partition)\s*\}")
 
 
 def method_config(settings: Introductions) -> dict[str, Any]:
-    """As an auth method has it; None where nothing is set."""
+    """The settings as the configuration of a JWT auth method; None for unset lists and maps."""
     return {
         "JWTValidationPubKeys": list(settings.jwt_validation_pub_keys) or None,
         "JWKSURL": settings.jwks_url,
@@ -37,12 +37,12 @@ def method_config(settings: Introductions) -> dict[str, Any]:
 
 
 def method_of(settings: Introductions) -> AuthMethod:
-    """How the token is looked at: as for a login."""
+    """The auth method that validates intro tokens, as for a login."""
     return AuthMethod("auto-config", "jwt", config=method_config(settings))
 
 
 def broken_assertion(settings: Introductions, facts: Facts, node: str) -> str:
-    """What does not hold for this node; empty if all does. Raises DecodeError for what cannot be asked."""
+    """The first claim assertion that fails for this node; empty if none. Raises DecodeError for an invalid one."""
     known = {kind: {name: fact for name, fact in of.items() if fact is not None} for kind, of in facts.items()}
     names = {"node": node, "segment": "", "partition": "default"}
     for assertion in settings.claim_assertions:
@@ -52,11 +52,11 @@ def broken_assertion(settings: Introductions, facts: Facts, node: str) -> str:
 
 
 def check_introductions(config: RuntimeConfig) -> None:
-    """Whether the servers of this configuration could judge them. Raises ConfigError."""
+    """Validates ``auto_config.authorization``. Raises ConfigError."""
     settings = config.introductions
     if not config.tls.internal_rpc.cert_file:
-        raise ConfigError(f"{_PLACE}.enabled cannot be set without providing a TLS certificate for the server")
+        raise ConfigError(f"{_SECTION}.enabled cannot be set without providing a TLS certificate for the server")
     try:
         broken_assertion(settings, read_jwt_config(method_of(settings).config).facts({}), "fake")
     except (CallerError, DecodeError) as error:
-        raise ConfigError(f"{_PLACE}.static has invalid configuration: {error}") from error
+        raise ConfigError(f"{_SECTION}.static has invalid configuration: {error}") from error

@@ -139,11 +139,11 @@ ENTERPRISE_KEYS = (
     Key("acl.tokens.managed_service_provider", OBJECTS, keys=_all(STRING, "accessor_id secret_id")),
     *_all(STRING, "license_path partition"),
 )
-"""Read, and told to have no effect in Consul's own words."""
+"""Accepted, with Consul's warning that they have no effect."""
 
 
 def _tls(part: str) -> Iterator[Key]:
-    """TLS of one kind of connection, or what holds for all of them."""
+    """The TLS keys of one protocol, or of ``tls.defaults``."""
     version = "TLSv1_2" if part == "defaults" else None
     effect = IGNORED if part == "grpc" else SERVED  # there is no port for gRPC
     yield Key(f"tls.{part}.tls_min_version", STRING, version, "TLSv1_0 to TLSv1_3, or TLS_AUTO.", effect=effect)
@@ -229,7 +229,7 @@ _UNSERVED = (
         "api_app api_token api_url broker_id broker_select_tag check_display_name check_force_metric_activation"
     ),
     *_circonus("check_id check_instance_id check_search_tag check_tags submission_interval submission_url"),
-    # the web page
+    # the web UI
     *_all(STRING, "ui_config.metrics_provider ui_config.metrics_provider_options_json"),
     Key("ui_config.metrics_provider_files", STRINGS),
     Key("ui_config.metrics_proxy.base_url", STRING),
@@ -277,31 +277,31 @@ _NOT_FOR_USERS = (
     *_under("consul.raft", *_all(DURATION, "election_timeout heartbeat_timeout leader_lease_timeout")),
     Key("peering.test_allow_peer_registrations", BOOL),
 )
-"""Consul reads them and goes by its own values; its tests write some into every file."""
+"""Consul accepts and overrides them; its test harness writes some into every file."""
 
 
-def _today() -> Iterator[Key]:
+def _current_keys() -> Iterator[Key]:
     for section in SECTIONS:
         yield from keys_of(section).values()
     yield from (*ADDRESS_KEYS, *DEFINITION_KEYS, *ENTERPRISE_KEYS, *_NOT_FOR_USERS)
     yield Key("segment", STRING, help="Refused in this edition.", flag="segment")
     yield from (key for part in TLS_PARTS for key in _tls(part))
-    yield from _all(BOOL, "disable_update_check disable_anonymous_signature")  # nothing of the kind is done
+    yield from _all(BOOL, "disable_update_check disable_anonymous_signature")  # pyconsul never checks for updates
     for key in _UNSERVED:
         yield key if key.effect == REFUSED else msgspec.structs.replace(key, effect=IGNORED)
 
 
 def _keys() -> Iterator[Key]:
-    today = {key.name: key for key in _today()}
-    yield from today.values()
+    current = {key.name: key for key in _current_keys()}
+    yield from current.values()
     for old, new in MOVED.items():
         help_ = f"The old name of `{new}`."
-        if new in today:
-            yield Key(old, today[new].kind, help=help_)
+        if new in current:
+            yield Key(old, current[new].kind, help=help_)
         else:  # a group
             inner = (
                 msgspec.structs.replace(key, name=old + name.removeprefix(new))
-                for name, key in today.items()
+                for name, key in current.items()
                 if name.startswith(f"{new}.")
             )
             yield from (msgspec.structs.replace(key, help=help_) for key in inner)

@@ -81,11 +81,11 @@ def reference() -> str:
 
 
 _HOLDERS = {"check": CHECK_KEYS, "checks": (), "service": SERVICE_KEYS, "services": ()}
-"""Keys that hold definitions. Those of the first of its kind are listed, and hold for all places."""
+"""The keys that hold definitions. Their inner keys are listed once, for the singular form."""
 
 
 def _part(path: str, key: Key) -> str:
-    """The part of the page where a key is found."""
+    """The section of the page that lists a key."""
     if key.effect == IGNORED:
         return "unserved"
     if path in MOVED:
@@ -94,7 +94,7 @@ def _part(path: str, key: Key) -> str:
 
 
 def _keys(keys: Iterable[Key], prefix: str = "") -> Iterator[tuple[str, Key]]:
-    """Those that hold values, by name."""
+    """The leaf keys with their paths, sorted by name."""
     for key in sorted(keys, key=lambda key: key.name):
         path = f"{prefix}{key.name}"
         if key.kind == OBJECT and key.keys is not CHECK_KEYS:
@@ -128,7 +128,7 @@ def _definition_row(path: str, key: Key) -> str:
 
 
 def _lists(paths: Iterable[str]) -> Iterator[str]:
-    """One for each object at the top, after one of all that stands in none."""
+    """One list item for the top-level keys, then one for each top-level object."""
     sections: dict[str, list[str]] = {"": []}
     for path in paths:
         sections.setdefault(path.partition(".")[0] if "." in path else "", []).append(f"`{path}`")

@@ -20,33 +20,33 @@ class Reload(msgspec.Struct, frozen=True):
     restart: tuple[str, ...]
 
 
-_ABOUT = ("warnings", "without_effect", "unprotected", "files")
-"""About the configuration; nothing is switched by them."""
+_METADATA = ("warnings", "without_effect", "unprotected", "files")
+"""Metadata about the configuration, not settings."""
 _LIVE = frozenset(("checks", "services", "tls", "tokens", "watches"))
-"""Fields without a key of their own that a running agent takes over."""
+"""The reloadable fields that have no key of their own."""
 
 
 def changes(running: RuntimeConfig, wanted: RuntimeConfig) -> Reload:
     """The changes in ``wanted`` that a running agent can apply. An invalid log level is ignored."""
     applied: list[str] = []
     restart: list[str] = []
-    taken: dict[str, object] = {name: getattr(wanted, name) for name in _ABOUT}
+    taken: dict[str, object] = {name: getattr(wanted, name) for name in _METADATA}
     live = live_fields(RuntimeConfig)
     for name in RuntimeConfig.__struct_fields__:
         old, new = getattr(running, name), getattr(wanted, name)
-        if old == new or name in _ABOUT:
+        if old == new or name in _METADATA:
             continue
-        mixed = new if name in _LIVE or name in live else _mixed(old, new)
-        if mixed != new:
+        reloaded = new if name in _LIVE or name in live else _reloaded(old, new)
+        if reloaded != new:
             restart.append(name)
-        if mixed != old:
+        if reloaded != old:
             applied.append(name)
-            taken[name] = mixed
+            taken[name] = reloaded
     return Reload(msgspec.structs.replace(running, **taken), tuple(applied), tuple(restart))
 
 
-def _mixed(old: object, new: object) -> object:
-    """A group of settings with the new values that a running agent can apply; anything else stays."""
+def _reloaded(old: object, new: object) -> object:
+    """The section with the new values of its reloadable fields; all others keep the old ones."""
     if type(old) not in SECTIONS or not isinstance(old, msgspec.Struct):
         return old
     live = {name: getattr(new, name) for name in live_fields(type(old)) | _LIVE if hasattr(new, name)}

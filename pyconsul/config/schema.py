@@ -20,33 +20,33 @@ BOOL = "bool"
 INT = "int"
 FLOAT = "float64"
 DURATION = "duration"
-"""A text such as ``10s``; it is a plain string until the whole configuration is built."""
+"""A string such as ``10s``; it stays a plain string until the whole configuration is built."""
 STRINGS = "strings"
 MAP = "map"
-"""Texts by text."""
+"""A map of strings."""
 DURATIONS = "durations"
-"""A MAP whose texts are durations."""
+"""A MAP whose values are durations."""
 LISTS = "lists"
-"""Lists of texts by text."""
+"""A map of string lists."""
 OBJECT = "object"
 OBJECTS = "objects"
 NAMED = "named"
-"""Objects by text."""
+"""A map of objects."""
 SERVICE = "service"
-"""A definition of a service inside of another one, with the same keys."""
+"""A service definition nested in another one, with the same keys."""
 MAPS = "maps"
 """A list of free-form objects."""
 ANY = "any"
-"""Anything; looked at later, or by somebody else."""
+"""Any value; its consumer validates it."""
 
 Value = str | bool | int | float | list[object] | dict[str, object]
 Tree = dict[str, object]
 
 SERVED = "served"
 IGNORED = "ignored"
-"""Read and checked, and nothing more: this version lacks what the key is for. Whoever sets it is told so."""
+"""Parsed and validated, but without effect: this version lacks the feature. Setting it causes a warning."""
 REFUSED = "refused"
-"""As IGNORED, but the key protects somebody: an agent does not start with it, so that nobody relies on it."""
+"""Like IGNORED, but for a security feature: the agent refuses to start, so that no one relies on it."""
 
 
 class Key(msgspec.Struct, frozen=True):
@@ -65,7 +65,7 @@ class Key(msgspec.Struct, frozen=True):
     keys: tuple[Key, ...] = ()
     aliases: tuple[str, ...] = ()
     off: tuple[Value, ...] = ()
-    """Values that ask for nothing, beside those that are empty or zero."""
+    """Values that leave the feature off, besides empty and zero."""
 
 
 def nested(keys: Iterable[Key]) -> tuple[Key, ...]:
@@ -100,7 +100,7 @@ class Document(msgspec.Struct):
 
 
 class Schema:
-    """A set of keys that can be looked up by any of their names. ``around``: those of the object that it stands in."""
+    """A set of keys that can be looked up by any of their names. ``around``: the enclosing object's schema."""
 
     def __init__(self, keys: tuple[Key, ...], around: Schema | None = None) -> None:
         self.keys = keys
@@ -169,7 +169,7 @@ class _Decoder:
     def decode_value(self, schema: Schema, key: Key, value: object, name: str) -> Value:
         if key.kind in (STRINGS, OBJECTS, MAPS):
             return self.decode_list(schema, key, value, name)
-        # A list of one passes for its only element.
+        # A list with one element is accepted for that element.
         if isinstance(value, list) and len(value) == 1:
             value = value[0] if key.kind != ANY or isinstance(value, Blocks) else opened(value)
         if key.kind == ANY:
@@ -209,7 +209,7 @@ DEFINITIONS = {"service": "services", "check": "checks"}
 
 
 def _add(schema: Schema, tree: Tree, name: str, value: Value) -> None:
-    """What an object has several times counts as if several files had it."""
+    """Adds a value. Duplicate keys of an object are merged as if they came from several files."""
     several = DEFINITIONS.get(name, "")
     if name not in tree:
         tree[name] = value
@@ -221,7 +221,7 @@ def _add(schema: Schema, tree: Tree, name: str, value: Value) -> None:
 
 
 def repeated_keys(schema: Schema, value: object, path: str = "") -> Iterator[str]:
-    """A warning for each key that an object of JSON has several times, unless only the last counts, as for Consul."""
+    """Warns about each duplicate key in a JSON object, unless the last value wins, as in Consul."""
     if isinstance(value, list):
         for at, item in enumerate(value):
             yield from repeated_keys(schema, item, path if isinstance(value, Repeated) else f"{path}[{at}]")
@@ -237,7 +237,7 @@ def repeated_keys(schema: Schema, value: object, path: str = "") -> Iterator[str
 
 
 def _meaning(key: Key, values: Repeated) -> str:
-    """What ``_add`` makes of them; empty if it is the last one."""
+    """How ``_add`` combines the values, for the warning; empty if the last one wins."""
     if values[-1] is None:
         return "null is skipped"
     if key.name in DEFINITIONS:
@@ -256,16 +256,16 @@ def _mapping(value: object, name: str) -> dict[str, object]:
         value = value[0]
     if isinstance(value, dict):
         return value
-    told = ""
+    message = ""
     if isinstance(value, Blocks) and value:
         several = DEFINITIONS.get(name.rpartition(".")[2].lower(), "")
-        told = f"\n\t'{name}' is there {_times(value)}; "
-        told += f"write '{several}' for several" if several else "put them together"
-    raise _WrongType(f"'{name}' expected a map, got '{_go_kind(value)}'{told}")
+        message = f"\n\t'{name}' is there {_times(value)}; "
+        message += f"write '{several}' for several" if several else "put them together"
+    raise _WrongType(f"'{name}' expected a map, got '{_go_kind(value)}'{message}")
 
 
 def _items(value: object, name: str) -> Iterator[tuple[str, object, str]]:
-    """Names of the user's choice, with their values and paths. Of one that is there twice the last value counts."""
+    """The entries of a map: key, value and path. Of duplicate keys the last wins."""
     for text, given in _mapping(value, name).items():
         item = given[-1] if isinstance(given, Repeated) else given
         if item is not None:
@@ -290,13 +290,13 @@ def _scalar(kind: str, value: object, name: str) -> str | bool | int | float:
             return float(value)
     expected = STRING if kind == DURATION else kind
     shown = HIDDEN if is_secret(name) else go_text(without_secrets(value))
-    told = f"'{name}' expected type '{expected}', got unconvertible type '{_go_type(value)}', value: '{shown}'"
-    remedy = _remedy(kind, value)
-    raise _WrongType(told + (f"\n\t{remedy}" if remedy else ""))
+    message = f"'{name}' expected type '{expected}', got unconvertible type '{_go_type(value)}', value: '{shown}'"
+    hint = _hint(kind, value)
+    raise _WrongType(message + (f"\n\t{hint}" if hint else ""))
 
 
-def _remedy(kind: str, value: object) -> str:
-    """How to write what is probably meant; empty where nobody can tell."""
+def _hint(kind: str, value: object) -> str:
+    """A hint at what was probably meant; empty if there is none."""
     if isinstance(value, str):
         meant = ("true", "false") if kind == BOOL else (value,) if kind in (INT, FLOAT) and value.isdecimal() else ()
         return f"write {value.lower()} without quotes" if value.lower() in meant else ""
@@ -308,7 +308,7 @@ def _remedy(kind: str, value: object) -> str:
 def plain(value: object) -> Value:
     """A free-form value without the parser's types: a single block becomes an object.
 
-    Whole numbers become integers, because in JSON files all numbers are floats. Whoever reads them may want integers.
+    Whole numbers become integers, because in JSON files all numbers are floats, and consumers may need integers.
     """
     if isinstance(value, Repeated):
         return plain(value[-1])
@@ -371,7 +371,7 @@ def look_up(tree: Tree, path: str) -> object:
 
 
 def put(tree: Tree, path: str, value: object) -> None:
-    """Sets the value at a dotted path; None takes it away."""
+    """Sets the value at a dotted path; None unsets it."""
     *parents, last = path.split(".")
     for parent in parents:
         inner = tree.setdefault(parent, {})

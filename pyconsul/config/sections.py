@@ -295,7 +295,7 @@ class DnsConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UiConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The web page. ``content_path`` begins and ends with a slash."""
+    """The web UI. ``content_path`` begins and ends with a slash."""
 
     enabled: bool = setting("ui_config.enabled", False, "Serve the web page.", flag="ui")
     dir: str = setting("ui_config.dir", None, "Folder that is served instead of the built-in page.", flag="ui-dir")

@@ -21,7 +21,7 @@ from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_text
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
-"""Nobody writes such a configuration file; a path that was meant for something else may be that large."""
+"""No real configuration file is this large, but a file that was given by mistake may be."""
 
 _FAST_GOSSIP: Tree = {
     "gossip_interval": "100ms",
@@ -48,7 +48,7 @@ _CERTIFICATES = [f"tls.{part}.{key}" for part in TLS_PARTS for key in ("ca_file"
 
 
 HCL_FLAG = "flags-{}.hcl"
-"""What errors call the text of an ``-hcl`` flag, counted from 0."""
+"""The file name of an ``-hcl`` fragment in error messages, numbered from 0."""
 
 
 class Sources(msgspec.Struct):
@@ -60,7 +60,7 @@ class Sources(msgspec.Struct):
     warnings: list[str] = []
 
     def add(self, tree: Tree, file: str = "") -> None:
-        """Merges a decoded source over the earlier ones. ``file``: where it stands."""
+        """Merges a decoded source over the earlier ones. ``file``: its path, if it is a file."""
         self.warnings += modernize(tree)
         if file:
             _find_certificates(tree, Path(file).parent)
@@ -73,7 +73,7 @@ class Sources(msgspec.Struct):
 
 
 def _find_certificates(tree: Tree, folder: Path) -> None:
-    """Names count from the working directory. What is not there may stand beside the file that names it."""
+    """Paths are relative to the working directory. A missing file is also looked for next to the configuration file."""
     for key in _CERTIFICATES:
         name = look_up(tree, key)
         if isinstance(name, str) and name and not is_there(Path(name)) and is_there(folder / name):
@@ -106,7 +106,7 @@ def from_command_line(argv: Sequence[str]) -> Sources:
     ]
     texts = _files(parsed.strings("config-file"), parsed.string("config-format"), sources, "config: ")
     lists, others = config_of_flags(parsed)
-    # Lists are appended, and those of flags are wanted first.
+    # Lists are appended, and those of flags must come first.
     sources.add(lists)
     if sources.dev:
         sources.add(DEV)
@@ -119,7 +119,7 @@ def from_command_line(argv: Sequence[str]) -> Sources:
 
 
 def files_of(argv: Sequence[str]) -> list[str]:
-    """The configuration files that a command line names now, those of its folders included."""
+    """The configuration files that a command line names now, including those in its directories."""
     paths = AGENT_FLAGS.parse(argv).strings("config-file")
     return [name for path in paths for name in (_in_folder(path, []) if Path(path).is_dir() else [path])]
 
@@ -134,7 +134,7 @@ def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
 
 
 def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: str) -> list[tuple[str, str, str]]:
-    """Name, text and format of every given file, and of every file in a given folder."""
+    """Name, text and format of every given file, and of every file in a given directory."""
     if config_format not in ("", "hcl", "json"):
         raise ConfigError(f"{prefix}-config-format must be either 'hcl' or 'json{chr(39) if prefix else ''}")
     found: list[tuple[str, str, str]] = []
@@ -169,7 +169,7 @@ def _read(name: str, kind: str) -> str:
 
 
 def _in_folder(path: str, warnings: list[str]) -> list[str]:
-    """The files in a folder, sorted by name. Symbolic links are followed, subfolders ignored."""
+    """The files in a directory, sorted by name. Symbolic links are followed, subdirectories ignored."""
     names = sorted(os.listdir(path))  # noqa: PTH208 - the path is shown as it was written
     joined = [f"{path.rstrip('/') or '/'}/{name}".replace("//", "/") for name in names]
     found = []
@@ -184,7 +184,7 @@ def _in_folder(path: str, warnings: list[str]) -> list[str]:
 
 
 def _format(name: str, in_folder: bool) -> str:
-    """By the extension. For a link in a folder, that of the file counts to which it leads."""
+    """The format, by extension. For a symbolic link in a directory, its target's extension comes first."""
     names = (os.path.realpath(name), name) if in_folder else (name, os.path.realpath(name))
     return next((kind for each in names for kind in ("hcl", "json") if each.endswith(f".{kind}")), "")
 
@@ -211,5 +211,5 @@ def error_list(errors: Sequence[str]) -> str:
 
 
 def is_there(path: Path) -> bool:
-    """Whether this user sees such a file. ``Path.exists`` would raise for one in a folder that may not be entered."""
+    """Whether the path exists for this user. ``Path.exists`` would raise if its directory is not accessible."""
     return os.path.exists(path)  # noqa: PTH110

@@ -1,4 +1,4 @@
-"""TLS as it is configured: for calls between agents, HTTPS and gRPC, each with defaults of its own."""
+"""The TLS settings for internal RPC, HTTPS and gRPC, each of which falls back to ``tls.defaults``."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ VERSION_NAMES = tuple(name for name in VERSIONS if name)
 
 
 def build_tls(values: Values) -> TlsConfig:
-    """Raises ConfigError for a key that stands in the wrong part; notes wrong versions."""
-    _refuse_elsewhere(values, "verify_outgoing", *(part for part in TLS_PARTS if part != "grpc"))
-    _refuse_elsewhere(values, "verify_server_hostname", "internal_rpc")
-    _refuse_elsewhere(values, "use_auto_cert", "grpc")
+    """Raises ConfigError for a key in the wrong stanza; records an error for an invalid version."""
+    _allow_only_in(values, "verify_outgoing", *(part for part in TLS_PARTS if part != "grpc"))
+    _allow_only_in(values, "verify_server_hostname", "internal_rpc")
+    _allow_only_in(values, "use_auto_cert", "grpc")
     for part in TLS_PARTS:
         version = values.text(f"tls.{part}.tls_min_version")
         if version not in VERSIONS:
@@ -41,7 +41,7 @@ def build_tls(values: Values) -> TlsConfig:
     )
 
 
-def _refuse_elsewhere(values: Values, name: str, *parts: str) -> None:
+def _allow_only_in(values: Values, name: str, *parts: str) -> None:
     for part in TLS_PARTS:
         if part in parts or not values.is_set(f"tls.{part}.{name}"):
             continue
@@ -68,7 +68,7 @@ def _part(values: Values, part: str) -> TlsPart:
 
 
 def check_tls(tls: TlsConfig, server: bool) -> None:
-    """Whether there is what each part needs. Raises ConfigError."""
+    """Checks that each protocol has the certificates that it needs. Raises ConfigError."""
     if tls.auto_encrypt and server:
         raise ConfigError("auto_encrypt.tls can only be used on a client.")
     if tls.auto_encrypt_allow and not server:
@@ -107,7 +107,7 @@ def files_of_tls(tls: TlsConfig) -> list[str]:
 
 
 def open_keys(tls: TlsConfig) -> list[str]:
-    """Warnings about private keys that are not private."""
+    """Warnings about private keys that are world-readable."""
     names = {part.key_file for part in (tls.internal_rpc, tls.https) if part.key_file and is_there(Path(part.key_file))}
     return [
         f"every user of this host can read the private key {name}: run chmod 600 {name}"

@@ -1,4 +1,4 @@
-"""Makes the TLS contexts that the configuration describes. Errors are in Consul's words."""
+"""Creates the TLS contexts that the configuration describes. Errors have Consul's messages."""
 
 from __future__ import annotations
 
@@ -40,42 +40,42 @@ OLD_VERSIONS_ALLOWED = ":@SECLEVEL=0"
 
 
 def accepting(part: TlsPart) -> ssl.SSLContext:
-    """For connections that others open. Raises ConfigError."""
+    """The context for incoming connections. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0  # hardly any client resumes a session, and each ticket takes a tenth of a handshake
     _configure(context, part)
     if part.verify_incoming:
-        _load_authorities(context, part)
+        _load_ca_certificates(context, part)
         context.verify_mode = ssl.CERT_REQUIRED
     return context
 
 
 def dialling(part: TlsPart) -> ssl.SSLContext:
-    """For connections that this agent opens. Certificates are checked, names are not. Raises ConfigError."""
+    """The context for outgoing connections. Certificates are verified, host names are not. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     _configure(context, part)
     if part.verify_outgoing:
-        _load_authorities(context, part)
+        _load_ca_certificates(context, part)
     else:
         context.verify_mode = ssl.CERT_NONE
     return context
 
 
 def check_files(part: TlsPart) -> None:
-    """Whether certificates can be read, also where nothing uses them yet. Raises ConfigError."""
+    """Checks that the certificates can be loaded, even if nothing uses them yet. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _configure(context, part)
     if part.ca_file or part.ca_path:
-        _load_authorities(context, part)
+        _load_ca_certificates(context, part)
 
 
 def authorities(part: TlsPart) -> list[str]:
-    """The configured ones, each in PEM. Raises ConfigError."""
+    """The configured CA certificates, each in PEM. Raises ConfigError."""
     if not (part.ca_file or part.ca_path):
         return []
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _load_authorities(context, part)
+    _load_ca_certificates(context, part)
     return list(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
 
 
@@ -89,7 +89,7 @@ def _configure(context: ssl.SSLContext, part: TlsPart) -> None:
     ciphers = ":".join(map(CIPHERS.__getitem__, names)) or "DEFAULT"
     context.set_ciphers(ciphers + (OLD_VERSIONS_ALLOWED if minimum < ssl.TLSVersion.TLSv1_2 else ""))
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # whoever allows old versions knows that they are old
+        warnings.simplefilter("ignore", DeprecationWarning)  # old versions are only enabled on purpose
         context.minimum_version = minimum
     if part.cert_file and part.key_file:
         _load_certificate(context, part.cert_file, part.key_file)
@@ -102,8 +102,10 @@ def _load_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) ->
         raise ConfigError(f"Failed to load cert/key pair: {error}") from error
 
 
-def _load_authorities(context: ssl.SSLContext, part: TlsPart) -> None:
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # whoever is named is trusted, an intermediate one too
+def _load_ca_certificates(context: ssl.SSLContext, part: TlsPart) -> None:
+    context.verify_flags |= (
+        ssl.VERIFY_X509_PARTIAL_CHAIN
+    )  # any configured CA is a trust anchor, an intermediate one too
     for file in [Path(part.ca_file)] if part.ca_file else _files_in(part.ca_path):
         try:
             pem.trust(context, str(file))
@@ -114,7 +116,9 @@ def _load_authorities(context: ssl.SSLContext, part: TlsPart) -> None:
 
 
 def _files_in(ca_path: str) -> list[Path]:
-    """At any depth; a path may also be that of a file. Raises ConfigError if there is none."""
+    """The files under the path, recursively, or the path itself if it is a file. Raises ConfigError if there is
+    none.
+    """
     top = Path(ca_path)
     try:
         if stat.S_ISREG(top.stat().st_mode):

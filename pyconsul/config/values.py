@@ -35,12 +35,12 @@ class Values:
         if self.errors:
             raise ConfigError(error_list(self.errors))
 
-    def build(self, section: type[Section], **worked_out: object) -> Section:
+    def build(self, section: type[Section], **computed: object) -> Section:
         """Creates a settings object. Fields that stand for a key are read; the others are passed in."""
         for name, key in keys_of(section).items():
-            if name not in worked_out:
-                worked_out[name] = self.read(key.kind, key.name)
-        return section(**worked_out)
+            if name not in computed:
+                computed[name] = self.read(key.kind, key.name)
+        return section(**computed)
 
     def read(self, kind: str, path: str) -> object:
         """The value, converted to the type of this kind of field."""
@@ -96,7 +96,7 @@ class Values:
         return {str(key): str(item) for key, item in value.items()} if isinstance(value, dict) else {}
 
     def free_object(self, path: str) -> dict[str, object]:
-        """Whatever stands in an object."""
+        """A free-form object."""
         value = self.get(path)
         if value is not None and not isinstance(value, dict):
             self.errors.append(f"{path}: must be an object")
@@ -129,7 +129,7 @@ class Values:
         return value if value > 0 else -1
 
     def cidrs(self, name: str, texts: Sequence[str]) -> list[str]:
-        """The texts that are not valid networks."""
+        """An error message for each string that is not a valid CIDR."""
         bad = []
         for text in texts:
             try:
@@ -151,7 +151,7 @@ class Values:
     def addresses(self, name: str, text: str) -> list[str]:
         """IP addresses and ``unix://`` paths, separated by spaces; empty if one of them is invalid.
 
-        Where there is no IPv6, all addresses of the host are "0.0.0.0", also for who says "::".
+        On a host without IPv6, "::" becomes "0.0.0.0".
         """
         result = []
         for word in self.expand(name, text).split():
@@ -183,7 +183,7 @@ class Values:
         return found[0] if found else ""
 
     def hosts(self, path: str, *, split: bool = False) -> tuple[str, ...]:
-        """Addresses or host names of others. A template may give several, and with ``split`` every text."""
+        """Addresses or host names of peers. A template may expand to several; with ``split``, any string may."""
         result: list[str] = []
         for text in self.strings(path):
             result.extend(self.expand(path, text).split() if split or "{{" in text else [text])

@@ -90,7 +90,7 @@ class Queries:
         timings = self._serf.config.timings
         return timings.gossip_interval * TIMEOUT_MULT * retransmit_limit(1, max(1, alive))
 
-    def ask(self, name: str, payload: bytes, options: QueryOptions = TO_ALL) -> int:
+    def send(self, name: str, payload: bytes, options: QueryOptions = TO_ALL) -> int:
         """Sends a query, which this member handles too; returns its ID.
 
         Raises CallerError if it is too large or too many are open.
@@ -126,7 +126,7 @@ class Queries:
         if self._open.pop(query_id, None) is not None:
             self._context.emit(QueryDone(query_id))
 
-    def answer(self, response: QueryResponse) -> None:
+    def receive_response(self, response: QueryResponse) -> None:
         """Handles a response to one of our queries; ignores any other. Only the first of each member counts."""
         pending = self._open.get(response.id)
         if pending is None or pending.ltime != response.ltime:

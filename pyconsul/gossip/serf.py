@@ -159,7 +159,7 @@ class Serf:
         elif isinstance(message, Query):
             self._rebroadcast(self.queues.queries, self.queries.receive(message), payload)
         elif isinstance(message, QueryResponse):
-            self.queries.answer(message)
+            self.queries.receive_response(message)
         elif isinstance(message, Relay):
             self.swim.send_user(message.to.address, message.to.port, message.message)
         else:

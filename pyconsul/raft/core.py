@@ -133,7 +133,7 @@ class Raft:
         self.lease_given_up = False
         self.leaving = False
         # As follower.
-        self.asked = on_read.FollowerReads(random)
+        self.follower_reads = on_read.FollowerReads(random)
         self.incoming: on_snapshot.Incoming | None = None
         self.retry = on_snapshot.Retry()
 
@@ -500,7 +500,7 @@ class Raft:
     def set_leader(self, leader: str) -> None:
         if leader != self.leader_id:
             self.leader_id = leader
-            self.asked.fail(self)
+            self.follower_reads.fail(self)
 
     def become_follower(self, term: int, leader: str) -> None:
         invariant(term >= self.term, "terms never go back", term=term, own=self.term)

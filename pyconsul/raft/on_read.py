@@ -79,24 +79,24 @@ class FollowerReads:
     The numbers start at random, so that a reply to a request from before a restart is not mistaken for a new one.
     """
 
-    __slots__ = ("asked", "leased", "number", "waiting")
+    __slots__ = ("inflight", "leased", "number", "waiting")
 
     def __init__(self, random: Random) -> None:
         self.leased: list[int] = []
         self.waiting: list[int] = []
-        self.asked: dict[int, tuple[int, list[int]]] = {}
+        self.inflight: dict[int, tuple[int, list[int]]] = {}
         self.number = random.getrandbits(40) << 20
 
     def __len__(self) -> int:
         unsent = len(self.waiting) + len(self.leased)
-        return unsent + sum(len(contexts) for _, contexts in self.asked.values())
+        return unsent + sum(len(contexts) for _, contexts in self.inflight.values())
 
     def fail(self, raft: Raft) -> None:
         """Refuses all requests, because the leader changed."""
-        for _, contexts in self.asked.values():
+        for _, contexts in self.inflight.values():
             raft.read_states += [ReadState(context, 0) for context in contexts]
         raft.read_states += [ReadState(context, 0) for context in self.waiting + self.leased]
-        self.asked = {}
+        self.inflight = {}
         self.leased = []
         self.waiting = []
 
@@ -114,9 +114,9 @@ def ask(raft: Raft, context: int, lease: bool) -> None:
     if raft.role is Role.LEADER and len(raft.reads) < limit:
         reads = raft.reads
         (reads.leased if lease else reads.waiting).append(("", context))
-    elif raft.role is Role.FOLLOWER and raft.leader_id and len(raft.asked) < limit:
-        asked = raft.asked
-        (asked.leased if lease else asked.waiting).append(context)
+    elif raft.role is Role.FOLLOWER and raft.leader_id and len(raft.follower_reads) < limit:
+        reads = raft.follower_reads
+        (reads.leased if lease else reads.waiting).append(context)
     else:
         raft.read_states.append(ReadState(context, 0))
 
@@ -182,35 +182,35 @@ def on_read_index_request(raft: Raft, message: ReadIndexRequest) -> None:
 
 
 def on_read_index_reply(raft: Raft, message: ReadIndexReply) -> None:
-    _, contexts = raft.asked.asked.pop(message.context, (0, []))
+    _, contexts = raft.follower_reads.inflight.pop(message.context, (0, []))
     raft.read_states += [ReadState(context, message.index) for context in contexts]
 
 
 def flush(raft: Raft) -> None:
     """Sends all waiting requests to the leader, as one message of each kind."""
-    asked = raft.asked
-    if asked.waiting:
-        _forward_to_leader(raft, asked.waiting, False)
-        asked.waiting = []
-    if asked.leased:
-        _forward_to_leader(raft, asked.leased, True)
-        asked.leased = []
+    reads = raft.follower_reads
+    if reads.waiting:
+        _forward_to_leader(raft, reads.waiting, False)
+        reads.waiting = []
+    if reads.leased:
+        _forward_to_leader(raft, reads.leased, True)
+        reads.leased = []
 
 
 def _forward_to_leader(raft: Raft, contexts: list[int], lease: bool) -> None:
-    asked = raft.asked
-    asked.number += 1
-    asked.asked[asked.number] = (raft.ticks, contexts)
-    raft.messages.append(ReadIndexRequest(raft.id, raft.leader_id, raft.term, asked.number, lease))
+    reads = raft.follower_reads
+    reads.number += 1
+    reads.inflight[reads.number] = (raft.ticks, contexts)
+    raft.messages.append(ReadIndexRequest(raft.id, raft.leader_id, raft.term, reads.number, lease))
 
 
 def expire(raft: Raft) -> None:
     """Refuses requests that got no reply within an election timeout, because a message was lost."""
-    asked = raft.asked.asked
-    while asked:
-        number = next(iter(asked))
-        tick, contexts = asked[number]
+    inflight = raft.follower_reads.inflight
+    while inflight:
+        number = next(iter(inflight))
+        tick, contexts = inflight[number]
         if raft.ticks - tick < raft.config.election_ticks:
             return
-        del asked[number]
+        del inflight[number]
         raft.read_states += [ReadState(context, 0) for context in contexts]

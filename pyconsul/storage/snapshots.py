@@ -79,7 +79,7 @@ class SnapshotWriter:
         self._sync()
         self._close()
         try:
-            yield from self._store.keep_in_steps(self._path, self.meta)
+            yield from self._store.retain_in_steps(self._path, self.meta)
         except SnapshotDamage as damage:
             raise self._guard.broken(
                 f"{self._path} reads back differently from how it was written: {damage.reason}: check the disk"
@@ -244,7 +244,7 @@ class SnapshotStore:
         self._files.close(incoming.handle)
         self._incoming = None
         try:
-            self.keep(incoming.path, meta)
+            self.retain(incoming.path, meta)
         except SnapshotDamage as damage:
             self._remove(incoming.path)
             raise DecodeError(f"the snapshot received for index {meta.index} is damaged: {damage.reason}") from damage
@@ -257,16 +257,16 @@ class SnapshotStore:
             self._files.close(incoming.handle)
             self._remove(incoming.path)
 
-    def keep(self, temporary: Path, meta: SnapshotMeta) -> None:
+    def retain(self, temporary: Path, meta: SnapshotMeta) -> None:
         """Verifies a synced file and makes it one of the snapshots; removes those beyond the newest two.
 
         Raises SnapshotDamage (the file is left where it is), DiskFullError, StorageError.
         """
-        for _ in self.keep_in_steps(temporary, meta):
+        for _ in self.retain_in_steps(temporary, meta):
             pass
 
-    def keep_in_steps(self, temporary: Path, meta: SnapshotMeta) -> Iterator[int]:
-        """``keep``, a MiB at a time."""
+    def retain_in_steps(self, temporary: Path, meta: SnapshotMeta) -> Iterator[int]:
+        """``retain``, a MiB at a time."""
         with self._guard.reading(temporary):
             info = yield from verify_in_steps(self._files, temporary)
         if info.meta != meta:

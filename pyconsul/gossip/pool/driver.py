@@ -120,7 +120,7 @@ class CoreDriver:
         finally:
             self._broadcasts.pop(token, None)
 
-    async def answers(self, query_id: int, enough: int) -> QueryResult:
+    async def responses(self, query_id: int, enough: int) -> QueryResult:
         """Waits until the query's timeout, or until there are ``enough`` responses (0: always the timeout)."""
         pending = self._queries[query_id] = Waiting(enough)
         self.flush()

@@ -245,10 +245,10 @@ class GossipPool:
         driver.core.serf.set_tags(tags)
         driver.flush()
 
-    async def leave(self, told: Callable[[], Awaitable[None]] | None = None) -> None:
+    async def leave(self, on_sent: Callable[[], Awaitable[None]] | None = None) -> None:
         """Leaves gracefully: broadcasts the leave, and waits for it to propagate. The pool keeps running.
 
-        The callback is awaited as soon as the broadcast was sent.
+        ``on_sent`` is awaited as soon as the broadcast was sent.
         """
         if self._left or not self.running:
             return
@@ -257,8 +257,8 @@ class GossipPool:
         others = driver.core.swim.others_alive()
         await driver.transmitted(driver.core.serf.begin_leave())
         await driver.transmitted(driver.enter().swim.leave())
-        if told is not None:
-            await told()
+        if on_sent is not None:
+            await on_sent()
         if others:
             await asyncio.sleep(self.config.timings.leave_propagate_delay)
         if self._records is not None:
@@ -284,7 +284,7 @@ class GossipPool:
         Raises CallerError if the query is too large.
         """
         driver = self._enter()
-        return await driver.answers(driver.core.serf.queries.ask(name, payload, options), enough)
+        return await driver.responses(driver.core.serf.queries.send(name, payload, options), enough)
 
     async def keyring(self, operation: KeyOperation, key: bytes = b"", relay_factor: int = 0) -> KeyringReport:
         """Lists or changes the keys of all members. Raises CallerError if the query cannot be sent."""

@@ -33,7 +33,7 @@ class GossipStreams:
     def __init__(self, security: Security, compression: bool) -> None:
         self.security = security
         self.compression = compression
-        self.held = 0
+        self.buffered = 0
         self.thread = ThreadPoolExecutor(1, "gossip-streams")
 
     def open(self, initiator: bool) -> GossipStream:
@@ -57,7 +57,7 @@ class GossipStream:
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._streams.held -= self._buffered
+        self._streams.buffered -= self._buffered
 
     @property
     def started(self) -> bool:
@@ -66,8 +66,8 @@ class GossipStream:
 
     def _reserve(self, size: int) -> None:
         self._buffered += size
-        self._streams.held += size
-        if self._buffered > max(HELD_ALWAYS, HELD_MAX - self._streams.held):
+        self._streams.buffered += size
+        if self._buffered > max(HELD_ALWAYS, HELD_MAX - self._streams.buffered):
             raise StreamError("the streams of this pool use too much memory", silent=True)
 
     async def read(self, reader: asyncio.StreamReader) -> StreamMessage:

@@ -446,7 +446,7 @@ def test_we_relay_for_others(bench: Bench) -> None:
 
 def test_our_own_query_collects_first_answers_until_its_end(bench: Bench) -> None:
     bench.meet(1, 2)
-    query_id = bench.core.serf.queries.ask("load", b"", QueryOptions(want_acks=True, timeout=2.0))
+    query_id = bench.core.serf.queries.send("load", b"", QueryOptions(want_acks=True, timeout=2.0))
     bench.take()
     for sender, payload in (("p1", b"1"), ("p1", b"again"), ("p2", b"2")):
         bench.hear_serf(QueryResponse(1, query_id, sender, 0, payload))

@@ -30,8 +30,8 @@ async def test_a_message_arrives_as_it_was_sent(message: Ping | User) -> None:
         data = await ours.encode(plain)
         assert data == encode_stream(plain, SECURITY, initiator=True, compression=True)
         assert await theirs.read(reader_of(data)) == message
-        assert streams.held == len(plain) + len(data)
-    assert streams.held == 0
+        assert streams.buffered == len(plain) + len(data)
+    assert streams.buffered == 0
     streams.close()
 
 
@@ -51,8 +51,8 @@ async def test_half_read_streams_together_hold_a_bounded_number_of_bytes() -> No
                 assert error.silent
                 refused += 1
         assert 0 < refused < count
-        assert streams.held <= HELD_MAX + count * (HELD_ALWAYS + CHUNK)
+        assert streams.buffered <= HELD_MAX + count * (HELD_ALWAYS + CHUNK)
         small = open_streams.enter_context(streams.open(initiator=False))
         assert await small.read(reader_of(Ping("a", 7).encode())) == Ping("a", 7)
-    assert streams.held == 0
+    assert streams.buffered == 0
     streams.close()
