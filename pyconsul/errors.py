@@ -6,19 +6,19 @@ PyconsulError
 ├── PeerError              bytes or claims of a peer are wrong
 │   └── DecodeError
 │       └── OverBudgetError
-├── RetryError             not now; retry, here or elsewhere
+├── RetryError             temporary; retry, on this server or another
 │   ├── NoLeaderError
 │   ├── NotLeaderError
 │   ├── LeadershipLostError
 │   ├── OverloadedError
 │   ├── NotYetError        a server is too old for it
 │   └── RpcError           the leader could not be reached or went away
-├── ApplyError             a command was replicated and refused by the state machine
+├── ApplyError             a command was replicated and rejected by the state machine
 ├── StorageError           the disk
 │   ├── CorruptionError
 │   ├── DiskFullError
 │   └── LockedError
-└── InvariantError         our own rule broke
+└── InvariantError         a bug: an invariant was violated
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from __future__ import annotations
 class PyconsulError(Exception):
     """Root of all errors that pyconsul raises on purpose.
 
-    ``forwarded``: another server answered; the HTTP layer then shows Consul's prefix for that.
+    ``forwarded``: the error came from another server; the HTTP layer then adds Consul's ``rpc error`` prefix.
     """
 
     forwarded: bool = False
@@ -54,7 +54,7 @@ class DecodeError(PeerError):
 
 
 class OverBudgetError(DecodeError):
-    """Bytes that ask for more work or memory than one message may cost: refused, and never passed on to others."""
+    """Input that would cost more work or memory than one message may: rejected, and never forwarded."""
 
 
 class RetryError(PyconsulError):
@@ -62,21 +62,21 @@ class RetryError(PyconsulError):
 
 
 class NoLeaderError(RetryError):
-    """No leader became known within the hold time."""
+    """No leader became known within ``rpc_hold_timeout``."""
 
     def __init__(self, text: str = "No cluster leader") -> None:
         super().__init__(text)
 
 
 class NotLeaderError(RetryError):
-    """This server does not lead. Nothing was appended to the log."""
+    """This server is not the leader. Nothing was appended to the log."""
 
     def __init__(self, text: str = "node is not the leader") -> None:
         super().__init__(text)
 
 
 class LeadershipLostError(RetryError):
-    """Leadership ended while the entry was in the log and not yet committed: its fate is unknown."""
+    """Leadership was lost while the entry was in the log and not yet committed: its outcome is unknown."""
 
     def __init__(self, text: str = "leadership lost while committing log") -> None:
         super().__init__(text)
@@ -87,13 +87,13 @@ class OverloadedError(RetryError):
 
 
 class NotYetError(RetryError):
-    """Some server could not read what would be written. The text names it and its version. Nothing was done."""
+    """Some server is too old to read this write. The text names it and its version. Nothing was done."""
 
 
 class RpcError(RetryError):
-    """The server that had to be asked could not be reached, or went away before it answered.
+    """The server could not be reached, or the connection broke before it replied.
 
-    ``sent`` tells whether the request may have reached it (then a write must not be repeated blindly).
+    ``sent``: the request may have reached it (then a write must not be retried blindly).
     """
 
     def __init__(self, text: str, sent: bool) -> None:
@@ -102,15 +102,15 @@ class RpcError(RetryError):
 
 
 class ApplyError(PyconsulError):
-    """The state machine refused a command. The text is Consul's, without the prefixes of the HTTP layer."""
+    """The state machine rejected a command. The text is Consul's, without the prefixes of the HTTP layer."""
 
 
 class StorageError(PyconsulError):
-    """The disk refused. The text names the file and the remedy."""
+    """A disk operation failed. The text names the file and the remedy."""
 
 
 class CorruptionError(StorageError):
-    """Stored bytes are damaged at a place where no crash can have damaged them."""
+    """Stored data is corrupt in a way that no crash can explain."""
 
 
 class DiskFullError(StorageError):
@@ -122,4 +122,4 @@ class LockedError(StorageError):
 
 
 class InvariantError(PyconsulError):
-    """A rule that always holds did not. Going on would be worse than stopping."""
+    """An invariant was violated. Going on would be worse than stopping."""

@@ -1,16 +1,16 @@
-"""The number of the format of stored data and of messages between agents.
+"""The format number: the version of stored data and of messages between agents.
 
-Every version writes one format, ``FORMAT``, and reads all up to it. Whoever writes for others, into the replicated log
-or on a connection, first has to know what they read:
+Every release writes one format, ``FORMAT``, and reads all up to it. Before writing to the Raft log or to a connection,
+an agent has to know which format its peers read:
 
-- ``format_of(member.tags)`` is the number that a member states by gossip. Servers have it as ``ServerInfo.format``.
-- It is None for the versions before 0.2.0, which state nothing. ``net.ask_format`` asks such a server. Of a client
-  agent, the layout of its messages tells.
-- A larger number than ``FORMAT`` is a newer version. It reads what this one writes.
+- ``format_of(member.tags)`` is the number that a member advertises by gossip; for servers, ``ServerInfo.format``.
+- It is None for releases before 0.2.0, which advertise none. ``net/format_probe.py`` queries such a server. A client
+  agent is recognised by the layout of its messages.
+- A larger number than ``FORMAT`` is a newer release. It reads what this one writes.
 
-The first change after a release gets a new number here, and ``RELEASES`` the version that it will come with. All
-changes until the next release share it. Whatever is new is declared with that number: commands and records in
-``state/fsm/since.py``. It is written or sent only to those who state at least as much. Design: docs/design/formats.md.
+The first change after a release gets a new number here, and ``RELEASES`` the version that it will ship in. All changes
+until the next release share it. Whatever is new is declared with that number: commands and records in
+``state/fsm/since.py``. It is sent only to peers that advertise at least that number. Design: docs/design/formats.md.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ RELEASE_TAG = "pyconsul"
 
 
 def own_tags() -> dict[str, str]:
-    """What every agent states about itself."""
+    """The version tags that every agent advertises by gossip."""
     return {FORMAT_TAG: str(FORMAT), RELEASE_TAG: VERSION}
 
 

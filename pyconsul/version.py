@@ -1,4 +1,4 @@
-"""The two faces of a version: our own, and the Consul API level stated to peers and clients."""
+"""The two version numbers: pyconsul's own, and the Consul API level that it reports to peers and clients."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ VERSION = "0.3.0"
 """pyconsul's own version, a new one for each release: `python3 dev.py release` writes it here."""
 
 CONSUL_API_VERSION = "1.16.1"
-"""The Consul release whose API this release implements; what agents and clients are told."""
+"""The Consul release whose API this release implements, as reported to agents and clients."""
 
 BUILD_DATE = "1970-01-01T00:00:01Z"
-"""What Consul tells of a program that was built without a date, as this one is."""
+"""What Consul reports for a binary that was built without a date."""
 
 BUILD_MARK = ":pyconsul"
 BUILD_TAG = f"{CONSUL_API_VERSION}{BUILD_MARK}"
-"""Gossip tag ``build``. Consul's tools show only what stands before the colon."""
+"""Gossip tag ``build``. Consul's tools show only the part before the colon."""

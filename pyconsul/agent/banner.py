@@ -47,7 +47,7 @@ def banner(config: RuntimeConfig, node_id: str) -> str:
 
 
 def _open_ports(ports: Ports) -> str:
-    """Protocols that are not served have none, whatever is configured."""
+    """Protocols that are not served show -1, whatever is configured."""
     served = {name for name, key in keys_of(Ports).items() if key.effect == SERVED}
     return ", ".join(f"{title}: {getattr(ports, name) if name in served else -1}" for name, title in _CLIENT_PORTS)
 

@@ -1,4 +1,4 @@
-"""Warns in the log, once a day, of certificates that end soon: with the last one, the agents lose each other."""
+"""Warns in the log, once a day, of certificates that expire soon: after that, agents cannot connect to each other."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SOON_DAYS = 30
 
 
 async def warn_of_ends(files: Callable[[], Iterable[str]], clock: Clock, logger: logging.Logger) -> None:
-    """``files``: those that may hold certificates, asked for anew each day. Runs until it is cancelled."""
+    """``files``: returns the files that may hold certificates; called each day. Runs until it is cancelled."""
     while True:
         for file, days in await asyncio.to_thread(ending_soon, files(), clock.wall()):
             text = "A certificate ends soon, replace it" if days >= 0 else "A certificate has ended, replace it"
@@ -26,27 +26,27 @@ async def warn_of_ends(files: Callable[[], Iterable[str]], clock: Clock, logger:
 
 
 def ending_soon(files: Iterable[str], now_s: float) -> list[tuple[str, int]]:
-    """Files with a certificate that ends soon, and how many days it still holds; negative if it has ended."""
+    """Files with a certificate that expires soon, and the days left; negative if it has expired."""
     wanted = sorted(set(files))
     if not wanted:
         return []
     found = []
     for file in wanted:
-        ends_s = _ends_s(file)
-        days = int((min(ends_s) - now_s) // DAY_SECONDS) if ends_s else SOON_DAYS
+        expiries_s = _expiry_times(file)
+        days = int((min(expiries_s) - now_s) // DAY_SECONDS) if expiries_s else SOON_DAYS
         if days < SOON_DAYS:
             found.append((file, days))
     return found
 
 
-def _ends_s(file: str) -> list[float]:
-    """When the certificates in a file end. None for a key, or for a file that a reload complains about."""
-    from cryptography import x509  # takes long to load
+def _expiry_times(file: str) -> list[float]:
+    """The expiry times of a file's certificates. Empty for a key, or for an unreadable file, which a reload reports."""
+    from cryptography import x509  # slow to import
 
     found = []
     with suppress(ConfigError):
         for block in read_blocks(file):
-            with suppress(ValueError):  # a damaged one among others, which the connections leave out, too
+            with suppress(ValueError):  # a damaged one among others, which TLS skips too
                 if block.is_certificate:
                     found.append(x509.load_pem_x509_certificate(block.text.encode()).not_valid_after_utc.timestamp())
     return found

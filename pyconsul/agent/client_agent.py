@@ -52,7 +52,7 @@ class ClientAgent(MemberAgent):
     """A client agent."""
 
     _ROLE = "client"
-    _SERVER_CAME, _SERVER_WENT = "adding server", "removing server"
+    _SERVER_ADDED, _SERVER_REMOVED = "adding server", "removing server"
     _NO_WAN = "Must be a server to join WAN cluster"
 
     def _make_core(self) -> None:
@@ -61,9 +61,9 @@ class ClientAgent(MemberAgent):
             self.servers, self._clock, self._random, self.config.rpc_hold_seconds, metrics=self.metrics
         )
         self._consensus = ClientConsensus(self.rpc, self.node_name, self._secret_for)
-        self._authority = ClientAuthority(self.rpc, lambda service: self.certificates.secrets.get(service, ""))
+        self._ca = ClientAuthority(self.rpc, lambda service: self.certificates.secrets.get(service, ""))
         self._certificate = OwnCertificate(
-            self.node_name, self.servers, self._authority, lambda: self.tokens.now.own, self._show_certificate,
+            self.node_name, self.servers, self._ca, lambda: self.tokens.now.own, self._use_certificate,
             self._clock, self._random, self._logger,
         )  # fmt: skip
 
@@ -73,9 +73,9 @@ class ClientAgent(MemberAgent):
 
     @property
     def authority(self) -> AuthorityApi:
-        return self._authority
+        return self._ca
 
-    def _consensus_about(self, node: str) -> ConsensusApi:
+    def _consensus_for_node(self, node: str) -> ConsensusApi:
         return ClientConsensus(self.rpc, node, self._secret_for)
 
     def _resolver(self) -> Resolver:
@@ -88,8 +88,9 @@ class ClientAgent(MemberAgent):
         return self._remote_tokens
 
     def _secret_for(self, command: Command[Any] | None) -> str:
-        """The token for a service is the one that registered it. Everything else is done with the agent's own, unless a
-        configuration file gives another one."""
+        """The token for an anti-entropy write: a service's is the one that registered it. Everything else uses the
+        agent token, unless a configuration file gives another one.
+        """
         tokens = self.tokens.now
         if not isinstance(command, Register):
             return tokens.own
@@ -104,7 +105,7 @@ class ClientAgent(MemberAgent):
 
     async def _start_core(self) -> None:
         self._started.append(self._stop_core)
-        self._secure(self.config)
+        self._configure_tls(self.config)
 
     async def _stop_core(self) -> None:
         self.rpc.pool.close()
@@ -126,8 +127,8 @@ class ClientAgent(MemberAgent):
 
     async def _read_key(self, key: str) -> bytes | None:
         target = f"/v1/kv/{quote(key)}?raw&stale".encode()
-        answer = await self.rpc.request(self.node_name, b"GET", target, secret=self.tokens.now.own)
-        return answer.body if answer.status == 200 else None
+        response = await self.rpc.request(self.node_name, b"GET", target, secret=self.tokens.now.own)
+        return response.body if response.status == 200 else None
 
     def _role_stats(self) -> Stats:
         return {
@@ -139,7 +140,7 @@ class ClientAgent(MemberAgent):
         }
 
     def update_coordinate(self, coordinate: Coordinate) -> None:
-        raise CallerError("this agent is not a server", 500)  # requests for it are passed on
+        raise CallerError("this agent is not a server", 500)  # such requests are forwarded
 
     async def _send_coordinate(self, coordinate: Coordinate) -> None:
         body = {
@@ -151,19 +152,19 @@ class ClientAgent(MemberAgent):
                 "Height": coordinate.height,
             },
         }
-        answer = await self.rpc.request(
+        response = await self.rpc.request(
             self.node_name, b"PUT", b"/v1/coordinate/update", json.encode(body), self.tokens.now.own
         )
-        if answer.status != 200:
-            raise CallerError(answer.body.decode(errors="replace"), answer.status)
+        if response.status != 200:
+            raise CallerError(response.body.decode(errors="replace"), response.status)
 
-    def _secure(self, config: RuntimeConfig) -> None:
+    def _configure_tls(self, config: RuntimeConfig) -> None:
         secure_calls(self.rpc.dialler, config, self._certificate.pem)
         secure_calls(self._certificate.dialler, config)
         if config.tls != self.config.tls:
             self.rpc.pool.redial()
 
-    def _show_certificate(self) -> None:
+    def _use_certificate(self) -> None:
         context = self.rpc.dialler.context
         if context is not None:
             use_pem(context, self._certificate.pem)
@@ -174,31 +175,31 @@ class ClientAgent(MemberAgent):
     # The servers
 
     def _members_event(self, event: GossipEvent) -> None:
-        joined_server = self._tell_servers(event)
-        self._take_servers()
+        joined_server = self._log_servers(event)
+        self._update_servers()
         if joined_server:
             self.local.sync.compare_soon()
         for member in event.members:
             info = server_of(member) if member.status == FAILED else None
             if info is not None and info.rpc_address not in self.servers.addresses():
-                self.rpc.pool.drop(info.rpc_address)  # what waits there for an answer is asked elsewhere
+                self.rpc.pool.drop(info.rpc_address)  # its pending calls fail over to another server
 
-    def _take_servers(self) -> None:
+    def _update_servers(self) -> None:
         found = (server_of(member) for member in self.lan.members(SERVER_ROLE) if member.status == ALIVE)
         self.servers.update([each for each in found if each is not None and each.datacenter == self.datacenter])
 
     async def _rebalance(self) -> None:
-        """Changes the server now and then, so that a restarted server gets clients again."""
+        """Switches to another server periodically, so that a restarted server gets clients again."""
         while True:
             await asyncio.sleep(self._random.uniform(REBALANCE_SECONDS_MIN, REBALANCE_SECONDS_MAX))
             self.servers.rebalance()
             for _ in range(len(self.servers)):
                 server = self.servers.current
-                if server is None or await self._answers(server.rpc_address):
+                if server is None or await self._ping(server.rpc_address):
                     break
                 self.servers.failed(server.rpc_address)
 
-    async def _answers(self, address: str) -> bool:
+    async def _ping(self, address: str) -> bool:
         try:
             await self.rpc.pool.client(address).ask(ASK_VERSION, None, PING_SECONDS)
         except RpcError as error:

@@ -46,13 +46,13 @@ async def register_configured(local: LocalServices, config: RuntimeConfig) -> No
 def configured_services(config: RuntimeConfig, ports: Mapping[str, int]) -> list[tuple[Service, list[CheckDefinition]]]:
     """The services with their checks. Raises ConfigError for the first error.
 
-    ``ports``: those of the agent's services, by ID.
+    ``ports``: the ports of the agent's services, by ID.
     """
     found: list[tuple[Service, list[CheckDefinition]]] = []
     taken = dict(ports)
     for given in config.services:
         name = str(given.get("name") or "")
-        with _told(f'Failed to register service "{name}"'):
+        with _as_config_error(f'Failed to register service "{name}"'):
             if not name:
                 raise CallerError("Service name missing")
             fields = given_service(given)
@@ -63,11 +63,11 @@ def configured_services(config: RuntimeConfig, ports: Mapping[str, int]) -> list
 
 
 def configured_secrets(config: RuntimeConfig) -> dict[str, str]:
-    """The secrets of tokens that definitions of services give, by service ID. A sidecar has that of its service."""
+    """The tokens in service definitions, by service ID. A sidecar defaults to that of its service."""
     found = {}
-    for given in map(_plain, config.services):
+    for given in map(_normalize_keys, config.services):
         id_ = str(given.get("id") or given.get("name"))
-        sidecar = _plain(_plain(given.get("connect") or {}).get("sidecarservice") or {})
+        sidecar = _normalize_keys(_normalize_keys(given.get("connect") or {}).get("sidecarservice") or {})
         found[id_] = str(given.get("token") or "")
         found[id_ + SIDECAR_SUFFIX] = str(sidecar.get("token") or found[id_])
     return found
@@ -77,8 +77,8 @@ def configured_checks(config: RuntimeConfig) -> list[CheckDefinition]:
     """The checks that are defined outside of services. Raises ConfigError for the first error."""
     found = []
     for given in config.checks:
-        with _told(f"Failed to register check '{given.get('name') or ''}'"):
-            definition = CheckDefinition(**given_check(given), secret=_plain(given).get("token") or "")
+        with _as_config_error(f"Failed to register check '{given.get('name') or ''}'"):
+            definition = CheckDefinition(**given_check(given), secret=_normalize_keys(given).get("token") or "")
             if not definition.check_id and not definition.name:
                 raise CallerError("CheckID missing")
             found.append(runnable_check(definition, config.enable_local_script_checks))
@@ -92,11 +92,11 @@ def given_service(given: Mapping[str, object]) -> dict[str, Any]:
 
 def given_check(given: Mapping[str, object]) -> dict[str, Any]:
     """The fields of AGENT_CHECK that a definition has."""
-    return read_check(_plain(given))
+    return read_check(_normalize_keys(given))
 
 
 @contextmanager
-def _told(what: str) -> Iterator[None]:
+def _as_config_error(what: str) -> Iterator[None]:
     try:
         yield
     except (CallerError, DecodeError) as error:
@@ -108,36 +108,36 @@ def _told(what: str) -> Iterator[None]:
         raise ConfigError(f"{what}: {text}") from error
 
 
-def _plain(given: Mapping[str, object]) -> dict[str, Any]:
+def _normalize_keys(given: Mapping[str, object]) -> dict[str, Any]:
     """Removes underscores from keys, because the HTTP API knows all keys without them."""
     return {name.replace("_", "").lower(): value for name, value in given.items()}
 
 
 def _service_keys(given: Mapping[str, object]) -> dict[str, Any]:
-    fields = _plain(given)
-    if fields.get("kind") not in PROXIES:  # only over HTTP are there others
+    fields = _normalize_keys(given)
+    if fields.get("kind") not in PROXIES:  # other kinds can be registered only over HTTP
         fields.pop("kind", None)
     if fields.get("weights") is not None:
-        fields["weights"] = {"passing": 1, "warning": 1, **_plain(an_object(fields["weights"]))}
+        fields["weights"] = {"passing": 1, "warning": 1, **_normalize_keys(an_object(fields["weights"]))}
     checks = [*a_list(fields.get("checks") or []), *filter(None, [fields.pop("check", None)])]
     fields["checks"] = [_check_keys(check) for check in checks]
     if fields.get("connect") is not None:
-        connect = fields["connect"] = _plain(an_object(fields["connect"]))
+        connect = fields["connect"] = _normalize_keys(an_object(fields["connect"]))
         if connect.get("sidecarservice") is not None:
             connect["sidecarservice"] = _service_keys(an_object(connect["sidecarservice"]))
     if fields.get("proxy") is not None:
-        proxy = fields["proxy"] = _plain(an_object(fields["proxy"]))
+        proxy = fields["proxy"] = _normalize_keys(an_object(fields["proxy"]))
         if isinstance(proxy.get("expose"), dict):
-            proxy["expose"] = _plain(proxy["expose"])
+            proxy["expose"] = _normalize_keys(proxy["expose"])
         for part, name in ((proxy, "upstreams"), (proxy, "envoyextensions"), (proxy.get("expose"), "paths")):
-            if isinstance(part, dict) and isinstance(part.get(name), dict):  # one block in HCL is no list
+            if isinstance(part, dict) and isinstance(part.get(name), dict):  # a single HCL block is not a list
                 part[name] = [part[name]]
     return fields
 
 
 def _check_keys(given: object) -> dict[str, Any]:
     """Renames the keys of a service's check: its ID is ``id`` in files and ``checkid`` over HTTP."""
-    fields = _plain(an_object(given))
+    fields = _normalize_keys(an_object(given))
     if "id" in fields:
         fields["checkid"] = fields.pop("id")
     for name in ("serviceid", "token"):

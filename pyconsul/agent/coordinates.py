@@ -1,4 +1,4 @@
-"""The network coordinates that an agent shows and sends to the servers."""
+"""The network coordinates that an agent reports and sends to the servers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def node_coordinate(node: str, found: GossipCoordinate) -> Coordinate:
 
 
 def coordinates_of_servers(wan: GossipPool) -> dict[str, list[Coordinate]]:
-    """Those of each datacenter that have not left, by node name."""
+    """The coordinates of each datacenter's servers that have not left, sorted by node name."""
     known = wan.coordinates()
     found: dict[str, list[Coordinate]] = {}
     for member, server in _servers(wan):
@@ -37,7 +37,7 @@ def coordinates_of_servers(wan: GossipPool) -> dict[str, list[Coordinate]]:
 
 
 def nearest_datacenters(wan: GossipPool, own: str) -> list[str]:
-    """All with a server that has not left, by the median distance of their servers. The own one is the first."""
+    """The datacenters with a server that has not left, by the median RTT to their servers. The local one is first."""
     here, known = wan.coordinate(), wan.coordinates()
     distances: dict[str, list[float]] = {own: [-1.0]}
     for member, server in _servers(wan):

@@ -1,4 +1,4 @@
-"""The agent's configuration for ``agent/self``: all that Consul tells there, by the same names, without secrets."""
+"""``DebugConfig`` of ``agent/self``: the agent's configuration under Consul's names, with secrets redacted."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyconsul.agent.debug_unserved import (
 )
 from pyconsul.agent.self_info import NOT_SERVED
 from pyconsul.agent.settings import first_entries
-from pyconsul.api.mesh.config_kinds import shown as shown_entry
+from pyconsul.api.mesh.config_kinds import rendered as shown_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
 from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets
@@ -32,12 +32,12 @@ from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 def debug_config(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
     """The configuration as a JSON object."""
-    shown: dict[str, Any] = free(
+    rendered: dict[str, Any] = free(
         redact_all(
             {
                 **UNSERVED,
                 **_agent(config, node_id),
-                **_access(config),
+                **_acl(config),
                 **_addresses(config),
                 **_definitions(config),
                 **_dns(config),
@@ -49,13 +49,13 @@ def debug_config(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
             }
         )
     )
-    return shown
+    return rendered
 
 
 def _same(section: msgspec.Struct, names: str, prefix: str = "") -> dict[str, Any]:
-    """The settings that are called as in Consul: ``NodeTTL`` is the field ``node_ttl``, or ``node_ttl_seconds``.
+    """The settings that have Consul's names: ``NodeTTL`` is the field ``node_ttl``, or ``node_ttl_seconds``.
 
-    ``prefix``: what Consul's names have before that.
+    ``prefix``: prepended to Consul's names.
     """
     found = {}
     for name in names.split():
@@ -67,7 +67,7 @@ def _same(section: msgspec.Struct, names: str, prefix: str = "") -> dict[str, An
 
 def _agent(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
     log = config.log
-    is_placed = config.region or config.zone
+    has_locality = config.region or config.zone
     return {
         **_same(
             config,
@@ -82,7 +82,7 @@ def _agent(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
         "EnableRemoteScriptChecks": config.enable_script_checks,
         "LeaveDrainTime": format_seconds(config.leave_drain_seconds),
         "LeaveOnTerm": config.leave_on_terminate,
-        "Locality": {"Region": config.region or None, "Zone": config.zone or None} if is_placed else None,
+        "Locality": {"Region": config.region or None, "Zone": config.zone or None} if has_locality else None,
         "Logging": {
             **_same(log, "JSON Level RotateBytes RotateMaxFiles", "Log"),
             "EnableSyslog": log.syslog,
@@ -99,7 +99,7 @@ def _agent(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
     }
 
 
-def _access(config: RuntimeConfig) -> dict[str, Any]:
+def _acl(config: RuntimeConfig) -> dict[str, Any]:
     acl = config.acl
     return {
         "ACLEnableKeyListPolicy": acl.enable_key_list_policy,
@@ -155,7 +155,7 @@ def _url(address: ListenAddress | None) -> str:
 
 
 def _definitions(config: RuntimeConfig) -> dict[str, Any]:
-    entries = first_entries(config) if config.server else ()  # nobody else uses them, or looks whether they are valid
+    entries = first_entries(config) if config.server else ()  # only servers use and validate them
     return {
         "Checks": [shown_check(each) for each in config.checks],
         "ConfigEntryBootstrap": [without_secrets(shown_entry(each)) for each in entries],
@@ -231,7 +231,7 @@ def _http(config: RuntimeConfig) -> dict[str, Any]:
 
 
 def _auto_config(settings: Introductions) -> dict[str, Any]:
-    """Shows the settings that servers have for ``auto_config``; those for agents are not served."""
+    """The servers' settings for ``auto_config``; those of client agents are not supported."""
     unserved = UNSERVED["AutoConfig"]
     method = {**unserved["Authorizer"]["AuthMethod"], "Config": method_config(settings)}
     about = {"Enabled": settings.enabled, "ClaimAssertions": list(settings.claim_assertions), "AuthMethod": method}
@@ -239,10 +239,10 @@ def _auto_config(settings: Introductions) -> dict[str, Any]:
 
 
 def _servers(config: RuntimeConfig) -> dict[str, Any]:
-    connect, limits, silence = config.connect, config.limits, TICK_SECONDS * ELECTION_TICKS * config.raft.multiplier
+    connect, limits, timeout_s = config.connect, config.limits, TICK_SECONDS * ELECTION_TICKS * config.raft.multiplier
     timeouts = ("ConsulRaftElectionTimeout", "ConsulRaftHeartbeatTimeout", "ConsulRaftLeaderLeaseTimeout")
     return {
-        **dict.fromkeys(timeouts, format_seconds(silence)),
+        **dict.fromkeys(timeouts, format_seconds(timeout_s)),
         **_same(config, "Bootstrap BootstrapExpect SessionTTLMin"),
         **_same(config.autopilot, "CleanupDeadServers LastContactThreshold MaxTrailingLogs MinQuorum", "Autopilot"),
         **_same(config.raft, "SnapshotInterval SnapshotThreshold TrailingLogs", "Raft"),

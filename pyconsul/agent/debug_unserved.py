@@ -1,4 +1,4 @@
-"""What ``agent/self`` tells of settings that do not exist here: the values of an agent of Consul that sets none."""
+"""``DebugConfig`` values for settings that pyconsul does not support: Consul's defaults."""
 
 from __future__ import annotations
 

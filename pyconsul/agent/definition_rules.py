@@ -1,6 +1,6 @@
-"""What is wrong with the services and checks of configuration files, found before anything starts.
+"""Validates the service and check definitions of configuration files, before anything starts.
 
-The rules of the HTTP API count, and some that Consul has for files alone.
+The rules of the HTTP API apply, and some that Consul has only for files.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def refuse_wrong_definitions(config: RuntimeConfig) -> None:
     """Raises ConfigError."""
     services = []
     for given in config.services:
-        with _refused(f'Failed to register service "{given.get("name") or ""}"'):
+        with _as_config_error(f'Failed to register service "{given.get("name") or ""}"'):
             fields = given_service(given)
         services.append((fields, defined_service("", fields)))
     errors = error_list([error for fields, service in services for error in _file_errors(fields, service)])
@@ -37,18 +37,18 @@ def refuse_wrong_definitions(config: RuntimeConfig) -> None:
     for fields, service in services:
         named = f"service {quote(service.service)}"
         for check in fields["checks"]:
-            with _refused(f"{named}: check {quote(check.get('name', ''))}"):
+            with _as_config_error(f"{named}: check {quote(check.get('name', ''))}"):
                 check_rules(CheckDefinition(**check))
         errors = kind_errors(service, sidecar_of(fields))
         if errors:
             raise ConfigError(f"{named}: {errors}")
     for given in config.checks:
-        with _refused(f"check {quote(str(given.get('name') or ''))}"):
+        with _as_config_error(f"check {quote(str(given.get('name') or ''))}"):
             check_rules(CheckDefinition(**given_check(given)))
 
 
 @contextmanager
-def _refused(what: str) -> Iterator[None]:
+def _as_config_error(what: str) -> Iterator[None]:
     try:
         yield
     except (CallerError, DecodeError) as error:

@@ -56,7 +56,7 @@ class AgentDns:
 
 
 def _seconds(given: float) -> int:
-    """The nearest number of seconds that DNS can express."""
+    """Clamps to the whole seconds that DNS can express."""
     return min(max(0, int(given)), 2**32 - 1)
 
 

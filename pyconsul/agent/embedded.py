@@ -97,7 +97,7 @@ class Server:
             await agent.stop()
 
     def _configuration(self) -> RuntimeConfig:
-        """Read again when somebody asks for a reload. Raises ConfigError."""
+        """Called again for a reload. Raises ConfigError."""
         try:
             config = load(self._arguments)
         except ConfigError as error:
@@ -116,7 +116,7 @@ class Server:
     def __enter__(self) -> Server:
         started: Future[None] = Future()
 
-        async def live() -> None:
+        async def serve() -> None:
             stop, loop = asyncio.Event(), asyncio.get_running_loop()
             try:
                 await self.start()
@@ -130,7 +130,7 @@ class Server:
 
         def run() -> None:
             with asyncio.Runner(loop_factory=loop_factory()) as runner:
-                runner.run(live())
+                runner.run(serve())
 
         thread = threading.Thread(target=run, name="pyconsul server", daemon=True)
         thread.start()

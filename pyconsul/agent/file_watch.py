@@ -1,4 +1,4 @@
-"""Telling when configuration files have changed (``auto_reload_config``)."""
+"""Polls configuration files for changes (``auto_reload_config``)."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ Stamp = dict[str, tuple[int, int, int] | None]
 
 
 class FileWatch:
-    """``names`` lists the files anew at each look, so that new ones in a folder count."""
+    """``names`` lists the files again at each poll, so that new ones in a directory are noticed."""
 
     def __init__(self, names: Callable[[], Iterable[str]]) -> None:
         self._names = names
         self._used = self._last = self._stamp()
 
     def changed(self) -> bool:
-        """Whether anything is new since the last True, and was the same at the last look: written to its end."""
+        """Whether a file changed since the last True. Debounced: it must be the same as at the last poll."""
         stamp = self._stamp()
         settled = stamp == self._last
         self._last = stamp

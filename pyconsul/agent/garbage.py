@@ -1,8 +1,8 @@
 """Keeps Python's garbage collector from blocking the event loop.
 
-A full pass looks at every container in memory: with 10,000 connections that took 100 ms. So when a pass took long, what
-survived it is never looked at again. It is still freed as soon as nothing refers to it; only objects that refer to each
-other would stay.
+A full collection visits every container in memory: 100 ms with 10,000 connections. So after a slow one, the survivors
+are frozen (``gc.freeze``) and never visited again. Reference counting still frees them; only reference cycles among
+them would leak.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class PassWatch:
 
 
 def spare_the_loop(clock: Clock) -> None:
-    """Call this once everything is loaded. Until then, the collector may be switched off."""
+    """Call this once everything is loaded. Until then, the collector may be disabled."""
     gc.freeze()
     gc.enable()
     gc.callbacks.append(PassWatch(clock))

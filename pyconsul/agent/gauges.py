@@ -1,4 +1,4 @@
-"""Reads the values of all gauges: the process, gossip, and of a server the cluster's state. Counts gossip events."""
+"""Sets all gauges: of the process, of gossip and, on a server, of Raft and the state. Counts gossip events."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _COUNTED = {
 
 
 class ProcessGauges:
-    """Measures the process since ``started``, in seconds since 1970, and within the block the garbage collector."""
+    """The gauges of the process, which ``started`` at that Unix time. As a context manager, it measures GC pauses."""
 
     def __init__(self, metrics: Metrics, started: float) -> None:
         self._metrics = metrics
@@ -53,12 +53,12 @@ class ProcessGauges:
         self._began_ns = 0
 
     def __enter__(self) -> None:
-        gc.callbacks.append(self._note)
+        gc.callbacks.append(self._on_gc)
 
     def __exit__(self, *_: object) -> None:
-        gc.callbacks.remove(self._note)
+        gc.callbacks.remove(self._on_gc)
 
-    def _note(self, phase: str, info: dict[str, int]) -> None:
+    def _on_gc(self, phase: str, info: dict[str, int]) -> None:
         now_ns = time.monotonic_ns()
         if phase == "start":
             self._began_ns = now_ns
@@ -66,7 +66,7 @@ class ProcessGauges:
             self._paused_ns += now_ns - self._began_ns
 
     def set(self, blocks: BlockCount | None) -> None:
-        """Values that the platform does not provide are left out. ``blocks``: how often the event loop was blocked."""
+        """Values that the platform does not provide are left out. ``stalls``: how often the event loop was blocked."""
         metrics = self._metrics
         usage = resource.getrusage(resource.RUSAGE_SELF)
         metrics.set(names.VERSION, 1, CONSUL_API_VERSION)
@@ -85,7 +85,7 @@ class ProcessGauges:
             resident = int(Path("/proc/self/statm").read_text().split()[1]) * PAGE_BYTES
             files = sum(1 for _ in Path("/proc/self/fd").iterdir())
         except OSError:
-            return  # not this kind of system, or no descriptor is left
+            return  # no /proc, or no descriptor is left
         metrics.set(names.ALLOC_BYTES, resident)
         metrics.set(names.PROCESS_RESIDENT, resident)
         metrics.set(names.PROCESS_FILES, files)
@@ -117,12 +117,12 @@ def _count(metrics: Metrics, datacenter: str, counts: Mapping[tuple[Metric, Metr
         metrics.set(renamed, value, datacenter)
 
 
-def last_snapshot(programs: Iterable[Service]) -> float | None:
-    """When the newest snapshot was taken, in seconds since 1970; None if nobody tells."""
+def last_snapshot(instances: Iterable[Service]) -> float | None:
+    """The Unix time of the newest snapshot, as snapshot agents report it in their service metadata; None without."""
     found = []
-    for program in programs:
+    for instance in instances:
         with suppress(DecodeError):  # anybody may register such a service
-            found.append(parse_time((program.meta or {}).get(LAST_SNAPSHOT, "")) / SECOND)
+            found.append(parse_time((instance.meta or {}).get(LAST_SNAPSHOT, "")) / SECOND)
     return max(found, default=None)
 
 
@@ -134,7 +134,7 @@ class ServerGauges:
         self._server = server
         self._now = now
         self._written: deque[tuple[int, float]] = deque([(0, now())])
-        """The last index at some moments: entries after it are younger."""
+        """Samples of the last index with their times: later entries are younger."""
 
     def set(self) -> None:
         metrics, server = self._metrics, self._server
@@ -156,9 +156,9 @@ class ServerGauges:
         }
         _count(metrics, server.config.datacenter, counts)
         if raft.is_leader:
-            self._set_of_leader()
+            self._set_leader_gauges()
 
-    def _set_of_leader(self) -> None:
+    def _set_leader_gauges(self) -> None:
         metrics, server = self._metrics, self._server
         metrics.set(names.SESSIONS_ACTIVE, server.duties.sessions_with_ttl)
         if (saved_s := last_snapshot(server.raft.machine.store.catalog.instances(SNAPSHOT_SERVICE))) is not None:

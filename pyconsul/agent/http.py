@@ -1,4 +1,4 @@
-"""Serves the HTTP API, and the web page, as the agent's configuration says."""
+"""Serves the HTTP API and the web UI with the agent's configuration."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from pyconsul.system.clock import Clock, Random
 from pyconsul.telemetry.metrics import Metrics
 
 GRACE_SECONDS = 1.0
-"""How long requests in progress may still take when the agent ends."""
+"""How long requests in progress may take to finish when the agent shuts down."""
 
 
 class AgentHttp:
     """The HTTP server of an agent.
 
-    ``api`` is what handlers know of the agent; ``app`` answers requests, also those of the agent itself.
+    ``api`` is the handlers' context; ``app`` handles requests, including the agent's own.
     """
 
     def __init__(

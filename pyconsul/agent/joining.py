@@ -25,8 +25,8 @@ def join_error_text(errors: Sequence[str]) -> str:
     return head + "".join(f"\n\t* {error}" for error in errors) + "\n\n"
 
 
-def name_taken(pool: GossipPool) -> list[str]:
-    """Why the others do not take this agent for a member although they answer; empty if they do."""
+def name_conflict_warnings(pool: GossipPool) -> list[str]:
+    """A warning if a node name conflict keeps this agent from being a member; empty if there is none."""
     name = pool.config.name
     _, other = pool.rivals().get(name, ("", ""))
     taken = f"The agent at {other} has the node name {name}, too. Start one of the two with another -node"
@@ -34,45 +34,45 @@ def name_taken(pool: GossipPool) -> list[str]:
 
 
 async def join_once(pool: GossipPool, address: str) -> list[str]:
-    """Joins by one address. Returns what stands in the way although an agent answered there.
+    """Joins through one address. Returns warnings about a join that succeeded but may not work.
 
-    Raises CallerError (500) if none did.
+    Raises CallerError (500) if no agent replied.
     """
     joined, errors = await pool.join([address])
     if not joined:
         raise CallerError(join_error_text(errors), 500)
-    return name_taken(pool)
+    return name_conflict_warnings(pool)
 
 
 def check_retry_addresses(config: JoinConfig) -> None:
-    """Raises ConfigError for ``provider=…`` addresses. It names the provider alone: the rest may hold credentials."""
+    """Raises ConfigError for ``provider=…`` addresses. It names only the provider: the rest may hold credentials."""
     for flag, addresses in (("-retry-join", config.retry), ("-retry-join-wan", config.retry_wan)):
         for address in addresses:
             if provider := re.search(r"provider=\"?[\w-]*\"?", address):
                 raise ConfigError(f"{flag}: {provider[0]!r}: cloud auto-join is not supported; use addresses")
 
 
-def has_company(pool: GossipPool) -> bool:
+def has_other_members(pool: GossipPool) -> bool:
     return any(member.status == ALIVE and member.name != pool.config.name for member in pool.members())
 
 
 async def rejoin(pool: GossipPool) -> None:
-    """Tries to rejoin through known members until one answers or another agent has found this one.
+    """Tries to rejoin through known members until one replies or another agent has found this one.
 
-    One attempt is not enough. When all servers restart one after the other, those that consider this member dead do
-    not contact it and wait for it to join.
+    One attempt is not enough. When all servers restart one after the other, those that consider this member dead do not
+    contact it and wait for it to join.
     """
     pause = REJOIN_PAUSE_SECONDS
     while pool.remembers_others and not await pool.rejoin():
         await asyncio.sleep(pause)
         pause = min(2 * pause, REJOIN_PAUSE_SECONDS_MAX)
-        if has_company(pool):
+        if has_other_members(pool):
             return
 
 
 class RetryJoin:
-    """Tries to join until one address works. That of this agent itself does not count while others fail: all servers
-    may have the same list, and a network that is not there yet.
+    """Retries joining until one address works. The agent's own does not count while others fail: all servers may have
+    the same list, and the network may not be up yet.
 
     ``retry_max``: the number of retries, after which ``on_exhausted`` is called; 0 for no limit.
     """
@@ -101,7 +101,7 @@ class RetryJoin:
         logger.info("Joining cluster...", extra=pairs(cluster=self._name))
         while True:
             joined, errors = await self._pool.join(self._addresses)
-            if joined and (not errors or has_company(self._pool)):
+            if joined and (not errors or has_other_members(self._pool)):
                 logger.info(f"({self._name}) joined", extra=pairs(number_of_nodes=joined))
                 logger.info(
                     "Join cluster completed. Synced with initial agents",
@@ -116,7 +116,7 @@ class RetryJoin:
                 )
                 self._on_exhausted()
                 return
-            # In the first seconds other hosts are often just starting too: Consul's pause of 30 s would be felt.
+            # A linear backoff: at first other hosts are often just starting too, and Consul's 30 s would be felt.
             pause = min(self._interval_seconds, float(attempt))
             logger.warning(
                 "Join cluster failed, will retry",
@@ -132,13 +132,13 @@ def joins(
     logger: logging.Logger,
     on_exhausted: Callable[[], None],
 ) -> Iterator[Coroutine[Any, Any, None]]:
-    """All that an agent does to find others: what ``retry_join`` and ``retry_join_wan`` ask for, and rejoining."""
+    """The agent's join tasks: ``retry_join``, ``retry_join_wan``, and rejoining after a restart."""
     if config.retry:
-        interval, most = config.retry_interval_seconds, config.retry_max
-        yield RetryJoin(lan, config.retry, interval, most, logger, on_exhausted).run()
+        interval, retry_max = config.retry_interval_seconds, config.retry_max
+        yield RetryJoin(lan, config.retry, interval, retry_max, logger, on_exhausted).run()
     if config.retry_wan and wan is not None:
-        interval, most = config.retry_interval_wan_seconds, config.retry_max_wan
-        yield RetryJoin(wan, config.retry_wan, interval, most, logger, on_exhausted, "WAN").run()
+        interval, retry_max = config.retry_interval_wan_seconds, config.retry_max_wan
+        yield RetryJoin(wan, config.retry_wan, interval, retry_max, logger, on_exhausted, "WAN").run()
     yield rejoin(lan)
     if wan is not None:
         yield rejoin(wan)

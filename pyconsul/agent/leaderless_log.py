@@ -1,4 +1,4 @@
-"""Says in the log why there is no leader, and what helps."""
+"""Logs why there is no leader, and the remedy."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from collections.abc import Callable
 
 from pyconsul.server.leaderless import Leaderless
 
-LOOK_SECONDS = 5.0
-"""A reason is told when two looks find it: elections are over before."""
+CHECK_SECONDS = 5.0
+"""A reason is logged when two checks in a row find it: an ordinary election is over sooner."""
 
 
 async def log_reasons(
-    look: Callable[[], Leaderless | None], logger: logging.Logger, every_seconds: float = LOOK_SECONDS
+    diagnose: Callable[[], Leaderless | None], logger: logging.Logger, every_seconds: float = CHECK_SECONDS
 ) -> None:
-    """Each new reason once. Runs until it is cancelled."""
-    before = told = None
+    """Logs each new reason once. Runs until it is cancelled."""
+    before = logged = None
     while True:
         await asyncio.sleep(every_seconds)
-        found = look()
-        if found == before and found != told:
-            told = found
+        found = diagnose()
+        if found == before and found != logged:
+            logged = found
             if found is not None:
                 logger.warning("No cluster leader. %s", found)
         before = found

@@ -1,4 +1,4 @@
-"""Opens the addresses of the HTTP API: HTTP, HTTPS and Unix sockets."""
+"""Opens the listeners of the HTTP API: HTTP, HTTPS and Unix sockets."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text, go_error
 
 FAILED = "Failed setting up socket"
-PLAIN_ANSWER = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+PLAINTEXT_RESPONSE = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
 
 
 def _id_of(kind: str, name: str, find: Callable[[str], int]) -> int:
-    """-1, which changes nothing, if there is no name. Raises ConfigError."""
+    """A user or group ID; -1, which changes nothing, if there is no name. Raises ConfigError."""
     if not name:
         return -1
     try:
@@ -47,7 +47,7 @@ def socket_owner(settings: UnixSockets) -> tuple[int, int, int]:
     return user, group, mode
 
 
-def give_socket(path: str, settings: UnixSockets) -> None:
+def set_socket_permissions(path: str, settings: UnixSockets) -> None:
     """Sets owner and mode of a socket. Raises ConfigError."""
     user, group, mode = socket_owner(settings)
     try:
@@ -59,7 +59,7 @@ def give_socket(path: str, settings: UnixSockets) -> None:
 
 
 class HttpAddresses:
-    """The addresses of one HTTP server."""
+    """The listeners of one HTTP server."""
 
     def __init__(self, http: HttpServer, logger: logging.Logger) -> None:
         self._http = http
@@ -67,7 +67,7 @@ class HttpAddresses:
         self._tls: TlsServer | None = None
 
     async def open(self, config: RuntimeConfig) -> None:
-        """Raises ConfigError if an address is not available, or a certificate is of no use."""
+        """Raises ConfigError if an address is not available, or a certificate is unusable."""
         for listen in config.addresses.http:
             await self._open(listen, "http", None, config)
         if config.addresses.https:
@@ -76,8 +76,8 @@ class HttpAddresses:
                 self._logger.warning("HTTPS has no certificate, so all connections to it will fail: set tls.https")
             refusals = Refusals(self._logger.getChild("http"), "HTTPS connection refused")
             self._tls = TlsServer(
-                accepting(part), self._http.app.turns, refusals, config.limits.https_handshake_seconds, PLAIN_ANSWER,
-                handshakes=ClientLimit(config.limits.http_max_conns_per_client),
+                accepting(part), self._http.app.turns, refusals, config.limits.https_handshake_seconds,
+                PLAINTEXT_RESPONSE, handshakes=ClientLimit(config.limits.http_max_conns_per_client),
             )  # fmt: skip
         for listen in config.addresses.https:
             await self._open(listen, "https", self._tls, config)
@@ -94,15 +94,15 @@ class HttpAddresses:
         try:
             if listen.unix:
                 await self._http.start(unix_sockets=[listen.host], tls=tls)
-                give_socket(listen.host, config.unix_sockets)
-                shown = str(listen)
+                set_socket_permissions(listen.host, config.unix_sockets)
+                address = str(listen)
             else:
                 [bound] = await self._http.start([listen.host], listen.port, tls=tls)
-                shown = join_host_port(*bound)
+                address = join_host_port(*bound)
         except OSError as error:
             why = errno_text(error)
             raise ConfigError(f"Failed to start HTTP: listen {network} {listen}: bind: {why}") from error
-        self._logger.info("Starting server", extra=pairs(address=shown, network=network, protocol=scheme))
+        self._logger.info("Starting server", extra=pairs(address=address, network=network, protocol=scheme))
         if config.ui.enabled and not listen.unix:
             reached = config.addresses.advertise if is_any(bound[0]) else bound[0]
             url = f"{scheme}://{join_host_port(reached, bound[1])}{config.ui.content_path}"

@@ -46,18 +46,18 @@ if TYPE_CHECKING:
     from pyconsul.agent.server_agent import Agent
 
 LEAVE_SECONDS_MAX = 15.0
-LOOK_SECONDS = 1.0
-"""Between two looks at configuration files, where they are watched."""
+POLL_SECONDS = 1.0
+"""How often ``auto_reload_config`` polls the configuration files."""
 DEV_PREFIX = "pyconsul-dev-"
 START_HINTS = {
     "address already in use": "another process listens there: stop it, or choose another address or port",
     "cannot assign requested address": "this host has no such address: give one of its own (-bind, -client)",
     "permission denied": "ports below 1024 and other users' files need rights: choose others, or run as their owner",
 }
-"""What to do about errors whose texts are the system's."""
+"""Remedies for errors of the operating system, by their text."""
 
 NO_DATA_DIR = "data_dir cannot be empty"
-WHERE_DATA_GOES = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
+DATA_DIR_HINT = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
 
 SIGNAL_NAMES: dict[int, str] = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
@@ -71,9 +71,9 @@ def run(argv: Sequence[str]) -> int:
     except FlagError:
         raise
     except PyconsulError as error:
-        _tell_error(f"==> {error}")
-        if str(error) == NO_DATA_DIR and sys.stderr.isatty():  # scripts see Consul's words alone
-            _tell_error(WHERE_DATA_GOES)
+        _print_error(f"==> {error}")
+        if str(error) == NO_DATA_DIR and sys.stderr.isatty():  # scripts get only Consul's message
+            _print_error(DATA_DIR_HINT)
         return 1
     try:
         return _run(argv, config, data_dir)
@@ -90,7 +90,7 @@ def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
         node_id = setup_node_id(config.node_id, config.data_dir, store, from_host=not config.disable_host_node_id)
         logs = AgentLog(config.log)
     except PyconsulError as error:
-        _tell_error(f"==> {error}")
+        _print_error(f"==> {error}")
         return 1
     if not config.log.json:
         sys.stdout.write(banner(config, node_id))
@@ -105,8 +105,8 @@ def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
         logs.stop()
 
 
-def _tell_error(text: str) -> None:
-    """Tells an error while there is no log yet."""
+def _print_error(text: str) -> None:
+    """Prints an error while there is no log yet."""
     if is_journal(sys.stderr, os.environ):
         text = with_priority(logging.ERROR, text)
     sys.stderr.write(f"{text}\n")
@@ -131,7 +131,7 @@ def _data_dir(config: RuntimeConfig) -> Path:
 
 
 def _agent_class(server: bool) -> type[Agent | ClientAgent]:
-    """Only what is needed is loaded: the other kind has many modules of its own."""
+    """Imports only the class that is needed: the other has many modules of its own."""
     if server:
         from pyconsul.agent.server_agent import Agent
 
@@ -171,14 +171,14 @@ class _Process:
         agent.reloading = self._systemd.reloading
         agent.logs = self._logs
         self._agent = agent
-        watch = LoopWatch(logger)
-        watch.start()
-        agent.telemetry.blocks = watch.blocks
+        watchdog = LoopWatch(logger)
+        watchdog.start()
+        agent.telemetry.blocks = watchdog.blocks
         try:
-            return await self._live(agent)
+            return await self._run_agent(agent)
         finally:
             self._systemd.stop_watchdog()
-            watch.stop()
+            watchdog.stop()
 
     def _warn(self, config: RuntimeConfig) -> None:
         for warning in config.warnings:
@@ -187,7 +187,7 @@ class _Process:
             keys = ", ".join(config.without_effect)
             self._logger.warning("Configuration keys without effect in this version", extra=pairs(keys=keys))
 
-    async def _live(self, agent: MemberAgent) -> int:
+    async def _run_agent(self, agent: MemberAgent) -> int:
         logger = self._logger
         try:
             check_after_banner(self._config)
@@ -204,7 +204,7 @@ class _Process:
             self._systemd.ready()
             self._systemd.start_watchdog()
         watching = asyncio.ensure_future(self._reload_on_changes(agent)) if self._config.auto_reload else None
-        code = await self._until_end(agent) if started else 1
+        code = await self._until_shutdown(agent) if started else 1
         if watching is not None:
             watching.cancel()
         logger.info("Requesting shutdown")
@@ -228,8 +228,8 @@ class _Process:
         if isinstance(error, LockedError):
             text = f"Failed to start Consul server: {text}"
         hint = next((advice for part, advice in START_HINTS.items() if part in text), None)
-        told = pairs(error=text) if hint is None else pairs(error=text, hint=hint)
-        self._logger.error("Error starting agent", extra=told)
+        fields = pairs(error=text) if hint is None else pairs(error=text, hint=hint)
+        self._logger.error("Error starting agent", extra=fields)
 
     async def _interruptible(self, starting: object) -> bool:
         """Starts the agent. Returns False if a signal came first. Raises the errors of the start."""
@@ -251,7 +251,7 @@ class _Process:
         finally:
             signalled.cancel()
 
-    async def _until_end(self, agent: MemberAgent) -> int:
+    async def _until_shutdown(self, agent: MemberAgent) -> int:
         ended = asyncio.ensure_future(agent.ended.wait())
         try:
             while True:
@@ -265,11 +265,11 @@ class _Process:
                 if number == signal.SIGHUP:
                     await self._reload(agent)
                     continue
-                return await self._end_by_signal(agent, number)
+                return await self._shut_down_by_signal(agent, number)
         finally:
             ended.cancel()
 
-    async def _end_by_signal(self, agent: MemberAgent, number: int) -> int:
+    async def _shut_down_by_signal(self, agent: MemberAgent, number: int) -> int:
         config = agent.config
         leave = config.leave_on_terminate if number == signal.SIGTERM else not config.skip_leave_on_interrupt
         if not leave:
@@ -301,7 +301,7 @@ class _Process:
     async def _reload_on_changes(self, agent: MemberAgent) -> None:
         files = FileWatch(lambda: [*files_of(self._argv), *files_of_tls(self._config.tls)])
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             with errors_logged(self._logger, "cannot watch the configuration files"):
                 if files.changed():
                     self._logger.info("Configuration files have changed, reloading")

@@ -47,22 +47,21 @@ from pyconsul.system.clock import Clock, Random, SystemClock, system_random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
-LEFT_ENDS_SECONDS = 0.1
+EXIT_DELAY_SECONDS = 0.1
 
 
 class MemberAgent(AgentOperations):
     """An agent in the LAN pool with an HTTP API. Implements Backend and AgentApi (server/backend.py).
 
     If ``start`` raises ConfigError or StorageError, log the message and call ``stop``. ``ended`` is set when the agent
-    ends by itself (a leave over HTTP, a failed disk), with ``exit_code``. ``read_configuration`` is called for a
-    reload.
+    wants to exit (a leave over HTTP, a failed disk), with ``exit_code``. ``read_configuration`` is called for a reload.
     """
 
     _ROLE: ClassVar[str]
     """"server" or "client": also the logger's name below the agent's."""
-    _SERVER_CAME: ClassVar[str]
-    _SERVER_WENT: ClassVar[str]
-    """What the log says of servers of the LAN pool."""
+    _SERVER_ADDED: ClassVar[str]
+    _SERVER_REMOVED: ClassVar[str]
+    """The log messages for servers that join or leave the LAN pool."""
 
     def __init__(
         self,
@@ -82,9 +81,9 @@ class MemberAgent(AgentOperations):
         self.exit_code = 0
         self.on_reload: Callable[[RuntimeConfig], None] = _nothing
         self.reloading: Callable[[], AbstractContextManager[None]] = nullcontext
-        """Entered for the time of a reload."""
+        """A context manager around each reload."""
         self.logs: AgentLog | None = None
-        """The log that ``monitor`` shows."""
+        """The log that ``monitor`` streams."""
         self.http: AgentHttp
         self.dns: AgentDns
         self.lan: GossipPool
@@ -101,7 +100,7 @@ class MemberAgent(AgentOperations):
         self.local = LocalServices(
             LocalState(self.node_name, self._random, config.check_update_interval_seconds),
             lambda: self.consensus, lambda: own_node(self.config, node_id), self._clock, self._random, logger,
-            None if config.dev else LocalFiles(data_dir), config.enable_script_checks, self._consensus_about,
+            None if config.dev else LocalFiles(data_dir), config.enable_script_checks, self._consensus_for_node,
         )  # fmt: skip
         persists = config.acl.enable_token_persistence and not config.dev
         self.tokens = OwnTokens(agent_tokens(config), data_dir if persists else None)
@@ -121,23 +120,23 @@ class MemberAgent(AgentOperations):
     @abstractmethod
     def consensus(self) -> ConsensusApi: ...
 
-    def _consensus_about(self, node: str) -> ConsensusApi:
+    def _consensus_for_node(self, node: str) -> ConsensusApi:
         """Returns the state in which another node's services and checks are read."""
         return self.consensus
 
     @property
     @abstractmethod
     def authority(self) -> AuthorityApi:
-        """The certificate authority for services."""
+        """The Connect CA."""
 
     @property
     def operators(self) -> OperatorApi:
-        """Operations for administrators. A client agent forwards them to a server instead."""
+        """Operator actions. A client agent forwards them to a server instead."""
         raise CallerError("this agent is not a server: send the request to a server", 500)
 
     @abstractmethod
     def _resolver(self) -> Resolver:
-        """Finds out what a token may do. Called once, and only if access control is on."""
+        """Creates the token resolver. Called once, and only if ACLs are enabled."""
 
     @abstractmethod
     def _make_core(self) -> None:
@@ -145,7 +144,7 @@ class MemberAgent(AgentOperations):
 
     @abstractmethod
     def _directory(self) -> Directory:
-        """Makes the directory in which DNS questions are looked up."""
+        """Creates the directory in which DNS questions are looked up."""
 
     @abstractmethod
     async def _start_core(self) -> None:
@@ -179,7 +178,7 @@ class MemberAgent(AgentOperations):
         return ROUTES
 
     @abstractmethod
-    def _secure(self, config: RuntimeConfig) -> None:
+    def _configure_tls(self, config: RuntimeConfig) -> None:
         """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError."""
 
     @abstractmethod
@@ -195,10 +194,10 @@ class MemberAgent(AgentOperations):
     def datacenters(self) -> list[str]:
         return [self.datacenter]
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Starts the parts one after the other; ``stop`` ends them in reverse. Raises ConfigError or StorageError."""
+        """Starts the parts in order; ``stop`` stops them in reverse. Raises ConfigError or StorageError."""
         config = self.config
         await self._start_core()
         await self._start_gossip()
@@ -213,13 +212,13 @@ class MemberAgent(AgentOperations):
         self._started.append(self.local.stop)
         self._started.append(self.certificates.stop)
         self._logger.info("Consul agent running!")
-        for work in self._lasting_work(config):
+        for work in self._background_tasks(config):
             self._tasks.start(work)
 
-    def _lasting_work(self, config: RuntimeConfig) -> Iterator[Coroutine[Any, Any, None]]:
-        """What an agent does as long as it runs."""
+    def _background_tasks(self, config: RuntimeConfig) -> Iterator[Coroutine[Any, Any, None]]:
+        """The background tasks that run as long as the agent."""
         clock, logger = self._clock, self._logger
-        yield from joins(config.join, self.lan, self.wan, logger, self._give_up)
+        yield from joins(config.join, self.lan, self.wan, logger, self._fail)
         yield self.telemetry.run()
         yield warn_of_ends(lambda: files_of_tls(self.config.tls), clock, logger)
         if not config.disable_coordinates:
@@ -245,11 +244,11 @@ class MemberAgent(AgentOperations):
         self.http.api.tokens = self.tokens
         self._started.append(self.http.stop)
         if config.acl.enabled:
-            self._control_access()
+            self._enable_acls()
         await self.http.start(config)
 
-    def _control_access(self) -> AgentResolver:
-        """Switches access control on for the HTTP API. Raises StorageError."""
+    def _enable_acls(self) -> AgentResolver:
+        """Enables ACLs for the HTTP API. Raises StorageError."""
         resolver = AgentResolver(self._resolver(), self.node_name)
         self.tokens.changed = resolver.take
         self.tokens.load()
@@ -257,15 +256,15 @@ class MemberAgent(AgentOperations):
         return resolver
 
     async def leave(self) -> None:
-        """Leaves the cluster. Returns when that is done; then the process ends."""
+        """Leaves the cluster gracefully. Returns when that is done; then the process exits."""
         if self._left:
             return
         self._left = True
         self._part_logger.info(f"{self._ROLE} starting leave")
         await self._leave_cluster()
         self.exit_code = 0
-        # The answer to the request that asked for this goes out first.
-        asyncio.get_running_loop().call_later(LEFT_ENDS_SECONDS, self.ended.set)
+        # The response to the leave request goes out first.
+        asyncio.get_running_loop().call_later(EXIT_DELAY_SECONDS, self.ended.set)
 
     async def stop(self) -> None:
         """Stops everything that was started, in reverse order."""
@@ -283,17 +282,17 @@ class MemberAgent(AgentOperations):
 
     async def _reload(self, read_configuration: Callable[[], RuntimeConfig]) -> None:
         self._logger.info("Reloading configuration...")
-        config = await asyncio.to_thread(read_configuration)  # it takes long with many services
+        config = await asyncio.to_thread(read_configuration)  # slow with many services
         await register_configured(self.local, config)
         try:
             self.http.secure(config)
-            self._secure(config)
+            self._configure_tls(config)
         except ConfigError as error:
             raise ConfigError(f"Failed reloading tls configuration: {error}") from error
         before, self.config = self.config, config
         self.http.configure(config)
         self.tokens.configure(agent_tokens(config))
-        self.local.sync.compare_soon()  # the new tokens may do what the old ones could not
+        self.local.sync.compare_soon()  # the new tokens may allow what the old ones did not
         self.telemetry.configure(config.telemetry)
         self.dns.configure(config)
         self._watches.configure(config.watches)
@@ -302,9 +301,9 @@ class MemberAgent(AgentOperations):
         if own_node(config, self.node_id) != own_node(before, self.node_id):
             await self.local.node_changed()
 
-    # Inside
+    # Internals
 
-    def _give_up(self) -> None:
+    def _fail(self) -> None:
         self.exit_code = 1
         self.ended.set()
 
@@ -320,7 +319,7 @@ class MemberAgent(AgentOperations):
         else:
             self._events.receive(event, runs_commands=not self.config.disable_remote_exec)
 
-    def _tell_servers(self, event: GossipEvent) -> bool:
+    def _log_servers(self, event: GossipEvent) -> bool:
         """Logs which servers appeared or disappeared. Returns whether any appeared."""
         joined = False
         for member in event.members:
@@ -328,8 +327,8 @@ class MemberAgent(AgentOperations):
             if info is None or event.kind == "member-update":
                 continue
             joined = event.kind == "member-join"
-            shown = f"{info.name} (Addr: tcp/{info.rpc_address}) (DC: {info.datacenter})"
-            self._part_logger.info(self._SERVER_CAME if joined else self._SERVER_WENT, extra=pairs(server=shown))
+            server = f"{info.name} (Addr: tcp/{info.rpc_address}) (DC: {info.datacenter})"
+            self._part_logger.info(self._SERVER_ADDED if joined else self._SERVER_REMOVED, extra=pairs(server=server))
         return joined
 
 

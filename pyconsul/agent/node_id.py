@@ -36,9 +36,9 @@ def setup_node_id(
     """
     if given:
         return _checked(given, "specified NodeID is invalid")
-    kept = store.read() if store is not None else None
-    if kept:
-        return _checked(kept, f"NodeID in {data_dir}/{FILE_NAME} is invalid")
+    stored = store.read() if store is not None else None
+    if stored:
+        return _checked(stored, f"NodeID in {data_dir}/{FILE_NAME} is invalid")
     found = (host_id or read_host_id)() if from_host else None
     node_id = found or make()
     if store is not None:
@@ -47,7 +47,7 @@ def setup_node_id(
 
 
 def check_node_id(given: str) -> None:
-    """Raises ConfigError for a configured ID that is none."""
+    """Raises ConfigError for a configured ID that is not a UUID."""
     if given:
         _checked(given, "specified NodeID is invalid")
 

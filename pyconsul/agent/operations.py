@@ -1,4 +1,4 @@
-"""What operators ask of an agent: its members, statistics and keys, and to join or to let somebody go."""
+"""Agent operations: members, statistics, join, force-leave, user events and the keyring."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class AgentOperations(ABC):
     local: LocalServices
 
     @cached_property
-    def _shown(self) -> ShownConfig:
+    def _debug_config(self) -> ShownConfig:
         return ShownConfig()
 
     @abstractmethod
@@ -48,16 +48,16 @@ class AgentOperations(ABC):
 
     async def self_info(self) -> dict[str, Any]:
         config = self.config
-        shown = await self._shown.of(config, self.node_id)
+        debug_config = await self._debug_config.of(config, self.node_id)
         own = next(member for member in self.lan.members() if member.name == self.node_name)
-        return self_info(config, self.node_id, shown, member_info(own), self.lan.coordinate(), self.stats())
+        return self_info(config, self.node_id, debug_config, member_info(own), self.lan.coordinate(), self.stats())
 
     def stats(self) -> Stats:
         """The sections of ``info``."""
         return agent_stats(self.local.state, self._role_stats(), self.lan, self.wan)
 
     def leaderless(self) -> Leaderless | None:
-        """Refused: only servers know. A client agent forwards the question to one."""
+        """Rejected: only servers know. A client agent forwards the request to one."""
         raise CallerError("this agent is not a server: send the request to a server", 500)
 
     async def join(self, address: str, wan: bool) -> list[str]:
@@ -84,7 +84,7 @@ class AgentOperations(ABC):
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
     ) -> list[KeyringAnswer]:
-        """Refused: only servers can change gossip keys."""
+        """Rejected: only servers can change gossip keys."""
         raise CallerError("keyring operations must run against a server node", 500)
 
     def wan_coordinates(self) -> dict[str, list[Coordinate]]:

@@ -1,4 +1,4 @@
-"""Adds the web page to the HTTP API, if the configuration wants it."""
+"""Mounts the web UI on the HTTP API, if it is enabled."""
 
 from __future__ import annotations
 

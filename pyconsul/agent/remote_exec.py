@@ -1,7 +1,7 @@
-"""Remote execution: runs the commands that ``pyconsul exec`` stores in the key-value store. Disabled by default.
+"""Remote exec: runs the commands that ``pyconsul exec`` stores in the KV store. Disabled by default.
 
 The event ``_rexec`` announces a job; its payload names a key prefix and a session. ``PREFIX/SESSION/job`` holds the
-command. This node writes its answer to ``NODE/ack``, ``NODE/out/00000``, … and ``NODE/exit`` beside it. The session
+command. This node writes its results to ``NODE/ack``, ``NODE/out/00000``, … and ``NODE/exit`` beside it. The session
 locks these keys, so they are deleted with it.
 
 With ``disable_remote_exec`` off, anybody who can write keys and fire events can run commands as the agent's user.
@@ -28,7 +28,7 @@ EVENT_NAME = EVENT_PREFIX + "_rexec"
 SHELL = "/bin/sh"
 
 JOBS_MAX = 16
-"""At the same time; further ones are refused in the log."""
+"""Concurrent jobs; further ones are rejected and logged."""
 OUTPUT_PIECE_BYTES = 4096
 OUTPUT_PAUSE_SECONDS = 0.5
 """Output is written to the store at this size or this age."""
@@ -47,7 +47,7 @@ class Announcement(msgspec.Struct):
 
 
 class Job(msgspec.Struct):
-    """What to run. ``Wait``: how long the caller waits for the next sign of life, in nanoseconds."""
+    """What to run. ``Wait``: how long the caller waits for the next heartbeat, in nanoseconds."""
 
     Command: str = ""
     Args: list[str] | None = None
@@ -56,7 +56,7 @@ class Job(msgspec.Struct):
 
 
 class _SessionGone(Exception):
-    """The caller's session has ended, so nobody waits for the result."""
+    """The caller's session was invalidated, so nobody waits for the result."""
 
 
 class RemoteExec:
@@ -78,43 +78,43 @@ class RemoteExec:
     async def receive(self, event: bytes, lamport_time: int, services: dict[str, list[str]]) -> None:
         """Runs the job that an event announces, if it is meant for this node. ``services``: this node's, with tags."""
         try:
-            asked = decode_user_event(event, lamport_time)
-            if not concerns(asked, self._node, services):
+            announced = decode_user_event(event, lamport_time)
+            if not concerns(announced, self._node, services):
                 return
         except DecodeError:  # another program's event
             return
-        await self._start(asked.payload)
+        await self._start(announced.payload)
 
     async def _start(self, payload: bytes) -> None:
         """Errors are logged."""
         try:
-            asked = msgspec.json.decode(payload, type=Announcement)
+            announced = msgspec.json.decode(payload, type=Announcement)
         except msgspec.MsgspecError as error:
             self._logger.error("failed to decode remote exec event", extra=pairs(error=error))
             return
         if self._running >= JOBS_MAX:
-            self._logger.error("remote exec refused: too many at once", extra=pairs(session=asked.Session))
+            self._logger.error("remote exec refused: too many at once", extra=pairs(session=announced.Session))
             return
         self._running += 1
         try:
-            await self._run(asked)
+            await self._run(announced)
         except _SessionGone:
-            self._logger.info("remote exec ended early: its session has ended", extra=pairs(session=asked.Session))
+            self._logger.info("remote exec ended early: its session has ended", extra=pairs(session=announced.Session))
         except PyconsulError as error:
-            self._logger.error("remote exec failed", extra=pairs(session=asked.Session, error=error))
+            self._logger.error("remote exec failed", extra=pairs(session=announced.Session, error=error))
         finally:
             self._running -= 1
 
-    async def _run(self, asked: Announcement) -> None:
-        folder = f"{asked.Prefix}/{asked.Session}"
+    async def _run(self, announced: Announcement) -> None:
+        folder = f"{announced.Prefix}/{announced.Session}"
         job = await self._job(f"{folder}/job")
         if job is None:
             return
-        answer = _Answer(self._write, f"{folder}/{self._node}", asked.Session)
-        await answer.put("ack", b"")
-        self._logger.info("remote exec starts", extra=pairs(session=asked.Session))
-        code = await self._execute(job, answer)
-        await answer.put("exit", str(code).encode())
+        results = _ResultWriter(self._write, f"{folder}/{self._node}", announced.Session)
+        await results.put("ack", b"")
+        self._logger.info("remote exec starts", extra=pairs(session=announced.Session))
+        code = await self._execute(job, results)
+        await results.put("exit", str(code).encode())
 
     async def _job(self, key: str) -> Job | None:
         for _ in range(SPEC_TRIES_MAX):
@@ -129,23 +129,23 @@ class RemoteExec:
         self._logger.error("remote exec job not found", extra=pairs(key=key))
         return None
 
-    async def _execute(self, job: Job, answer: _Answer) -> int:
-        import tempfile  # with what it needs, it takes a while to load
+    async def _execute(self, job: Job, results: _ResultWriter) -> int:
+        import tempfile  # slow to import
 
         stream = asyncio.StreamReader()
         with tempfile.TemporaryDirectory(prefix="pyconsul-exec-") as folder:
             try:
-                words = _words(job, Path(folder))
-                async with running(words, asyncio.StreamReaderProtocol(stream)) as process:
-                    await _pass_on(stream, answer)
+                args = _args(job, Path(folder))
+                async with running(args, asyncio.StreamReaderProtocol(stream)) as process:
+                    await _copy_output(stream, results)
                     return await process.wait()
             except (StartError, OSError, ValueError) as error:
-                await answer.output(f"failed to start: {error}".encode())
+                await results.output(f"failed to start: {error}".encode())
                 return NOT_STARTED_CODE
 
 
-class _Answer:
-    """Writes this node's answer to one job."""
+class _ResultWriter:
+    """Writes this node's results of one job to the KV store."""
 
     def __init__(self, write: Callable[[Command[bool]], Awaitable[bool]], folder: str, session: str) -> None:
         self._write = write
@@ -159,13 +159,13 @@ class _Answer:
             raise _SessionGone
 
     async def output(self, piece: bytes) -> None:
-        """Writes some output. An empty piece shows that the command is still running."""
+        """Writes some output. An empty chunk is a heartbeat."""
         number, self._pieces = self._pieces, self._pieces + 1
         await self.put(f"out/{number:05x}", piece)
 
 
-async def _pass_on(stream: asyncio.StreamReader, answer: _Answer) -> None:
-    """Copies the output in pieces until its end."""
+async def _copy_output(stream: asyncio.StreamReader, results: _ResultWriter) -> None:
+    """Copies the output in chunks until EOF."""
     piece, ended = b"", False
     reading = asyncio.ensure_future(stream.read(OUTPUT_PIECE_BYTES))
     try:
@@ -180,16 +180,16 @@ async def _pass_on(stream: asyncio.StreamReader, answer: _Answer) -> None:
                 if not ended:
                     reading = asyncio.ensure_future(stream.read(OUTPUT_PIECE_BYTES))
             if piece and (quiet or ended or len(piece) >= OUTPUT_PIECE_BYTES):
-                await answer.output(piece)
+                await results.output(piece)
                 piece = b""
             elif quiet:
-                await answer.output(b"")
+                await results.output(b"")
     finally:
         reading.cancel()
 
 
-def _words(job: Job, folder: Path) -> list[str]:
-    """Splits a command line. Raises OSError or ValueError."""
+def _args(job: Job, folder: Path) -> list[str]:
+    """The job's argument list; a script is written into ``folder``. Raises OSError or ValueError."""
     if job.Script is not None:
         path = folder / "script"
         path.write_bytes(b64decode(job.Script, validate=True))

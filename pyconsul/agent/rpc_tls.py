@@ -20,12 +20,12 @@ _certificates = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE--
 
 
 def server_name(config: RuntimeConfig, datacenter: str = "") -> str:
-    """What the certificates of a datacenter's servers are for, as ``server.dc1.consul``. Empty: the own one."""
+    """The name in a datacenter's server certificates, such as ``server.dc1.consul``; by default the local one's."""
     return f"server.{datacenter or config.datacenter}.{config.domain.strip('.')}"
 
 
 def secure_calls(dialler: Dialler, config: RuntimeConfig, own_pem: str = "") -> None:
-    """How this agent calls servers from now on. Raises ConfigError, with nothing changed.
+    """Sets up TLS for outgoing RPC connections. Raises ConfigError, with nothing changed.
 
     ``own_pem``: a certificate with its key, instead of the configured one.
     """
@@ -41,17 +41,17 @@ def secure_calls(dialler: Dialler, config: RuntimeConfig, own_pem: str = "") -> 
 
 
 def let_agents_in(listener: Listener, context: ssl.SSLContext, own_roots: str) -> None:
-    """Certificates of these roots count from now on, but not as those of servers: an operator may replace the roots."""
+    """Trusts the Connect CA's roots for client agents, but never for servers: an operator may replace the roots."""
     configured = set(context.get_ca_certs(binary_form=True)) - listener.agents_roots
     context.load_verify_locations(cadata=own_roots)
-    # Also those of before: the context does not forget them.
+    # Earlier roots stay too: an SSLContext cannot drop them.
     listener.agents_roots |= set(map(ssl.PEM_cert_to_DER_cert, _certificates(own_roots))) - configured
 
 
 def secure_port(listener: Listener, config: RuntimeConfig, clock: Clock, own_roots: str = "") -> None:
-    """What the server port demands of new connections. Raises ConfigError, with nothing changed.
+    """Sets up TLS for incoming RPC connections. Raises ConfigError, with nothing changed.
 
-    ``own_roots``: of the authority that signs for client agents (``auto_encrypt``, ``auto_config``).
+    ``own_roots``: the roots of the Connect CA, which signs for client agents (``auto_encrypt``, ``auto_config``).
     """
     part = config.tls.internal_rpc
     if not (part.cert_file and part.key_file):
@@ -59,7 +59,7 @@ def secure_port(listener: Listener, config: RuntimeConfig, clock: Clock, own_roo
     else:
         context, anonymous = accepting(part), accepting(replace(part, verify_incoming=False))
         if part.verify_incoming and config.certifies_agents:
-            context.verify_mode = ssl.CERT_OPTIONAL  # who has none may only ask for one: the listener sees to it
+            context.verify_mode = ssl.CERT_OPTIONAL  # the listener lets a peer without one only request one
         if listener.tls is None:
             listener.tls = TlsServer(
                 context, Turns(clock), listener.refusals, listener.handshake_seconds, for_agents=True

@@ -15,10 +15,10 @@ from pyconsul.server.backend import MemberInfo
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 PARTITION_TAG = "ap"
-"""Gossip only: it means nothing to those who ask."""
+"""For gossip only: it is not returned by the API."""
 
 NOT_SERVED = -1
-"""The port of a protocol that agents do not speak, whatever is configured: orchestrators ask here what they can use."""
+"""The port of an unsupported protocol, whatever is configured: orchestrators read here what they can use."""
 NO_XDS = {
     "SupportedProxies": {"envoy": []},
     "Port": NOT_SERVED,
@@ -28,32 +28,32 @@ NO_XDS = {
 
 
 class ShownConfig:
-    """The configuration as the response shows it."""
+    """Caches ``DebugConfig`` until the configuration is reloaded."""
 
     def __init__(self) -> None:
         self._config: RuntimeConfig | None = None
-        self._shown: dict[str, Any] = {}
+        self._rendered: dict[str, Any] = {}
 
     async def of(self, config: RuntimeConfig, node_id: str) -> dict[str, Any]:
-        """Made once, and in a thread: it takes long with many services."""
+        """Rendered once, and in a thread: it is slow with many services."""
         if self._config is config:
-            return self._shown
-        from pyconsul.agent.debug_config import debug_config  # much that a start does not need
+            return self._rendered
+        from pyconsul.agent.debug_config import debug_config  # not needed at startup
 
-        shown = await asyncio.to_thread(debug_config, config, node_id)
-        self._config, self._shown = config, shown
-        return shown
+        rendered = await asyncio.to_thread(debug_config, config, node_id)
+        self._config, self._rendered = config, rendered
+        return rendered
 
 
 def self_info(
     config: RuntimeConfig,
     node_id: str,
-    shown: dict[str, Any],
+    rendered: dict[str, Any],
     own: MemberInfo,
     coordinate: GossipCoordinate,
     stats: Stats,
 ) -> dict[str, Any]:
-    """The response. ``shown``: the configuration, for ``DebugConfig``. ``own``: this agent's entry in the LAN pool."""
+    """The response. ``rendered``: the ``DebugConfig``. ``own``: this agent's member of the LAN pool."""
     return {
         "Config": {
             "Datacenter": config.datacenter,
@@ -65,7 +65,7 @@ def self_info(
             "Version": CONSUL_API_VERSION,
             "BuildDate": BUILD_DATE,
         },
-        "DebugConfig": shown,
+        "DebugConfig": rendered,
         "Coord": {
             "Vec": list(coordinate.vector),
             "Error": coordinate.error,

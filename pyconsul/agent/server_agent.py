@@ -1,7 +1,7 @@
 """A server agent: consensus, gossip over LAN and WAN, and HTTP.
 
-It starts in Consul's order: data directory, server port, gossip, HTTP. It leaves in this order: hand over leadership,
-leave the WAN pool, leave the LAN pool, wait until others have noticed, be removed from Raft.
+It starts in Consul's order: data directory, server port, gossip, HTTP. It leaves in this order: transfer leadership,
+leave the WAN pool, leave the LAN pool, drain RPC traffic, be removed from Raft.
 """
 
 from __future__ import annotations
@@ -50,21 +50,21 @@ from pyconsul.state.store import Store
 from pyconsul.system.log import pairs
 
 DEV_COORDINATE_SECONDS = 0.1
-NOT_IN_WAN = ("wan_join_port", "ft_fs")
-"""Tags of the LAN pool. With the second one, Consul's servers would ask for mesh gateways of other datacenters."""
+LAN_ONLY_TAGS = ("wan_join_port", "ft_fs")
+"""Tags for the LAN pool only. With the second, Consul's servers would request other datacenters' mesh gateways."""
 
 
 class Agent(MemberAgent):
     """A server agent."""
 
     _ROLE = "server"
-    _SERVER_CAME, _SERVER_WENT = "Adding LAN server", "Removing LAN server"
+    _SERVER_ADDED, _SERVER_REMOVED = "Adding LAN server", "Removing LAN server"
     _NO_WAN = "WAN gossip is off on this server (ports.serf_wan = -1)"
 
     def _make_core(self) -> None:
         settings = server_config(self.config, self.node_id, self._data_dir)
         self._server = ConsensusServer(
-            settings, self._clock, self._random, self._part_logger, lambda error: self._give_up(), self.metrics
+            settings, self._clock, self._random, self._part_logger, lambda error: self._fail(), self.metrics
         )
         self.neighbours = Neighbours(
             self.datacenter,
@@ -90,28 +90,28 @@ class Agent(MemberAgent):
         return self._server.operators
 
     @cached_property
-    def _all_tokens(self) -> Resolver:
+    def _token_resolver(self) -> Resolver:
         acl = self.config.acl
         default = acl.default_policy == "allow"
-        here = TokenResolver(
+        local = TokenResolver(
             lambda: self.consensus.store, self._clock, self.datacenter, default=default, metrics=self.metrics
         )
         if self._primary is None:
-            return here
-        asked = RemoteTokens(
+            return local
+        remote = RemoteTokens(
             partial(ask_primary, self._primary, self.datacenter), self._clock, acl.token_ttl_seconds, acl.down_policy,
             default=default, metrics=self.metrics,
         )  # fmt: skip
-        self._started.append(asked.stop)
+        self._started.append(remote.stop)
 
-        def all_here() -> bool:
+        def all_local() -> bool:
             store = self.consensus.store
             return (acl.enable_token_replication and len(store.acl.tokens) > 0) or keeps_own_data(self.config, store)
 
-        return SecondaryResolver(here, asked, all_here)
+        return SecondaryResolver(local, remote, all_local)
 
     def _resolver(self) -> Resolver:
-        return self._all_tokens
+        return self._token_resolver
 
     @property
     def authority(self) -> AuthorityApi:
@@ -121,16 +121,16 @@ class Agent(MemberAgent):
         return self._directory_for(lambda: self.tokens.default)
 
     def _directory_for(self, default: Callable[[], str]) -> Directory:
-        """Makes a directory for DNS. ``default`` gives the secret of the token for questions that bring none."""
-        resolver = self._all_tokens if self.config.acl.enabled else None
+        """Creates a directory for DNS. ``default`` returns the token for questions without one."""
+        resolver = self._token_resolver if self.config.acl.enabled else None
 
-        def see(secret: str) -> Store:
+        def filtered_store(secret: str) -> Store:
             store = self.consensus.store
             return store if resolver is None else seen_by(resolver.resolve(secret), store)
 
         learn = resolver.learn if resolver is not None else None
         return OwnDirectory(
-            self.consensus, self.datacenter, self._clock, self._random, self.node_name, see, default, learn,
+            self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
             self.others,
         )  # fmt: skip
 
@@ -144,7 +144,7 @@ class Agent(MemberAgent):
         period = DEV_COORDINATE_SECONDS if self.config.dev else PERIOD_SECONDS
         self._coordinates = CoordinateBatches(server.consensus.write, self._part_logger, period)
         self._started.append(self._coordinates.stop)
-        resolver = self._all_tokens if self.config.acl.enabled else None
+        resolver = self._token_resolver if self.config.acl.enabled else None
         self._port = ServerPort(
             self, server, self.config, resolver, self._directory_for(str), self.neighbours, self._clock, self._random
         )
@@ -161,7 +161,7 @@ class Agent(MemberAgent):
 
     @cached_property
     def _primary(self) -> Primary | None:
-        """The datacenter that the configuration names as the primary; None: this one."""
+        """The primary datacenter, if another one is configured; None: this one."""
         if not self._server.config.names_primary:
             return None
         name = self.config.primary_datacenter
@@ -174,12 +174,12 @@ class Agent(MemberAgent):
         wan_bind = config.addresses.serf_wan_bind
         wan_port = wan_bind.port if wan_bind is not None else None
         members = self._server.raft.core.configuration.servers
-        founded = config.bootstrap and any(each.id == self.node_id for each in members)
+        bootstrapped = config.bootstrap and any(each.id == self.node_id for each in members)
         rpc = config.tls.internal_rpc
         connections = self._server.connections
         uses_tls = connections.listener.tls is not None and bool(rpc.ca_file or rpc.ca_path)
         tags = server_tags(
-            self.node_id, config.datacenter, connections.port, founded, config.bootstrap_expect, wan_port, uses_tls
+            self.node_id, config.datacenter, connections.port, bootstrapped, config.bootstrap_expect, wan_port, uses_tls
         )
         self._make_lan(tags)
         self._server.membership = Membership(self.lan)
@@ -187,7 +187,7 @@ class Agent(MemberAgent):
         self._started.append(self.lan.stop)
         self._tasks.start(log_reasons(self.leaderless, self._part_logger))
         if wan_bind is not None:
-            wan_tags = {key: value for key, value in tags.items() if key not in NOT_IN_WAN}
+            wan_tags = {key: value for key, value in tags.items() if key not in LAN_ONLY_TAGS}
             settings = gossip_config(config, wan_tags, self.node_id, self._data_dir, self._logger, wan=True)
             self._wan = Wan(
                 settings, config.datacenter, self.neighbours, self._clock, self._random, self._tasks, self._part_logger
@@ -263,7 +263,7 @@ class Agent(MemberAgent):
     async def _send_coordinate(self, coordinate: Coordinate) -> None:
         self._coordinates.add(coordinate)
 
-    def _secure(self, config: RuntimeConfig) -> None:
+    def _configure_tls(self, config: RuntimeConfig) -> None:
         secure_calls(self._server.connections.dialler, config)
         self._port.secure(config)
         if config.tls != self.config.tls:
@@ -281,7 +281,7 @@ class Agent(MemberAgent):
         self._port.configure(config)
         self._server.configure(server_config(config, self.node_id, self._data_dir))
 
-    # Inside
+    # Internals
 
     def _set_gauges(self) -> None:
         super()._set_gauges()
@@ -291,7 +291,7 @@ class Agent(MemberAgent):
         server = self._server
         if event.kind == "member-reap":
             server.duties.members_reaped([view_of(member) for member in event.members])
-        joined_server = self._tell_servers(event)
+        joined_server = self._log_servers(event)
         server.members_changed(joined_server, [member.name for member in event.members])
         if joined_server and self._wan is not None:
             self._wan.invite(event.members)

@@ -1,4 +1,4 @@
-"""What agents may ask at a server's port, beside the calls between servers, and whom it lets in."""
+"""Registers the services of the server port other than Raft and RPC between servers, and configures its TLS."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ from pyconsul.system.clock import Clock, Random
 
 
 class ServerPort:
-    """Answers our client agents, those of Consul, and other datacenters.
+    """Serves pyconsul's client agents, Consul's agents, and remote datacenters.
 
-    ``resolver``: None while access control is off. ``directory``: where DNS questions of client agents are looked up.
-    ``http`` answers what they forward.
+    ``resolver``: None while ACLs are disabled. ``directory``: where DNS questions of client agents are looked up.
+    ``http`` handles the requests that they forward.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class ServerPort:
         self._server = server
         self._clock = clock
         self._own_roots = ""
-        """The roots of the authority that signs for client agents."""
+        """The roots of the Connect CA, which signs for client agents."""
         self.auto_encrypt = AutoEncrypt()
         self._certificates = AgentCertificates(server.authority, resolver)
         self._allow_certificates(config)
@@ -82,7 +82,7 @@ class ServerPort:
         self.http.configure(config)
 
     async def trust_own_authority(self) -> None:
-        """Accepts agents with certificates of the cluster's own authority, whose roots change now and then."""
+        """Keeps the listener trusting the Connect CA's roots for client agents, as they are rotated."""
         server, listener = self._server, self._server.connections.listener
         active = ""
         while True:
@@ -92,7 +92,7 @@ class ServerPort:
                 continue
             active = current.roots[0].id
             self._own_roots = "".join(root.certificate for root in current.roots)
-            if listener.tls is not None and self._lets_agents_in:
+            if listener.tls is not None and self._trusts_agent_roots:
                 let_agents_in(listener, listener.tls.context, self._own_roots)
 
     async def stop(self) -> None:
@@ -100,8 +100,8 @@ class ServerPort:
             await part.stop()
 
     def _allow_certificates(self, config: RuntimeConfig) -> None:
-        """Lets agents without a certificate ask for one, if the configuration says so."""
-        self._lets_agents_in = config.certifies_agents
+        """Lets agents without a certificate request one, if the configuration allows it."""
+        self._trusts_agent_roots = config.certifies_agents
         self._certificates.allowed = self.auto_encrypt.allowed = config.tls.auto_encrypt_allow
         self.auto_encrypt.roots = authorities(config.tls.internal_rpc)
         self.auto_encrypt.verify_server_hostname = config.tls.verify_server_hostname

@@ -29,7 +29,7 @@ from pyconsul.system.log import pairs
 
 
 def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> ServerConfig:
-    """Settings of the consensus server. With ``-dev``, it starts a cluster by itself."""
+    """Settings of the consensus server. With ``-dev``, it bootstraps a cluster by itself."""
     autopilot = config.autopilot
     given = passed_on(ServerConfig, config)
     given.update(
@@ -57,7 +57,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
 
 
 def first_entries(config: RuntimeConfig) -> Iterator[ConfigEntry]:
-    """What a new leader writes. Raises ConfigError."""
+    """The entries of ``config_entries.bootstrap``. Raises ConfigError."""
     for at, given in enumerate(config.config_entries):
         try:
             yield entry_of(dict(given))
@@ -120,16 +120,16 @@ def _keyring(
     given = [config.encrypt_key] if config.encrypt_key else []
     if config.disable_keyring_file or config.dev:
         return (Keyring(given) if given else None), None
-    kept = load_keyring(path)
-    if kept is None and given:
+    stored = load_keyring(path)
+    if stored is None and given:
         save_keyring(path, given)
-    elif kept is not None and not set(given) <= set(kept):
-        told = pairs(keyring="WAN" if wan else "LAN")
-        logger.warning(" keyring doesn't include key provided with -encrypt, using keyring", extra=told)
+    elif stored is not None and not set(given) <= set(stored):
+        fields = pairs(keyring="WAN" if wan else "LAN")
+        logger.warning(" keyring doesn't include key provided with -encrypt, using keyring", extra=fields)
         logger.warning(
             "The gossip key in the configuration is not used, because the data directory has others. If this agent "
             "cannot join the cluster, stop it, remove the file and start it again",
             extra=pairs(file=path),
         )
-    keys = kept or given
+    keys = stored or given
     return (Keyring(keys) if keys else None), lambda changed: save_keyring(path, changed)

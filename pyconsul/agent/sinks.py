@@ -1,6 +1,6 @@
-"""Sends metrics to statsd, statsite and Datadog's agent, at the end of each interval.
+"""Sends metrics to statsd, statsite and DogStatsD, at the end of each interval.
 
-Each time with a new socket: names are looked up again, and nothing has to be mended when a receiver was away.
+Each time with a new socket: names are resolved again, and no reconnect logic is needed.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ class Sink(msgspec.Struct, frozen=True):
     by_tcp: bool = False
 
     async def send(self, interval: Interval, naming: Naming, logger: logging.Logger) -> None:
-        """Failures are logged: the next interval is sent again."""
+        """Failures are logged, and the interval is lost."""
         lines = (f"{line}\n".encode() for line in self.lines(interval, naming))
         try:
             async with asyncio.timeout(SEND_SECONDS_MAX):
                 if self.address.startswith(UNIX):
-                    await asyncio.to_thread(_send_to_file, self.address.removeprefix(UNIX), lines)
+                    await asyncio.to_thread(_send_unix, self.address.removeprefix(UNIX), lines)
                     return
                 local = f"127.0.0.1{self.address}" if self.address.rfind(":") == 0 else self.address
                 host, port = split_host_port(local, STATSD_PORT)
@@ -49,7 +49,7 @@ class Sink(msgspec.Struct, frozen=True):
 
 
 def sinks_of(config: TelemetryConfig) -> list[Sink]:
-    """Those that are configured."""
+    """The configured sinks."""
     sinks = []
     if config.statsd_address:
         sinks.append(Sink(config.statsd_address, as_statsd))
@@ -80,8 +80,8 @@ async def _send_datagrams(host: str, port: int, lines: Iterable[bytes]) -> None:
         transport.close()
 
 
-def _send_to_file(path: str, lines: Iterable[bytes]) -> None:
-    """Sends to a Unix socket, as Datadog's agent has one."""
+def _send_unix(path: str, lines: Iterable[bytes]) -> None:
+    """Sends to a Unix datagram socket, as DogStatsD has one."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
         sender.settimeout(SEND_SECONDS_MAX)
         sender.connect(path)
@@ -90,11 +90,11 @@ def _send_to_file(path: str, lines: Iterable[bytes]) -> None:
 
 
 def _datagrams(lines: Iterable[bytes]) -> Iterator[bytes]:
-    gathered = b""
+    datagram = b""
     for line in lines:
-        if gathered and len(gathered) + len(line) > DATAGRAM_BYTES_MAX:
-            yield gathered
-            gathered = b""
-        gathered += line
-    if gathered:
-        yield gathered
+        if datagram and len(datagram) + len(line) > DATAGRAM_BYTES_MAX:
+            yield datagram
+            datagram = b""
+        datagram += line
+    if datagram:
+        yield datagram

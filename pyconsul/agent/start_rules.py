@@ -1,6 +1,6 @@
-"""What keeps an agent from starting with a configuration, as far as it shows without starting one.
+"""Validates a configuration, as far as that is possible without starting an agent.
 
-The start, a reload, ``pyconsul.Server`` and the command ``validate`` all ask here, so they agree.
+Startup, reload, ``pyconsul.Server`` and the command ``validate`` all use these checks, so they agree.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ NEEDS_FLAG = (
 
 @redacted_errors()
 def check_before_banner(config: RuntimeConfig) -> None:
-    """What an agent says in one line, and nothing else. Raises ConfigError."""
+    """Checks whose errors an agent prints as one line, without banner or log. Raises ConfigError."""
     for _ in first_entries(config):
         pass
     refuse_wrong_definitions(config)
@@ -45,7 +45,7 @@ def check_before_banner(config: RuntimeConfig) -> None:
 
 @redacted_errors()
 def check_after_banner(config: RuntimeConfig) -> None:
-    """What an agent logs as ``Error starting agent``. Raises ConfigError."""
+    """Checks whose errors an agent logs as ``Error starting agent``. Raises ConfigError."""
     check_start(config)
     check_protection(config)
     plans_of(config.watches)
@@ -55,7 +55,7 @@ def check_after_banner(config: RuntimeConfig) -> None:
 
 
 def check_all(config: RuntimeConfig) -> list[str]:
-    """For who starts no agent: also what a start finds on its way. Returns warnings. Raises ConfigError."""
+    """For ``validate``: also the checks that startup does along the way. Returns warnings. Raises ConfigError."""
     check_setup(config)
     check_before_banner(config)
     check_node_id(config.node_id)

@@ -1,4 +1,4 @@
-"""Tells systemd about the agent's state, for units with ``Type=notify``. See sd_notify(3).
+"""Notifies systemd of the agent's state, for units with ``Type=notify``. See sd_notify(3).
 
 Without ``NOTIFY_SOCKET`` in the environment, nothing is sent.
 """
@@ -32,11 +32,11 @@ class Systemd:
         watched = watchdog.isdecimal() and process in ("", str(os.getpid()))
         self._watchdog_s = int(watchdog) / MICROSECONDS if watched else 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self._untold: deque[str] = deque()
-        """What systemd still has to hear, in this order."""
+        self._pending: deque[str] = deque()
+        """Notifications not sent yet, in order."""
 
     def ready(self) -> None:
-        """The agent answers requests."""
+        """The agent serves requests."""
         self._send("READY=1")
 
     @contextmanager
@@ -63,21 +63,21 @@ class Systemd:
 
     def _send(self, state: str) -> None:
         if self._address:
-            self._untold.append(state)
-            if len(self._untold) == 1:
-                self._send_untold()
+            self._pending.append(state)
+            if len(self._pending) == 1:
+                self._flush()
 
-    def _send_untold(self) -> None:
-        """Goes on later if systemd has not read what others have told: each thing is told only once."""
-        while self._untold:
-            state = self._untold[0]
+    def _flush(self) -> None:
+        """Retries later if systemd's socket buffer is full: each notification is issued only once."""
+        while self._pending:
+            state = self._pending[0]
             try:
                 with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
                     sender.setblocking(False)
                     sender.sendto(state.encode(), self._address)
             except BlockingIOError:
-                asyncio.get_running_loop().call_later(RETRY_S, self._send_untold)
+                asyncio.get_running_loop().call_later(RETRY_S, self._flush)
                 return
             except OSError as error:
                 self._logger.warning("Failed to notify systemd", extra=pairs(state=state.split("\n")[0], error=error))
-            self._untold.popleft()
+            self._pending.popleft()

@@ -1,4 +1,4 @@
-"""The metrics of an agent. Each interval ends with a look at all gauges, and is sent to those who want it."""
+"""The metrics of an agent. At the end of each interval, all gauges are set and the interval is sent to the sinks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyconsul.telemetry.naming import Naming
 
 
 def naming_of(config: TelemetryConfig, host: Callable[[], str] = socket.gethostname) -> Naming:
-    """The host's name is part of gauges' names only when somebody outside gets them, as Consul has it."""
+    """As in Consul, the host name is part of gauge names only if there is a sink, or Prometheus is enabled."""
     shared = bool(sinks_of(config)) or config.prometheus_retention_seconds > 0
     return Naming(
         config.metrics_prefix,
@@ -32,9 +32,9 @@ LATE_SECONDS = 0.005
 
 
 class Telemetry:
-    """``metrics`` counts what happens in the agent. ``set_gauges`` sets all gauges but those of the process.
+    """``metrics`` is the agent's registry. ``set_gauges`` sets all gauges but those of the process.
 
-    ``blocks``: how often the event loop was blocked; None where nobody watches it.
+    ``stalls``: how often the event loop was blocked; None without a watchdog.
     """
 
     def __init__(
@@ -52,9 +52,9 @@ class Telemetry:
         self.metrics.naming = naming_of(config)
 
     async def run(self) -> None:
-        """Ends one interval after the other, until it is cancelled."""
+        """Flushes one interval after the other, until it is cancelled."""
         with self._process:
-            self._set_gauges()  # for those who ask before the first interval is over
+            self._set_gauges()  # for requests before the first interval is over
             while True:
                 # A timer may be a little early, and then there would be an empty interval.
                 await asyncio.sleep(INTERVAL_SECONDS - self._clock.wall() % INTERVAL_SECONDS + LATE_SECONDS)

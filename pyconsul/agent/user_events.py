@@ -1,4 +1,4 @@
-"""What an agent does with the events that users fire: it runs a command, or keeps the event for the HTTP API."""
+"""Handles user events: runs a remote exec job, or buffers the event for the HTTP API."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from pyconsul.system.tasks import Tasks
 
 
 class UserEvents:
-    """Takes user events. Those in ``kept`` are shown by the HTTP API.
+    """Receives user events. The HTTP API lists those in ``buffer``.
 
-    ``node`` and ``state`` decide which events concern this agent.
+    ``node`` and ``state`` decide which events' filters match this agent.
     """
 
     def __init__(
         self, node: str, state: LocalState, read_key: Callable[[str], Awaitable[bytes | None]],
         write: Callable[[Command[bool]], Awaitable[bool]], tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
-        """``read_key`` and ``write`` serve the commands: what to run stands in the store, and so does the result."""
+        """``read_key`` and ``write`` are for remote exec, whose jobs and results are in the KV store."""
         self.kept = EventBuffer()
         self._node = node
         self._state = state
@@ -31,7 +31,7 @@ class UserEvents:
         self._tasks = tasks
 
     def receive(self, event: GossipEvent, runs_commands: bool) -> None:
-        """Takes an event from gossip. ``runs_commands``: whether this agent runs commands of others."""
+        """Handles an event from gossip. ``runs_commands``: whether remote exec is enabled."""
         tags = self._state.tags_by_service()
         if event.name != EVENT_NAME:
             self.kept.receive(event.name, event.payload, event.ltime, self._node, tags)

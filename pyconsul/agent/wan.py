@@ -1,4 +1,4 @@
-"""The WAN pool of a server: all servers of the datacenter join it, and in it they meet those of others."""
+"""A server's WAN pool, which the servers of all datacenters join."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pyconsul.system.tasks import Tasks
 
 
 class Wan:
-    """``pool`` is to be started and stopped. ``neighbours`` are told of its servers."""
+    """The caller starts and stops ``pool``. The WAN router is updated with its servers."""
 
     def __init__(
         self, config: GossipConfig, datacenter: str, neighbours: Neighbours, clock: Clock, random: Random, tasks: Tasks,
@@ -31,10 +31,10 @@ class Wan:
         self._logger = logger
 
     def invite(self, members: Iterable[Member]) -> None:
-        """Lets the servers among these members of the LAN pool join."""
+        """Flood-join: joins the servers among these members of the LAN pool to the WAN pool."""
         pool = self.pool
         if not pool.running:
-            return  # after its start it is told of everybody
+            return  # it is called with all members after the start
         known = {member.name for member in pool.members() if member.status == ALIVE}
         for member in members:
             port = member.tags.get("wan_join_port", "")

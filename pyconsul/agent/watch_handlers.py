@@ -1,4 +1,4 @@
-"""What a watch of the configuration does with news: runs a program, or sends an HTTP request."""
+"""The handlers of configured watches: run a program, or send an HTTP request, with the changed data."""
 
 from __future__ import annotations
 
@@ -17,49 +17,51 @@ from pyconsul.system.oserrors import ending
 from pyconsul.system.processes import StartError, running
 
 
-async def handle(handler: Script | Hook, news: bytes, index: int, logger: logging.Logger) -> None:
-    """``news``: JSON. Returns when the program or the request has ended. Its failure is logged."""
+async def handle(handler: Script | Hook, payload: bytes, index: int, logger: logging.Logger) -> None:
+    """``payload``: JSON. Returns when the program or the request has finished. A failure is logged."""
     if isinstance(handler, Script):
-        await _run(handler, news, index, logger)
+        await _run(handler, payload, index, logger)
     else:
-        await _send(handler, news, index, logger)
+        await _send(handler, payload, index, logger)
 
 
-async def _run(script: Script, news: bytes, index: int, logger: logging.Logger) -> None:
+async def _run(script: Script, payload: bytes, index: int, logger: logging.Logger) -> None:
     environ = {**os.environ, "CONSUL_INDEX": str(index)}
     words = [environ.get("SHELL") or "/bin/sh", "-c", *script.words] if script.by_shell else list(script.words)
-    shown = script.words[0] if script.by_shell else list(script.words)
+    logged = script.words[0] if script.by_shell else list(script.words)
     output = Output(OUTPUT_BYTES_MAX)
     try:
-        async with running(words, output, news, environ) as process:
+        async with running(words, output, payload, environ) as process:
             why = ending(await process.wait(), " ".join(script.words))
-            await output.ended.wait()  # what it has started may keep it open
+            await output.ended.wait()  # its children may keep the pipe open
     except StartError as error:
         why = str(error)
     if why:
-        logger.error("Failed to run watch handler", extra=pairs(watch_handler=shown, error=why))
-    logger.debug("watch handler output", extra=pairs(watch_handler=shown, output=output.text()))
+        logger.error("Failed to run watch handler", extra=pairs(watch_handler=logged, error=why))
+    logger.debug("watch handler output", extra=pairs(watch_handler=logged, output=output.text()))
 
 
-async def _send(hook: Hook, news: bytes, index: int, logger: logging.Logger) -> None:
+async def _send(handler: Hook, payload: bytes, index: int, logger: logging.Logger) -> None:
     await load("aiohttp")
     import aiohttp
 
-    headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(index)), *hook.headers]
-    timeout = aiohttp.ClientTimeout(total=hook.timeout_s)
-    context, proxy = await verifying(hook.verifies), proxy_for(hook.url)
+    headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(index)), *handler.headers]
+    timeout = aiohttp.ClientTimeout(total=handler.timeout_s)
+    context, proxy = await verifying(handler.verifies), proxy_for(handler.url)
     try:
         async with (
             aiohttp.ClientSession(timeout=timeout) as session,
-            session.request(hook.method, hook.url, data=news, headers=headers, ssl=context, proxy=proxy) as answer,
+            session.request(
+                handler.method, handler.url, data=payload, headers=headers, ssl=context, proxy=proxy
+            ) as response,
         ):
-            text = to_text(await answer.content.read(OUTPUT_BYTES_MAX))
+            text = to_text(await response.content.read(OUTPUT_BYTES_MAX))
     except (aiohttp.ClientError, OSError, ValueError) as error:
         why = "context deadline exceeded" if isinstance(error, TimeoutError) else reason(error)
-        logger.error("Failed to invoke http watch handler", extra=pairs(watch=hook.url, error=why))
+        logger.error("Failed to invoke http watch handler", extra=pairs(watch=handler.url, error=why))
         return
-    shown = pairs(watch=hook.url, status=f"{answer.status} {answer.reason}", output=text)
-    if 200 <= answer.status < 300:
-        logger.debug("http watch handler output", extra=shown)
+    logged = pairs(watch=handler.url, status=f"{response.status} {response.reason}", output=text)
+    if 200 <= response.status < 300:
+        logger.debug("http watch handler output", extra=logged)
     else:
-        logger.error("http watch handler failed with output", extra=shown)
+        logger.error("http watch handler failed with output", extra=logged)

@@ -1,4 +1,4 @@
-"""What the watches of configuration files ask for. docs/reference/configuration.md, "Watches"."""
+"""Parses the watches of configuration files into plans. docs/reference/configuration.md, "Watches"."""
 
 from __future__ import annotations
 
@@ -15,18 +15,20 @@ from pyconsul.errors import ConfigError, DecodeError
 HTTP_SECONDS_MAX = 10.0
 _OLD_HANDLER = "'handler' is deprecated: use 'args'"
 _WITHOUT_HANDLER = "agent_service"
-"""Consul's agents take such a watch, too, and run nothing."""
+"""Consul's agents accept such a watch, too, and run nothing."""
 
 
 class Script(msgspec.Struct, frozen=True):
-    """A handler that is a program. One word alone, from the old field ``handler``, is for a shell."""
+    """A script handler. ``by_shell``: the single argument, from the deprecated field ``handler``, is a shell
+    command.
+    """
 
     words: tuple[str, ...]
     by_shell: bool = False
 
 
 class Hook(msgspec.Struct, frozen=True):
-    """A handler that is an HTTP request."""
+    """An HTTP handler."""
 
     url: str
     method: str = "POST"
@@ -36,7 +38,7 @@ class Hook(msgspec.Struct, frozen=True):
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """``given``: the parameters for ``Watch``. ``query``: what each request has beside those of the watch."""
+    """``given``: the parameters for ``Watch``. ``query``: further query parameters of each request."""
 
     type: str
     given: dict[str, Any]
@@ -49,7 +51,7 @@ class Plan(msgspec.Struct, frozen=True):
 
 
 def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[Plan], list[str]]:
-    """With warnings. Raises ConfigError for the first mistake."""
+    """The plans, and warnings. Raises ConfigError for the first error."""
     found, warnings = [], []
     for at, given in enumerate(watches):
         fields = _Fields(given)
@@ -66,7 +68,7 @@ def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[Plan], list[
 
 
 class _Fields:
-    """Each field is taken once; what is left is unknown. A list of one stands for its only item, as in HCL."""
+    """Each field is consumed once; what is left is unknown. A list of one stands for its only item, as in HCL."""
 
     def __init__(self, fields: Mapping[str, object]) -> None:
         self.left = {name.lower(): value for name, value in fields.items()}
@@ -101,7 +103,7 @@ def _texts(name: str, value: object) -> list[str]:
 
 
 def _plan(fields: _Fields) -> tuple[Plan, list[str]]:
-    """What was read, and warnings."""
+    """The plan, and warnings."""
     type_ = fields.text("type")
     if not type_:
         raise SettingsError("Watch type must be specified")
@@ -119,7 +121,7 @@ def _plan(fields: _Fields) -> tuple[Plan, list[str]]:
 
 
 def _handler(fields: _Fields) -> tuple[Script | Hook, list[str]]:
-    """What was read, and warnings."""
+    """The handler, and warnings."""
     type_ = fields.text("handler_type") or "script"
     if type_ not in ("script", "http"):
         raise SettingsError(f"Handler type '{type_}' not recognized")
@@ -127,7 +129,7 @@ def _handler(fields: _Fields) -> tuple[Script | Hook, list[str]]:
     if bool(line) + bool(words) + (type_ == "http") > 1:
         raise SettingsError("Only one watch handler allowed")
     if type_ == "http":
-        return _hook(fields.inner("http_handler_config"))
+        return _http_handler(fields.inner("http_handler_config"))
     if line:
         return Script((line,), by_shell=True), [_OLD_HANDLER]
     if not words:
@@ -135,7 +137,7 @@ def _handler(fields: _Fields) -> tuple[Script | Hook, list[str]]:
     return Script(tuple(words)), []
 
 
-def _hook(given: dict[str, object] | None) -> tuple[Hook, list[str]]:
+def _http_handler(given: dict[str, object] | None) -> tuple[Hook, list[str]]:
     if given is None:
         raise SettingsError("Handler type 'http' requires 'http_handler_config' to be set")
     fields = _Fields(given)
@@ -144,7 +146,7 @@ def _hook(given: dict[str, object] | None) -> tuple[Hook, list[str]]:
         if not url:
             raise SettingsError("Requires 'path' to be set")
         headers = fields.inner("header") or {}
-        hook = Hook(
+        handler = Hook(
             url,
             fields.text("method") or "POST",
             tuple((name, text) for name, texts in headers.items() for text in _texts(name, texts)),
@@ -153,7 +155,7 @@ def _hook(given: dict[str, object] | None) -> tuple[Hook, list[str]]:
         )
     except SettingsError as error:
         raise SettingsError(f"Failed to parse 'http_handler_config': {error}") from error
-    return hook, [f"'{name}' in http_handler_config has no effect" for name in sorted(fields.left)]
+    return handler, [f"'{name}' in http_handler_config has no effect" for name in sorted(fields.left)]
 
 
 def _seconds(text: str) -> float:

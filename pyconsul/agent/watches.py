@@ -1,6 +1,6 @@
-"""Runs the watches of configuration files: each asks this agent's API for changes, and gives them to its handler.
+"""Runs the watches of configuration files: each sends blocking queries to this agent's API, and calls its handler.
 
-A watch waits for its handler. What changes meanwhile, the handler gets together when it is run again.
+A watch waits for its handler. Changes in the meantime are coalesced into the handler's next run.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
 
 
-class OwnAnswer(Answer):
-    """An answer of this agent. ``parts``: its body, see ``own_requests.read``."""
+class _LocalResponse(Answer):
+    """An in-process response of this agent, as the client library's type. ``parts``: its body, in JSON parts."""
 
     __slots__ = ("_parts",)
 
@@ -38,7 +38,7 @@ class OwnAnswer(Answer):
         self._parts = parts
 
     def json(self) -> object:
-        """Part by part, so that a thread can do it beside the event loop."""
+        """Decodes part by part, so that a thread can do it without holding the GIL for long."""
         try:
             first, *more = (msgspec.json.decode(part) for part in self._parts)
         except (ValueError, msgspec.MsgspecError) as error:
@@ -49,36 +49,36 @@ class OwnAnswer(Answer):
 
 
 class Watches:
-    """``configure`` starts and stops them; ``stop`` also ends their handlers."""
+    """``configure`` starts and stops watches; ``stop`` also cancels their handlers."""
 
     def __init__(self, app: App, logger: logging.Logger) -> None:
         self._app = app
         self._logger = logger
-        self._running: list[_Running] = []
+        self._running: list[_RunningWatch] = []
         self._tasks = Tasks(lambda error: logger.error("a watch has ended", exc_info=error))
 
     def configure(self, watches: Sequence[Mapping[str, object]]) -> None:
-        """Those that are there already go on, without another run of their handlers. Raises ConfigError."""
+        """Unchanged watches keep running, without another run of their handlers. Raises ConfigError."""
         missing, warnings = plans_of(watches)
-        kept = []
+        unchanged = []
         for warning in warnings:
             self._logger.warning(warning)
         for running in self._running:
             if running.plan in missing:
                 missing.remove(running.plan)
-                kept.append(running)
+                unchanged.append(running)
             else:
-                running.end()
-        started = [_Running(plan, self._app, self._logger) for plan in missing]
+                running.stop()
+        started = [_RunningWatch(plan, self._app, self._logger) for plan in missing]
         for running in started:
             running.task = self._tasks.start(running.run())
-        self._running = kept + started
+        self._running = unchanged + started
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
 
-class _Running:
+class _RunningWatch:
     """One watch."""
 
     def __init__(self, plan: Plan, app: App, logger: logging.Logger) -> None:
@@ -86,33 +86,33 @@ class _Running:
         self.task: asyncio.Task[None]
         self._app = app
         self._logger = logger
-        self._handles = self._ended = False
+        self._in_handler = self._stopped = False
 
-    def end(self) -> None:
-        """A handler that is running ends its work."""
-        self._ended = True
-        if not self._handles:
+    def stop(self) -> None:
+        """Stops the watch. A running handler may finish."""
+        self._stopped = True
+        if not self._in_handler:
             self.task.cancel()
 
     async def run(self) -> None:
         plan, watch = self.plan, self.plan.watch()
-        while not self._ended:
+        while not self._stopped:
             target = f"{escape_path(watch.path)}?{encode_query([*watch.query, *plan.query])}"
             try:
                 response, parts = await read(self._app, target, plan.token)
-                answer = OwnAnswer(response.status, response.head, parts)
+                answer = _LocalResponse(response.status, response.head, parts)
                 if len(answer.body) > LARGE_BYTES:
                     news = await asyncio.to_thread(watch.news, answer)
                 else:
                     news = watch.news(answer)
             except PyconsulError as error:
                 pause_s = watch.failed()
-                told = pairs(type=watch.type, error=error, retry=format_duration(pause_s * SECOND))
-                self._logger.error("Watch errored", extra=told)
+                fields = pairs(type=watch.type, error=error, retry=format_duration(pause_s * SECOND))
+                self._logger.error("Watch errored", extra=fields)
                 await asyncio.sleep(pause_s)
                 continue
             if news is not NO_NEWS:
-                self._handles = True
+                self._in_handler = True
                 with errors_logged(self._logger, "Failed to run watch handler"):
                     await handle(plan.handler, json.encode(news) + b"\n", answer.index, self._logger)
-                self._handles = False
+                self._in_handler = False

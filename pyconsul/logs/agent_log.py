@@ -26,14 +26,14 @@ if sys.platform != "win32":
 
 ROOT = "agent"
 LINES_WAITING_MAX = 20_000
-"""Lines that wait for the writer; a line is some 100 bytes."""
+"""Lines queued for the writer thread; a line is some 100 bytes."""
 LINES_WATCHED_MAX = 512
-"""Lines that wait for one watcher; older ones are dropped."""
+"""Lines queued for one monitor; older ones are dropped."""
 CLOSE_SECONDS_MAX = 5.0
 
 
 class Watcher:
-    """Receives the log lines of a level. ``wake`` is called, in any thread, when there are new ones."""
+    """A subscriber to the log lines of a level. ``wake`` is called, in any thread, when there are new ones."""
 
     def __init__(self, level: int, as_json: bool, wake: Callable[[], None]) -> None:
         self.level = level
@@ -66,7 +66,7 @@ class _Handler(logging.Handler):
 
 
 class AgentLog:
-    """Owns the logger ``agent`` with its outputs and watchers. Lines are queued until ``start`` is called."""
+    """Owns the logger ``agent`` with its outputs and monitors. Lines are queued until ``start`` is called."""
 
     def __init__(self, config: LogConfig, output: BinaryIO | None = None, root: str = ROOT) -> None:
         """Raises ConfigError for an invalid level, a log file that cannot be created, or an unknown syslog facility."""
@@ -88,10 +88,10 @@ class AgentLog:
                 config.rotate_max_files,
             )
         self._level = level
-        self._watchers: list[Watcher] = []
-        self._waiting: deque[tuple[int, str]] = deque()
+        self._monitors: list[Watcher] = []
+        self._queue: deque[tuple[int, str]] = deque()
         self._dropped = 0
-        self._wanted = threading.Condition()
+        self._condition = threading.Condition()
         self._closing = False
         self._thread: threading.Thread | None = None
         self._logger = logging.getLogger(root)
@@ -119,14 +119,14 @@ class AgentLog:
         return True
 
     def watch(self, level: int, wake: Callable[[], None], *, as_json: bool = False) -> Watcher:
-        """Adds a watcher. Its level may be lower than that of the log."""
-        watcher = Watcher(level, as_json, wake)
-        self._watchers = [*self._watchers, watcher]
+        """Adds a monitor. Its level may be lower than that of the log."""
+        monitor = Watcher(level, as_json, wake)
+        self._monitors = [*self._monitors, monitor]
         self._set_logger_level()
-        return watcher
+        return monitor
 
-    def unwatch(self, watcher: Watcher) -> None:
-        self._watchers = [other for other in self._watchers if other is not watcher]
+    def unwatch(self, monitor: Watcher) -> None:
+        self._monitors = [other for other in self._monitors if other is not monitor]
         self._set_logger_level()
 
     def stop(self) -> None:
@@ -135,9 +135,9 @@ class AgentLog:
         self._logger.propagate = True
         if self._thread is None:
             self.start()
-        with self._wanted:
+        with self._condition:
             self._closing = True
-            self._wanted.notify()
+            self._condition.notify()
         thread = self._thread
         if thread is not None:
             thread.join(CLOSE_SECONDS_MAX)
@@ -145,29 +145,29 @@ class AgentLog:
                 self._file.close()
 
     def _set_logger_level(self) -> None:
-        self._logger.setLevel(min((self._level, *(watcher.level for watcher in self._watchers))))
+        self._logger.setLevel(min((self._level, *(monitor.level for monitor in self._monitors))))
 
     def _accept(self, record: logging.LogRecord) -> None:
-        """Runs in the thread that logs: formats the line and queues it for the writer and the watchers."""
+        """Runs in the thread that logs: formats the line and queues it for the writer and the monitors."""
         if record.levelno >= self._level:
             line = self._format(record)
-            with self._wanted:
-                if len(self._waiting) < LINES_WAITING_MAX:
-                    self._waiting.append((record.levelno, line))
-                    self._wanted.notify()
+            with self._condition:
+                if len(self._queue) < LINES_WAITING_MAX:
+                    self._queue.append((record.levelno, line))
+                    self._condition.notify()
                 else:
                     self._dropped += 1
-        for watcher in self._watchers:
-            if record.levelno >= watcher.level:
-                watcher.put(record)
+        for monitor in self._monitors:
+            if record.levelno >= monitor.level:
+                monitor.put(record)
 
     def _write_all(self) -> None:
         while True:
-            with self._wanted:
-                while not self._waiting and not self._closing:
-                    self._wanted.wait()
-                lines = list(self._waiting)
-                self._waiting.clear()
+            with self._condition:
+                while not self._queue and not self._closing:
+                    self._condition.wait()
+                lines = list(self._queue)
+                self._queue.clear()
                 dropped, self._dropped = self._dropped, 0
                 if not lines and not dropped:
                     return
@@ -181,17 +181,17 @@ class AgentLog:
                 self._file.write(_bytes([line for _, line in lines]))
                 self._file_failed = False
             except OSError as error:
-                # A full disk may have room again later: every batch is tried, the failure told once.
+                # A full disk may have room again later: every batch is tried, and the failure is logged once.
                 if not self._file_failed:
                     lines = [*lines, (logging.WARNING, self._own_line("Log file cannot be written", {"error": error}))]
                 self._file_failed = True
         if self._output is not None:
-            shown = [with_priority(level, line) if self._to_journal else line for level, line in lines]
+            output_lines = [with_priority(level, line) if self._to_journal else line for level, line in lines]
             try:
-                self._output.write(_bytes(shown))
+                self._output.write(_bytes(output_lines))
                 self._output.flush()
             except (OSError, ValueError):
-                # Whoever read stdout is gone (a closed pipe or terminal). There is nobody left to tell.
+                # stdout is closed (a broken pipe or terminal), so the error cannot be reported either.
                 self._output = None
         if self._facility is not None:
             for level, line in lines:
@@ -209,7 +209,7 @@ def _bytes(lines: list[str]) -> bytes:
 
 
 def facility_of(config: LogConfig) -> int | None:
-    """What the log is in syslog; None if it is not sent there. Raises ConfigError."""
+    """The syslog facility; None if syslog is off. Raises ConfigError."""
     if not config.syslog:
         return None
     facility = getattr(syslog, f"LOG_{config.syslog_facility.upper()}", None)

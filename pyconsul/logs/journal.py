@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import IO, Any
 
 _PRIORITIES = ((logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6), (0, 7))
-"""Syslog's numbers; Windows has no module that knows them."""
+"""Syslog's priorities; Windows has no ``syslog`` module."""
 
 
 def priority(level: int) -> int:

@@ -13,7 +13,7 @@ from pyconsul.system.oserrors import go_error
 
 DEFAULT_STEM = "consul"
 FUTURE_NS = 1e9
-"""A name may be that much ahead: two files of the same moment get different ones."""
+"""How far a name's timestamp may be in the future: two files of the same moment get different ones."""
 NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND | os.O_CLOEXEC
 
 
@@ -39,21 +39,21 @@ class LogFile:
         self.path = ""
         self._handle = -1
         self._bytes = 0
-        self._begun = 0.0
+        self._opened_s = 0.0
         try:
-            self._begin()
+            self._open_next()
         except OSError as error:
             raise ConfigError(f"Failed to setup logging: {go_error('open', self.path, error)}") from error
 
     def write(self, data: bytes) -> None:
         """Writes one or more complete lines. Raises OSError."""
         full = self._bytes and self._bytes + len(data) > self._max_bytes
-        if full or self._clock.monotonic() - self._begun >= self._max_seconds:
+        if full or self._clock.monotonic() - self._opened_s >= self._max_seconds:
             os.close(self._handle)
             self._handle = -1
-            self._begin()
+            self._open_next()
         if self._handle < 0:  # the last attempt to begin a file failed
-            self._begin()
+            self._open_next()
         view = memoryview(data)
         while view:
             view = view[os.write(self._handle, view) :]
@@ -64,10 +64,10 @@ class LogFile:
             os.close(self._handle)
             self._handle = -1
 
-    def _begin(self) -> None:
+    def _open_next(self) -> None:
         self._handle = -1
         self._bytes = 0
-        self._begun = self._clock.monotonic()
+        self._opened_s = self._clock.monotonic()
         stamp = int(self._clock.wall() * 1e9)
         while True:
             self.path = f"{self._folder}/" * bool(self._folder) + f"{self._stem}-{stamp}{self._extension}"
@@ -87,7 +87,7 @@ class LogFile:
             path.unlink(missing_ok=True)
 
     def files(self) -> list[Path]:
-        """All files of this log, oldest first. Names of the future, from a wrong clock, go first."""
+        """All files of this log, oldest first. Timestamps in the future, from a wrong clock, sort first."""
         start, end, now = f"{self._stem}-", self._extension, self._clock.wall() * 1e9 + FUTURE_NS
         found: list[tuple[bool, int, Path]] = []
         for path in from_reserve(lambda: list(Path(self._folder or ".").iterdir())):

@@ -86,11 +86,11 @@ def json_line(record: logging.LogRecord) -> str:
 
 
 def _message(record: logging.LogRecord) -> str:
-    return redact(_cut(record.getMessage()))
+    return redact(_truncate(record.getMessage()))
 
 
 def _pairs(record: logging.LogRecord) -> Mapping[str, object]:
-    """With values as JSON has them, and without secrets."""
+    """The record's key-value pairs, as JSON values and with secrets redacted."""
     pairs = getattr(record, "pairs", None)
     return {name: redact_all(_plain(value)) for name, value in pairs.items()} if isinstance(pairs, Mapping) else {}
 
@@ -124,8 +124,8 @@ def _plain(value: object) -> object:
         return value
     if isinstance(value, list | tuple):
         return [_plain(item) for item in value]
-    return _cut(str(value))
+    return _truncate(str(value))
 
 
-def _cut(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}… ({len(text):,} characters)"

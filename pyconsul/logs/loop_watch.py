@@ -20,56 +20,56 @@ from pyconsul.system.log import pairs
 
 BEAT_SECONDS = 0.025
 LIMIT_SECONDS = 0.05
-"""No input may keep the loop for longer."""
-TOLD_EVERY_SECONDS = 1.0
+"""No input may block the loop for longer."""
+REPORT_INTERVAL_SECONDS = 1.0
 MESSAGE = "The event loop was blocked"
-PLACES_MAX = 8
+FRAMES_MAX = 8
 
 
 class Moment(NamedTuple):
-    """Two times in seconds: the clock's, and the processor time of the loop's thread."""
+    """A sample of two clocks, in seconds: monotonic time, and the CPU time of the loop's thread."""
 
     now: float
     computed: float
 
 
 class Block(NamedTuple):
-    """A time during which the loop was blocked. ``doing``: the innermost calls, if the signal saw any."""
+    """A period during which the loop was blocked. ``stack``: the innermost calls, if the signal caught any."""
 
     seconds: float
     doing: str
 
 
 class BlockCount:
-    """Decides which late ticks count as blocks. Has no clock of its own."""
+    """Decides which late ticks count as stalls. Has no clock of its own."""
 
     def __init__(self, start: Moment) -> None:
         self.count = 0
         self.longest_seconds = 0.0
         self._last = start
-        self._untold: Block | None = None
-        self._untold_count = 0
-        self._told = start.now - TOLD_EVERY_SECONDS
+        self._unreported: Block | None = None
+        self._unreported_count = 0
+        self._reported_s = start.now - REPORT_INTERVAL_SECONDS
 
     def beat(self, moment: Moment, doing: str) -> None:
-        """Handles a tick. ``doing``: the calls seen since the last one."""
+        """Handles a tick. ``stack``: the calls sampled since the last one."""
         last, self._last = self._last, moment
         seconds = min(moment.now - last.now - BEAT_SECONDS, moment.computed - last.computed)
         if seconds < LIMIT_SECONDS:
             return
         self.count += 1
-        self._untold_count += 1
+        self._unreported_count += 1
         self.longest_seconds = max(self.longest_seconds, seconds)
-        if self._untold is None or seconds > self._untold.seconds:
-            self._untold = Block(seconds, doing)
+        if self._unreported is None or seconds > self._unreported.seconds:
+            self._unreported = Block(seconds, doing)
 
     def take(self, now: float) -> tuple[Block, int] | None:
-        """The longest block since the last report, and the number of blocks; at most once a second."""
-        block = self._untold
-        if block is None or now - self._told < TOLD_EVERY_SECONDS:
+        """The longest stall since the last report, and the number of stalls; at most once a second."""
+        block = self._unreported
+        if block is None or now - self._reported_s < REPORT_INTERVAL_SECONDS:
             return None
-        count, self._untold_count = self._untold_count, 0
-        self._untold, self._told = None, now
+        count, self._unreported_count = self._unreported_count, 0
+        self._unreported, self._reported_s = None, now
         return block, count
 
 
@@ -79,46 +79,46 @@ class LoopWatch:
     def __init__(self, logger: logging.Logger) -> None:
         self._logger = logger
         self._loop = asyncio.get_running_loop()
-        self._doing = ""
+        self._stack = ""
         self._timer: asyncio.TimerHandle | None = None
         self.blocks = BlockCount(_measure())
 
     def start(self) -> None:
-        signal.signal(signal.SIGALRM, self._look)
-        self._wait()
+        signal.signal(signal.SIGALRM, self._sample_stack)
+        self._arm()
 
     def stop(self) -> None:
         signal.setitimer(signal.ITIMER_REAL, 0)
         if self._timer is not None:
             self._timer.cancel()
 
-    def _wait(self) -> None:
-        self._timer = self._loop.call_later(BEAT_SECONDS, self._beat)
+    def _arm(self) -> None:
+        self._timer = self._loop.call_later(BEAT_SECONDS, self._tick)
         signal.setitimer(signal.ITIMER_REAL, BEAT_SECONDS + LIMIT_SECONDS / 2)
 
-    def _beat(self) -> None:
+    def _tick(self) -> None:
         moment = _measure()
-        doing, self._doing = self._doing, ""
+        doing, self._stack = self._stack, ""
         self.blocks.beat(moment, doing)
         found = self.blocks.take(moment.now)
         if found is not None:
             block, count = found
-            told = {"ms": round(block.seconds * 1000), "in": block.doing, "count": count}
-            self._logger.warning(MESSAGE, extra=pairs(**told))
-        self._wait()
+            fields = {"ms": round(block.seconds * 1000), "in": block.doing, "count": count}
+            self._logger.warning(MESSAGE, extra=pairs(**fields))
+        self._arm()
 
-    def _look(self, number: int, frame: FrameType | None) -> None:
-        places: list[str] = []
-        while frame is not None and len(places) < PLACES_MAX:
-            places.append(_place(frame.f_code, frame.f_lineno))
+    def _sample_stack(self, number: int, frame: FrameType | None) -> None:
+        frames: list[str] = []
+        while frame is not None and len(frames) < FRAMES_MAX:
+            frames.append(_frame_text(frame.f_code, frame.f_lineno))
             frame = frame.f_back
-        self._doing = " < ".join(places)
+        self._stack = " < ".join(frames)
 
 
 def _measure() -> Moment:
     return Moment(time.monotonic(), time.thread_time())
 
 
-def _place(code: CodeType, line: int) -> str:
+def _frame_text(code: CodeType, line: int) -> str:
     path = Path(code.co_filename)
     return f"{code.co_qualname}({path.parent.name}/{path.name}:{line})"

@@ -1,6 +1,4 @@
-"""Decides who may connect to a port: limits the connections per address, and refuses all while file descriptors are
-short.
-"""
+"""Admission control for a port: limits connections per address, and refuses all while file descriptors are short."""
 
 from __future__ import annotations
 
@@ -12,13 +10,13 @@ from pyconsul.system.descriptors import is_reserved
 from pyconsul.system.log import pairs
 
 NO_DESCRIPTORS = "too many open files: raise the limit for this process (ulimit -n, LimitNOFILE)"
-TOLD_EVERY_SECONDS = 10.0
+LOG_INTERVAL_SECONDS = 10.0
 REASONS_MAX = 10
-"""So many are told in that time: a reason may quote what somebody sent."""
+"""At most this many reasons are logged per interval: a reason may quote a peer's input."""
 
 
 def address_of(transport: asyncio.BaseTransport) -> str:
-    """The client's IP address; empty for a Unix socket. An IPv4 address is the same on a socket of both families."""
+    """The client's IP address; empty for a Unix socket. An IPv4-mapped address is returned as IPv4."""
     name = transport.get_extra_info("peername")
     address = str(name[0]) if isinstance(name, tuple) else ""
     return address.removeprefix("::ffff:") if "." in address else address
@@ -31,8 +29,9 @@ def peer_of(transport: asyncio.BaseTransport) -> str:
 
 
 def are_descriptors_short(transport: asyncio.BaseTransport, *, from_agent: bool = False) -> bool:
-    """Whether this connection took one of the file descriptors that are reserved for the agent itself, or, if it is one
-    of a client, for other agents."""
+    """Whether this connection took a file descriptor that is reserved: for the agent itself or, if a client connected,
+    for other agents.
+    """
     raw = transport.get_extra_info("socket")
     return raw is not None and is_reserved(raw.fileno(), from_agent=from_agent)
 
@@ -61,7 +60,7 @@ class ClientLimit:
 
 
 class Refusals:
-    """Logs refused connections: one line for each reason at a time, with their number, however many there are."""
+    """Logs refused connections, rate-limited: one line per reason and interval, with the total so far."""
 
     def __init__(self, logger: logging.Logger, message: str) -> None:
         self.count = 0
@@ -73,7 +72,7 @@ class Refusals:
         self.count += 1
         if why not in self._muted and len(self._muted) < REASONS_MAX:
             self._muted.add(why)
-            asyncio.get_running_loop().call_later(TOLD_EVERY_SECONDS, self._muted.discard, why)
+            asyncio.get_running_loop().call_later(LOG_INTERVAL_SECONDS, self._muted.discard, why)
             self._logger.warning(
                 self._message,
                 extra=pairs(peer=address_of(transport) or "local", reason=why, refused_so_far=self.count),

@@ -1,4 +1,4 @@
-"""Asks a server which data format (``formats.py``) it reads."""
+"""Queries a server for the data format (``formats.py``) that it reads."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from pyconsul.net.rpc_client import RpcClient
 
 
 async def ask_format(client: RpcClient) -> int:
-    """Raises RpcError if the server does not answer."""
-    answered: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+    """Raises RpcError if the server does not reply."""
+    replied: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
-        """Older servers do not know the question; their format is known since the connection began."""
-        if answered.done():  # nobody waits any more
+        """Older servers do not have this method; their format is known from the handshake."""
+        if replied.done():  # timed out or cancelled
             return
         if isinstance(failure, RpcError):
-            answered.set_exception(failure)
+            replied.set_exception(failure)
         else:
-            answered.set_result(client.format)
+            replied.set_result(client.format)
 
     number = client.call(ASK_VERSION, None, done)
     try:
         async with asyncio.timeout(DIAL_SECONDS_MAX):
-            return await answered
+            return await replied
     except TimeoutError as error:
         raise RpcError(f"{client.address} does not tell its version: i/o timeout", sent=True) from error
     finally:

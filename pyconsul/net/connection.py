@@ -17,29 +17,30 @@ from pyconsul.system.time_slices import Turns
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
 """Past this, ``send`` refuses: the peer does not keep up, and memory is bounded."""
 
-FRAMES_PER_TURN = 64
-"""One connection handles so many frames; then others, and what is due, get their turn."""
+FRAMES_PER_ITERATION = 64
+"""Frames that one connection handles per event loop iteration; then other connections and timers run."""
 
 WRITE_BYTES = 256 * 1024
-"""So much is written at once: more would hold up the event loop."""
+"""The most that is written at once: more would block the event loop."""
 
 SILENT_SECONDS_MAX = 10
-"""Past this, a peer whose host confirms nothing is given up. Gossip finds ways around a broken link, so it does not
-notice."""
+"""The connection is dropped if the peer's host acknowledges nothing for this long. Gossip routes around a broken link,
+so it would not notice.
+"""
 
 
 def prepared(transport: asyncio.BaseTransport) -> asyncio.Transport:
-    """That of a new connection. Over TCP it sends at once, and ends when the other host is silent."""
+    """Sets the socket options of a new connection: TCP_NODELAY, keepalive and the user timeout."""
     sock = transport.get_extra_info("socket")
     if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         end_when_silent(sock, SILENT_SECONDS_MAX)
-    # uvloop's transports are no subclasses of asyncio's, only their equals.
+    # uvloop's transports have the interface of asyncio's, but are not subclasses.
     return cast(asyncio.Transport, transport)
 
 
 class Dialled(asyncio.Protocol):
-    """The dialling end of a connection, which says by itself what protocol it speaks."""
+    """The client side of a connection to a server port. It sends its protocol byte itself."""
 
     @property
     def closed(self) -> bool:
@@ -51,13 +52,13 @@ class Dialled(asyncio.Protocol):
 
 
 class FrameConnection(Dialled):
-    """The dialling or accepting end of a framed connection.
+    """The client or server side of a framed connection.
 
     ``on_frames(connection, payloads)`` and ``on_close(connection, reason)`` are called from the event loop; after
-    ``on_close`` neither is called again. A payload that the handler refuses with DecodeError closes the connection.
+    ``on_close`` neither is called again. A payload that the handler rejects with DecodeError closes the connection.
 
-    ``answers``: the peer has to read what was sent before more is taken from it. For the accepting end only: two ends
-    that both wait for the other would wait for ever.
+    ``backpressure``: reading pauses until the peer has read what was sent. For the server side only: on both sides it
+    could deadlock.
     """
 
     def __init__(
@@ -75,15 +76,15 @@ class FrameConnection(Dialled):
         self._flush_scheduled = self._full = self._behind = False
         self._transport: asyncio.Transport | None = None
         self._closed = False
-        self._waiting: list[bytes] = []  # payloads for the next turns
-        self._going_on = False
+        self._waiting: list[bytes] = []  # payloads for later iterations
+        self._dispatch_scheduled = False
         self.turns: Turns | None = None
-        """Work for the peer. It waits until what was sent before is on its way."""
+        """Work for the peer. It is paused while the write buffer is full."""
         self.answers = False
         self.from_server = True
-        """False if certificates are checked, and the peer's is not that of a server."""
+        """False if certificates are verified, and the peer's is not that of a server."""
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
-        """Never called: nothing waits here but for the socket."""
+        """Never called: the write buffer is the only buffer here."""
         self.peer = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -101,38 +102,38 @@ class FrameConnection(Dialled):
         if self._waiting:
             self._waiting += payloads
         elif payloads:
-            self._hand_over(payloads)
+            self._dispatch(payloads)
 
-    def _hand_over(self, payloads: list[bytes]) -> None:
-        if len(payloads) > FRAMES_PER_TURN:
-            payloads, self._waiting = payloads[:FRAMES_PER_TURN], payloads[FRAMES_PER_TURN:]
-            self._read_or_wait()
+    def _dispatch(self, payloads: list[bytes]) -> None:
+        if len(payloads) > FRAMES_PER_ITERATION:
+            payloads, self._waiting = payloads[:FRAMES_PER_ITERATION], payloads[FRAMES_PER_ITERATION:]
+            self._update_reading()
         try:
             self._on_frames(self, payloads)
         except DecodeError as error:
             self.close(str(error))
 
-    def _go_on(self) -> None:
-        self._going_on = False
-        if not self._closed and not self._must_read_first:
+    def _dispatch_waiting(self) -> None:
+        self._dispatch_scheduled = False
+        if not self._closed and not self._is_backpressured:
             waiting, self._waiting = self._waiting, []
-            self._hand_over(waiting)
-            self._read_or_wait()
+            self._dispatch(waiting)
+            self._update_reading()
 
     @property
-    def _must_read_first(self) -> bool:
+    def _is_backpressured(self) -> bool:
         return self._behind and self.answers
 
-    def _read_or_wait(self) -> None:
+    def _update_reading(self) -> None:
         if self._transport is None or self._closed:
             return
-        if self._waiting or self._must_read_first:
+        if self._waiting or self._is_backpressured:
             self._transport.pause_reading()
         else:
             self._transport.resume_reading()
-        if self._waiting and not self._must_read_first and not self._going_on:
-            self._going_on = True
-            self._loop.call_soon(self._go_on)
+        if self._waiting and not self._is_backpressured and not self._dispatch_scheduled:
+            self._dispatch_scheduled = True
+            self._loop.call_soon(self._dispatch_waiting)
 
     def eof_received(self) -> bool | None:
         return None
@@ -155,16 +156,16 @@ class FrameConnection(Dialled):
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        """The number of the frame that is arriving, and how many bytes of it are there."""
+        """The sequence number of the partly received frame, and its bytes so far."""
         return self._reader.complete, self._reader.unfinished_bytes
 
     @property
     def unsent_bytes(self) -> int:
-        """What waits here for the peer to read."""
+        """Bytes buffered for sending."""
         return self._outgoing_bytes + (self._transport.get_write_buffer_size() if self._transport is not None else 0)
 
     def send(self, payload: bytes) -> bool:
-        """Queues one frame for the end of this loop turn. False: closed, or the peer does not keep up."""
+        """Queues one frame for the end of this loop iteration. False: closed, or the peer does not keep up."""
         if self._closed or self.unsent_bytes > UNSENT_BYTES_MAX:
             return False
         self._outgoing.append(len(payload).to_bytes(4, "big"))
@@ -180,14 +181,14 @@ class FrameConnection(Dialled):
             self._behind = True
             if self.turns is not None:
                 self.turns.hold()
-            self._read_or_wait()
+            self._update_reading()
 
     def _catch_up(self) -> None:
         if self._behind and not self._full and not self._outgoing:
             self._behind = False
             if self.turns is not None:
                 self.turns.release()
-            self._read_or_wait()
+            self._update_reading()
 
     def _flush_soon(self) -> None:
         if not self._flush_scheduled and not self._full:
@@ -199,7 +200,7 @@ class FrameConnection(Dialled):
         transport, outgoing = self._transport, self._outgoing
         if transport is None or self._closed or not outgoing:
             return
-        if self._outgoing_bytes <= WRITE_BYTES:  # as nearly always
+        if self._outgoing_bytes <= WRITE_BYTES:  # the common case
             data = b"".join(outgoing)
             outgoing.clear()
         else:

@@ -22,7 +22,7 @@ def dial_error_text(address: str, error: BaseException) -> str:
     if isinstance(error, TimeoutError):
         return f"dial tcp {address}: i/o timeout"
     if isinstance(error, OSError):
-        # asyncio wraps the text of several attempts; the number is what counts, where it is the system's
+        # asyncio joins the texts of several attempts, so use errno where it is the operating system's.
         own = isinstance(error, ssl.SSLError | socket.gaierror) or not error.errno
         name = (error.strerror or str(error)) if own else os.strerror(error.errno or 0).lower()
         if error.errno == errno.ENETUNREACH:
@@ -34,7 +34,7 @@ def dial_error_text(address: str, error: BaseException) -> str:
 class Dialler:
     """How an agent connects to server ports: with TLS if ``context`` is set.
 
-    ``server_name``: the name that certificates must be for, if the context checks names.
+    ``server_name``: the name that certificates must have, if the context verifies host names.
     """
 
     def __init__(self) -> None:
@@ -48,21 +48,22 @@ class Dialler:
         on_frames: Callable[[FrameConnection, list[bytes]], None],
         on_close: Callable[[FrameConnection, str], None],
     ) -> FrameConnection:
-        """A connection to ``host:port`` that has named its protocol. Raises RpcError (not sent)."""
+        """A connection to ``host:port`` that has sent its protocol byte. Raises RpcError (not sent)."""
         connection = FrameConnection(on_frames, on_close, bytes([protocol_byte]))
         await self.reach(address, connection, self.server_name)
         return connection
 
     async def reach(self, address: str, connection: Dialled, server_name: str, own_tls: bool = False) -> None:
-        """Connects it to ``host:port``, whose certificate is for ``server_name``. Raises RpcError (not sent).
+        """Connects ``connection`` to ``host:port``, whose certificate is for ``server_name``. Raises RpcError (not
+        sent).
 
-        ``own_tls``: the connection begins TLS by itself.
+        ``own_tls``: the connection starts TLS itself.
         """
         try:
             async with asyncio.timeout(DIAL_SECONDS_MAX):
                 await self._connect(address, connection, None if own_tls else self.context, server_name)
         except BaseException as error:
-            connection.close()  # it may be there already, when its owner gives up just then
+            connection.close()  # it may have connected just as its owner was cancelled
             if isinstance(error, OSError | TimeoutError):
                 raise RpcError(f"failed to get conn: {dial_error_text(address, error)}", sent=False) from error
             raise
@@ -81,7 +82,7 @@ class Dialler:
         try:
             if plain.is_closing():
                 raise ConnectionResetError(errno.ECONNRESET, "closed before the TLS handshake")
-            # Past the transport: if it found out later that this cannot be sent, it would close under start_tls.
+            # Bypass the transport: if it found out later that this cannot be sent, it would close during start_tls.
             os.write(plain.get_extra_info("socket").fileno(), bytes([TLS_PROTOCOL]))
             secure = await loop.start_tls(plain, connection, context, server_hostname=server_name or None)
         except BaseException:

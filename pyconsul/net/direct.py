@@ -1,4 +1,4 @@
-"""Writes directly to a socket. Only what it does not take goes through the transport's buffer, which costs more."""
+"""Writes directly to a socket. Only what it does not accept goes through the transport's buffer, which costs more."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 
 
 class DirectWriter:
-    """Writes past the transport of a plain socket."""
+    """Bypasses the transport of a plaintext socket."""
 
     __slots__ = ("_behind", "_file", "_transport")
 
@@ -16,7 +16,7 @@ class DirectWriter:
         self._transport = transport
         self._file = sock.fileno() if sock is not None else -1
         self._behind = self._file < 0
-        """The transport still has something to send, which comes first."""
+        """The transport has buffered data, which must go out first."""
 
     def write(self, data: bytes) -> None:
         transport = self._transport

@@ -11,16 +11,16 @@ TLS_PROTOCOL = 3
 """First byte of a connection that goes on with TLS, as in Consul. Inside, another byte names the protocol."""
 
 CERTIFICATE_PROTOCOL = 7
-"""The same for agents of Consul that have no certificate yet. Inside, no byte follows: they may only ask for one."""
+"""The same for Consul agents that request a certificate (auto-encrypt). No protocol byte follows inside."""
 
 RAFT_PROTOCOL = 0xB1
 """First byte of a connection that carries Raft messages, one way."""
 
 RPC_PROTOCOL = 0xB2
-"""First byte of a connection that carries requests and their answers."""
+"""First byte of a connection that carries RPC requests and replies."""
 
 CERTIFY_PROTOCOL = 0xB3
-"""The same for agents that have no certificate yet: they may only ask for one."""
+"""The same for agents that have no certificate yet: they may only request one."""
 
 FRAME_BYTES_MAX = 64 * 1024 * 1024
 """A larger frame is refused before anything is allocated for it."""
@@ -34,18 +34,18 @@ def frame(payload: bytes) -> bytes:
 
 
 class FrameReader:
-    """Cuts a byte stream into payloads. Work is linear in what is fed, at most one partial frame is kept."""
+    """Splits a byte stream into payloads, in linear time. At most one partial frame is buffered."""
 
     def __init__(self, frame_bytes_max: int = FRAME_BYTES_MAX) -> None:
         self._frame_bytes_max = frame_bytes_max
         self._buffer = bytearray()
-        self._needed = HEADER_BYTES  # bytes at which the next step can be taken
+        self._needed = HEADER_BYTES  # buffer size at which parsing can continue
         self.complete = 0
-        """So many frames were."""
+        """The number of frames parsed so far."""
 
     @property
     def unfinished_bytes(self) -> int:
-        """How much there is of the next frame."""
+        """The buffered bytes of the next frame."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[bytes]:

@@ -19,19 +19,20 @@ from pyconsul.net.tls import TlsConnection, TlsServer
 
 
 class Conversation(Protocol):
-    """What is said on an accepted connection from its second byte on."""
+    """The protocol that handles an accepted connection after its first byte."""
 
     answers: bool
-    """The other side has to read before more is taken from it."""
+    """Pause reading while the peer does not read."""
     from_server: bool
-    """False if certificates are checked, and the other side's is not that of a server."""
+    """False if certificates are verified, and the peer's is not that of a server."""
     unread_changed: Callable[[int, int], None]
-    """To be called with the bytes that wait for the other side although the socket would take them, and before them a
-    number that grows as it reads."""
+    """Call it with a counter that grows as the peer reads, and the bytes that wait for the peer's flow control window
+    although the socket is writable.
+    """
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        """What is arriving: its number, and how many bytes of it are there."""
+        """The sequence number of the partly received message, and its bytes so far."""
 
     @property
     def unsent_bytes(self) -> int: ...
@@ -45,38 +46,38 @@ class Conversation(Protocol):
     def resume_writing(self) -> None: ...
 
     def eof_received(self) -> bool | None:
-        """The other side says no more. True: it still gets an answer."""
+        """The peer closed its sending side. True: the connection stays open for the reply."""
 
     def connection_lost(self, exc: Exception | None) -> None: ...
 
 
 Acceptor = Callable[[], Conversation]
-"""Makes the protocol object for one accepted connection."""
+"""The protocol factory for accepted connections."""
 
 SWEEP_SECONDS = 1.0
 REDIAL_SECONDS = 5.0
-"""How long peers may take to replace a connection that new rules do not allow."""
+"""How long peers may take to replace a connection that new TLS settings do not allow."""
 
 
 class _Accepted(asyncio.Protocol):
-    """One accepted connection, from its first byte on in the hands of the protocol that this byte names."""
+    """One accepted connection. Its first byte selects the protocol to which the rest is passed."""
 
     def __init__(self, listener: Listener) -> None:
         self.address = ""
         self.counted = False
         self.transport: asyncio.Transport
-        self._inside: asyncio.Transport | None = None
-        """What the protocol writes to: the same, or what TLS makes of it."""
+        self._inner_transport: asyncio.Transport | None = None
+        """The transport that the protocol writes to: the socket's, or the TLS connection on it."""
         self._listener = listener
         self._tls: TlsConnection | None = None
         self._frames: Conversation | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._full = False
-        self._inside_is: int | None = None
-        """The protocol inside of TLS, if the byte before it has told."""
+        self._inner_protocol: int | None = None
+        """The protocol inside TLS, if the byte before the handshake implies it."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's, only their equals.
+        # uvloop's transports have the interface of asyncio's, but are not subclasses.
         self.transport = cast(asyncio.Transport, transport)
         why = self._listener.opened(self)
         if why:
@@ -89,10 +90,10 @@ class _Accepted(asyncio.Protocol):
         listener = self._listener
         if self._tls is None and self._frames is None:
             if data[0] in (TLS_PROTOCOL, CERTIFICATE_PROTOCOL) and listener.tls is not None:
-                self._inside_is = data[0] if data[0] == CERTIFICATE_PROTOCOL else None
-                self._stop_timer()  # the handshake has its own
+                self._inner_protocol = data[0] if data[0] == CERTIFICATE_PROTOCOL else None
+                self._stop_timer()  # the handshake has its own timeout
                 context = listener.anonymous_tls if data[0] == CERTIFICATE_PROTOCOL else None
-                self._tls = listener.tls.accept(lambda: _Inside(self), context)
+                self._tls = listener.tls.accept(lambda: _Decrypted(self), context)
                 self._tls.connection_made(self.transport)
                 data = data[1:]
             elif listener.only_tls:
@@ -104,16 +105,16 @@ class _Accepted(asyncio.Protocol):
             self._tls.data_received(data)
 
     def received(self, data: bytes, transport: asyncio.Transport) -> None:
-        """Handles data without TLS, or what was inside. ``transport``: where answers go."""
+        """Handles plaintext or decrypted data. ``transport``: where replies go."""
         frames = self._frames
         if frames is None:
-            first = data[0] if self._inside_is is None else self._inside_is
+            first = data[0] if self._inner_protocol is None else self._inner_protocol
             accept = self._listener.protocols.get(first)
             if accept is None or (first == CERTIFICATE_PROTOCOL and self._tls is None):
                 self.refuse("unknown protocol byte")
                 return
-            may_have_none = first in (CERTIFY_PROTOCOL, CERTIFICATE_PROTOCOL)
-            if self._listener.only_tls and not may_have_none and not certificate_of(transport):
+            allows_anonymous = first in (CERTIFY_PROTOCOL, CERTIFICATE_PROTOCOL)
+            if self._listener.only_tls and not allows_anonymous and not certificate_of(transport):
                 self.refuse("no certificate, although tls.internal_rpc.verify_incoming is set")
                 return
             from_server = self._listener.is_server(transport)
@@ -121,13 +122,13 @@ class _Accepted(asyncio.Protocol):
                 self.refuse("no certificate of a server (tls.internal_rpc.verify_server_hostname)")
                 return
             self._stop_timer()
-            self._inside = transport
+            self._inner_transport = transport
             frames = self._frames = accept()
             frames.answers = True
             frames.from_server = from_server
             frames.unread_changed = self._unread_changed
             frames.connection_made(transport)
-            if self._inside_is is None:
+            if self._inner_protocol is None:
                 data = data[1:]
         frames.data_received(data)
         self._listener.half_frames.update(self, *frames.unfinished, asyncio.get_running_loop().time())
@@ -135,9 +136,9 @@ class _Accepted(asyncio.Protocol):
     def eof_received(self) -> bool | None:
         if self._tls is not None:
             return self._tls.eof_received()
-        return self.eof_inside()
+        return self.inner_eof_received()
 
-    def eof_inside(self) -> bool | None:
+    def inner_eof_received(self) -> bool | None:
         return self._frames.eof_received() if self._frames is not None else None
 
     def _unread_changed(self, number: int, size: int) -> None:
@@ -150,7 +151,7 @@ class _Accepted(asyncio.Protocol):
             self._timer.cancel()
 
     def pause_writing(self) -> None:
-        """The other side does not read."""
+        """The peer does not read."""
         self._full = True
         if self._frames is not None:
             self._frames.pause_writing()
@@ -162,17 +163,17 @@ class _Accepted(asyncio.Protocol):
         if self._frames is not None:
             self._frames.resume_writing()
 
-    def is_welcome(self) -> bool:
-        """Whether it would be let in once more, after the rules have changed."""
-        if self._frames is None or self._inside is None:
+    def is_allowed(self) -> bool:
+        """Whether the current TLS settings still allow this connection."""
+        if self._frames is None or self._inner_transport is None:
             return True
-        if self._listener.only_tls and not certificate_of(self._inside):
+        if self._listener.only_tls and not certificate_of(self._inner_transport):
             return False
-        return self._listener.is_server(self._inside) or not self._frames.from_server
+        return self._listener.is_server(self._inner_transport) or not self._frames.from_server
 
-    def ask_to_redial(self) -> None:
+    def request_redial(self) -> None:
         if isinstance(self._frames, FrameConnection):
-            self._frames.send(REDIAL)  # on a connection of Raft any answer ends it, and Raft dials again
+            self._frames.send(REDIAL)  # on a Raft connection any reply closes it, and Raft redials
 
     def refuse(self, why: str) -> None:
         self._listener.refusals.tell(self.transport, why)
@@ -188,11 +189,11 @@ class _Accepted(asyncio.Protocol):
 
 
 DER = 2
-"""OpenSSL's number for the binary form of certificates, which Python has no public name for."""
+"""OpenSSL's constant for the DER encoding, for which Python has no public name."""
 
 
-class _Inside(asyncio.Protocol):
-    """What an accepted connection carries inside of TLS."""
+class _Decrypted(asyncio.Protocol):
+    """Receives the decrypted data of an accepted connection."""
 
     def __init__(self, accepted: _Accepted) -> None:
         self._accepted = accepted
@@ -205,17 +206,17 @@ class _Inside(asyncio.Protocol):
         self._accepted.received(data, self._transport)
 
     def eof_received(self) -> bool | None:
-        return self._accepted.eof_inside()
+        return self._accepted.inner_eof_received()
 
 
 def certificate_of(transport: asyncio.Transport) -> dict[str, Any]:
-    """What the certificate of the other side says; empty if it showed none, or none was asked for."""
+    """The peer's certificate; empty if it presented none, or none was requested."""
     tls = transport.get_extra_info("ssl_object")
     return (tls.getpeercert() if tls is not None else None) or {}
 
 
 def root_of(transport: asyncio.Transport) -> bytes:
-    """The root (DER) by which the certificate of the other side was verified; empty if there was nothing to verify."""
+    """The root (DER) against which the peer's certificate was verified; empty if there was nothing to verify."""
     tls: Any = transport.get_extra_info("ssl_object")
     if tls is None:
         return b""
@@ -226,29 +227,31 @@ def root_of(transport: asyncio.Transport) -> bytes:
     return bytes(chain[-1]) if chain else b""
 
 
-def _is_of_own_authority(uri: str) -> bool:
-    """Its names are ``spiffe://CLUSTER.consul/…``."""
+def _is_connect_spiffe_id(uri: str) -> bool:
+    """The Connect CA issues SPIFFE IDs of the form ``spiffe://CLUSTER.consul/…``."""
     parts = urlsplit(uri)
     return parts.scheme == "spiffe" and parts.netloc.endswith(".consul")
 
 
 class Listener:
-    """Listens on one address. ``handshake_seconds``: a connection that has not named its protocol by then is closed;
-    ``per_address``: so many connections of one address (0: no limit).
+    """Listens on one address. ``handshake_seconds``: the timeout for the protocol byte. ``per_address``: the limit of
+    connections from one address (0: none).
 
-    ``tls``: None if there is no certificate. ``only_tls``: all others are refused. ``server_name``: only who has a
-    certificate for this name counts as a server; empty: everybody does.
+    ``tls``: None if there is no certificate. ``only_tls``: plaintext connections are refused. ``server_name``: only a
+    peer with a certificate for this name counts as a server; empty: every peer does.
     """
 
     def __init__(self, logger: logging.Logger, handshake_seconds: float = 5.0, per_address: int = 100) -> None:
         self.protocols: dict[int, Acceptor] = {}
         self.tls: TlsServer | None = None
         self.anonymous_tls: ssl.SSLContext | None = None
-        """For agents that ask for a certificate. It asks them for none: they would show the one that has expired."""
+        """For agents that request a certificate. It requests no client certificate: they would present an expired
+        one.
+        """
         self.only_tls = False
         self.server_name = ""
         self.agents_roots: frozenset[bytes] = frozenset()
-        """Roots (DER) whose certificates never make a server: they sign for client agents and services."""
+        """Roots (DER) that sign for client agents and services: their certificates never identify a server."""
         self.handshake_seconds = handshake_seconds
         self.clients = ClientLimit(per_address)
         self.half_frames: HeldBytes[_Accepted] = HeldBytes("unfinished frames", _Accepted.refuse)
@@ -259,14 +262,14 @@ class Listener:
         self._sweeper: asyncio.TimerHandle | None = None
 
     async def start(self, host: str, port: int) -> int:
-        """Listens; the port that was given (0: any). Raises OSError."""
+        """Listens, and returns the bound port (``port`` 0: any). Raises OSError."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(lambda: _Accepted(self), sock=bind_tcp(host, port), backlog=512)
         self._sweep()
         return int(self._server.sockets[0].getsockname()[1])
 
     def opened(self, connection: _Accepted) -> str:
-        """Counts it; why it is refused, or ""."""
+        """Counts the connection. Returns why it is refused, or ""."""
         self.accepted.add(connection)
         if are_descriptors_short(connection.transport, from_agent=True):
             return NO_DESCRIPTORS
@@ -278,25 +281,25 @@ class Listener:
         """Whether a connection may do what only servers may. Certificates of client agents and services never do."""
         if self.agents_roots and self.only_tls:
             root = root_of(transport)
-            if not root or root in self.agents_roots:  # none is known of a session that goes on: servers begin anew
+            if not root or root in self.agents_roots:  # a resumed session has no chain; servers never resume
                 return False
         names = certificate_of(transport).get("subjectAltName", ())
-        if any(kind == "URI" and _is_of_own_authority(name) for kind, name in names):
+        if any(kind == "URI" and _is_connect_spiffe_id(name) for kind, name in names):
             return False
         any_server = "*." + self.server_name.partition(".")[2]
         return not self.server_name or ("DNS", self.server_name) in names or ("DNS", any_server) in names
 
     def apply_rules(self) -> None:
-        """Has peers replace connections that new rules do not allow. Those that are still there later are closed."""
-        unwelcome = [connection for connection in self.accepted if not connection.is_welcome()]
-        for connection in unwelcome:
-            connection.ask_to_redial()
-        if unwelcome:
-            asyncio.get_running_loop().call_later(REDIAL_SECONDS, self._close_unwelcome)
+        """Tells peers to replace connections that new TLS settings do not allow, and later closes those that remain."""
+        disallowed = [connection for connection in self.accepted if not connection.is_allowed()]
+        for connection in disallowed:
+            connection.request_redial()
+        if disallowed:
+            asyncio.get_running_loop().call_later(REDIAL_SECONDS, self._close_disallowed)
 
-    def _close_unwelcome(self) -> None:
+    def _close_disallowed(self) -> None:
         for connection in list(self.accepted):
-            if not connection.is_welcome():
+            if not connection.is_allowed():
                 connection.refuse("tls.internal_rpc has changed")
 
     def closed(self, connection: _Accepted) -> None:

@@ -1,4 +1,4 @@
-"""The first words on a connection: which version the server has."""
+"""The version handshake that begins an RPC connection: finds out the server's format and version."""
 
 from __future__ import annotations
 
@@ -15,8 +15,9 @@ from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.rpc import ASK_VERSION, REDIAL, UNKNOWN, RpcAnswer, RpcRequest
 
 KNOWN_SINCE_SECOND = "status.peer-ids"
-"""A method without effects. Servers of the first two formats do not tell their version. Those of the first do not have
-this method; those of the second answer, or say that it is for servers."""
+"""A method without side effects, to tell apart the first two formats, which lack the ``version`` method. Servers of the
+first do not have it; those of the second reply, or refuse it as being for servers only.
+"""
 
 OnFrames = Callable[[FrameConnection, list[bytes]], None]
 OnClose = Callable[[FrameConnection, str], None]
@@ -29,12 +30,12 @@ async def meet(
     dialler: Dialler, address: str, on_frames: OnFrames, on_close: OnClose
 ) -> tuple[FrameConnection, int, str]:
     """A connection, with the format and the version of the server. Raises RpcError (not sent)."""
-    meeting = _Meeting(on_frames, on_close)
-    connection = await dialler.dial(address, RPC_PROTOCOL, meeting.frames, meeting.closed)
+    state = _Handshake(on_frames, on_close)
+    connection = await dialler.dial(address, RPC_PROTOCOL, state.frames, state.closed)
     try:
         async with asyncio.timeout(DIAL_SECONDS_MAX):
-            format_, version = await _version(meeting, connection)
-        meeting.end(connection)
+            format_, version = await _version(state, connection)
+        state.end(connection)
     except (TimeoutError, DecodeError) as error:
         connection.close()
         why = "i/o timeout" if isinstance(error, TimeoutError) else error
@@ -45,34 +46,34 @@ async def meet(
     return connection, format_, version
 
 
-async def _version(meeting: _Meeting, connection: FrameConnection) -> tuple[int, str]:
-    answer = await meeting.ask(connection, ASK_VERSION.name)
-    if answer.failure is None:
-        return ASK_VERSION.read_result(answer.result)
-    answer = await meeting.ask(connection, KNOWN_SINCE_SECOND)
-    format_ = FIRST if answer.failure is not None and answer.failure.kind == UNKNOWN else SECOND
+async def _version(state: _Handshake, connection: FrameConnection) -> tuple[int, str]:
+    reply = await state.call(connection, ASK_VERSION.name)
+    if reply.failure is None:
+        return ASK_VERSION.read_result(reply.result)
+    reply = await state.call(connection, KNOWN_SINCE_SECOND)
+    format_ = FIRST if reply.failure is not None and reply.failure.kind == UNKNOWN else SECOND
     return format_, RELEASES[format_]
 
 
-class _Meeting:
-    """Takes what comes on a connection until its owner does."""
+class _Handshake:
+    """Receives a connection's frames during the handshake, then passes them to its owner."""
 
     def __init__(self, on_frames: OnFrames, on_close: OnClose) -> None:
         self._on_frames = on_frames
         self._on_close = on_close
         self._is_over = self._must_redial = False
-        self._answers: asyncio.Queue[RpcAnswer | RpcError] = asyncio.Queue()
+        self._replies: asyncio.Queue[RpcAnswer | RpcError] = asyncio.Queue()
 
-    async def ask(self, connection: FrameConnection, name: str) -> RpcAnswer:
+    async def call(self, connection: FrameConnection, name: str) -> RpcAnswer:
         """Raises RpcError."""
         connection.send(_encode(RpcRequest(1, name, b"")))
-        answer = await self._answers.get()
-        if isinstance(answer, RpcError):
-            raise answer
-        return answer
+        reply = await self._replies.get()
+        if isinstance(reply, RpcError):
+            raise reply
+        return reply
 
     def end(self, connection: FrameConnection) -> None:
-        """Raises RpcError if it has closed meanwhile."""
+        """Raises RpcError if the connection has closed meanwhile."""
         if connection.closed:
             raise RpcError("failed to get conn: closed", sent=False)
         self._is_over = True
@@ -88,7 +89,7 @@ class _Meeting:
                 self._must_redial = True
                 continue
             try:
-                self._answers.put_nowait(_decode(payload))
+                self._replies.put_nowait(_decode(payload))
             except msgspec.MsgspecError as error:
                 raise DecodeError(f"unreadable RPC answer: {error}") from error
 
@@ -96,4 +97,4 @@ class _Meeting:
         if self._is_over:
             self._on_close(connection, reason)
         else:
-            self._answers.put_nowait(RpcError(f"failed to get conn: {reason}", sent=False))
+            self._replies.put_nowait(RpcError(f"failed to get conn: {reason}", sent=False))

@@ -1,4 +1,4 @@
-"""What agents ask of each other: the layout of each kind of request, and which versions know it."""
+"""Declares a method of pyconsul's own RPC: the types of argument and result, and the format that introduced it."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class Method(Generic[A, R]):
-    """``Method[str, Session](name, since)``: a request with the types of its argument and its result. ``bytes`` travel
-    as they are, and None is nothing.
+    """``Method[str, Session](name, since)``: an RPC method with the types of its argument and its result. ``bytes`` are
+    sent as they are, and None as no bytes.
 
-    ``since``: the format (formats.py) that began with it. Agents of older versions are not asked.
+    ``since``: the format (formats.py) that introduced it. It is not sent to agents of older versions.
 
-    Once released, it stays as it is. What needs another argument or result is a new method with a new name; only the
+    Once released, a method never changes. Another argument or result needs a new method with a new name; only the
     records in them may get new fields at their end. Design: docs/design/formats.md.
     """
 
@@ -35,7 +35,7 @@ class Method(Generic[A, R]):
 
     @cached_property
     def kinds(self) -> tuple[Any, Any]:
-        """The types of argument and result: what stands in the brackets."""
+        """The type parameters: the types of argument and result."""
         argument, result = get_args(self.__orig_class__)  # type: ignore[attr-defined]
         return argument, result
 
@@ -58,7 +58,7 @@ class Method(Generic[A, R]):
         return _reader(self.kinds[1], f"unreadable result of {self.name}")
 
 
-def _reader(kind: Any, complaint: str) -> Callable[[bytes], Any]:
+def _reader(kind: Any, error_prefix: str) -> Callable[[bytes], Any]:
     if kind is bytes:
         return lambda data: data
     if kind is type(None):
@@ -69,6 +69,6 @@ def _reader(kind: Any, complaint: str) -> Callable[[bytes], Any]:
         try:
             return decode(data)
         except msgspec.MsgspecError as error:
-            raise DecodeError(f"{complaint}: {error}") from error
+            raise DecodeError(f"{error_prefix}: {error}") from error
 
     return read

@@ -1,4 +1,4 @@
-"""Which HTTP proxy leads to an address: ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY`` as Go's programs read them."""
+"""Chooses the HTTP proxy for a URL from ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``, by Go's rules."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ PORTS = {"http": 80, "https": 443}
 
 
 def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
-    """None: ask directly. Addresses of this machine are always asked directly."""
-    asked = urlsplit(url)
-    name = f"{asked.scheme}_proxy"
+    """None: connect directly, as always for loopback addresses."""
+    parts = urlsplit(url)
+    name = f"{parts.scheme}_proxy"
     proxy = environ.get(name.upper()) or environ.get(name) or ""
-    host, port = (asked.hostname or "").rstrip("."), asked.port or PORTS.get(asked.scheme, 0)
+    host, port = (parts.hostname or "").rstrip("."), parts.port or PORTS.get(parts.scheme, 0)
     if not proxy or host == "localhost":
         return None
     address = None
@@ -25,22 +25,22 @@ def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
     if address is not None and address.is_loopback:
         return None
     excluded = environ.get("NO_PROXY") or environ.get("no_proxy") or ""
-    if any(_means(word.strip().lower(), host, address, port) for word in excluded.split(",")):
+    if any(_matches(entry.strip().lower(), host, address, port) for entry in excluded.split(",")):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
 
 
-def _means(word: str, host: str, address: IPv4Address | IPv6Address | None, port: int) -> bool:
-    """Whether a word of ``NO_PROXY`` means this host: ``*``, an address, a network, or a domain, with a port or not."""
-    if word == "*":
+def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, port: int) -> bool:
+    """Whether an entry of ``NO_PROXY`` matches: ``*``, an address, a network, or a domain, with or without a port."""
+    if entry == "*":
         return True
     with suppress(ValueError):
-        network = ip_network(word.strip("[]"), strict=False)
+        network = ip_network(entry.strip("[]"), strict=False)
         return address is not None and address in network
-    name, colon, only = word.rpartition(":")
+    name, colon, only = entry.rpartition(":")
     if colon and only.isdecimal():
-        return int(only) == port and _means(name, host, address, port)
-    domain = word.removeprefix("*").removeprefix(".")
+        return int(only) == port and _matches(name, host, address, port)
+    domain = entry.removeprefix("*").removeprefix(".")
     if not domain or address is not None:
         return False
-    return host.endswith(f".{domain}") or (host == domain and not word.startswith((".", "*")))
+    return host.endswith(f".{domain}") or (host == domain and not entry.startswith((".", "*")))

@@ -1,7 +1,6 @@
 """Sends Raft messages between servers, with one outgoing connection to each peer.
 
-Messages that cannot be sent now are dropped, because Raft repeats what matters. The content of messages is unknown
-here.
+Messages that cannot be sent now are dropped, because Raft retransmits. Payloads are opaque here.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ QUEUE_WHILE_DIALLING_MAX = 64
 
 
 class _Peer:
-    """One outgoing connection with its redial pause."""
+    """One outgoing connection with its reconnect backoff."""
 
     def __init__(self, transport: RaftTransport, address: str) -> None:
         self.address = address
@@ -30,7 +29,7 @@ class _Peer:
         self._connection: FrameConnection | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._queued: list[bytes] = []
-        self._pause = REDIAL_SECONDS_MIN
+        self._backoff = REDIAL_SECONDS_MIN
         self._not_before = 0.0
 
     def send(self, payload: bytes) -> None:
@@ -52,14 +51,14 @@ class _Peer:
             connection = await self._transport.dialler.dial(self.address, RAFT_PROTOCOL, self._unexpected, self._closed)
         except RpcError as error:
             self._queued.clear()
-            self._not_before = loop.time() + self._pause
-            self._pause = min(2 * self._pause, REDIAL_SECONDS_MAX)
+            self._not_before = loop.time() + self._backoff
+            self._backoff = min(2 * self._backoff, REDIAL_SECONDS_MAX)
             self._transport.unreachable(self.address, str(error))
             self._dialling = None
             return
         self._dialling = None
         self._connection = connection
-        self._pause = REDIAL_SECONDS_MIN
+        self._backoff = REDIAL_SECONDS_MIN
         self._transport.reachable(self.address)
         queued, self._queued = self._queued, []
         for payload in queued:
@@ -82,9 +81,9 @@ class _Peer:
 
 
 class RaftTransport:
-    """Sends payloads to addresses and hands received ones to ``on_payloads`` (which raises DecodeError for bad ones).
+    """Sends payloads to addresses and passes received ones to ``on_payloads`` (which raises DecodeError for bad ones).
 
-    ``on_lost(address)``: a connection broke or could not be made, what was on its way there is probably lost.
+    ``on_lost(address)``: a connection broke or could not be made, so messages in flight are probably lost.
     """
 
     def __init__(
@@ -96,10 +95,10 @@ class RaftTransport:
         self._peers: dict[str, _Peer] = {}
         self._unreachable: set[str] = set()
         self._closed = False
-        self.on_lost: Callable[[str], None] = _nobody_cares
+        self.on_lost: Callable[[str], None] = _ignore
 
     def send(self, address: str, payload: bytes) -> None:
-        if self._closed:  # the last writes to the disk end later, and tell others
+        if self._closed:  # the last disk writes finish after the close, and still send messages
             return
         peer = self._peers.get(address)
         if peer is None:
@@ -113,7 +112,7 @@ class RaftTransport:
             self._unreachable.discard(address)
 
     def accept(self) -> FrameConnection:
-        """The protocol object for one accepted connection (a Listener's Acceptor)."""
+        """The protocol factory for the Listener."""
         return FrameConnection(lambda _, payloads: self._on_payloads(payloads), self._incoming_closed)
 
     def _incoming_closed(self, connection: FrameConnection, reason: str) -> None:
@@ -138,5 +137,5 @@ class RaftTransport:
         self._peers.clear()
 
 
-def _nobody_cares(address: str) -> None:
+def _ignore(address: str) -> None:
     """Placeholder until the owner sets its callback."""

@@ -1,11 +1,10 @@
-"""Remote procedure calls between agents. Many can be in progress on one connection, and responses may come in any
-order.
+"""The server side of pyconsul's own RPC. Calls are multiplexed on one connection, and replies may come in any order.
 
-A request is the msgpack array [number, method, argument], a response [number, error, result]. Argument and result are
+A request is the msgpack array [number, method, argument], a reply [number, error, result]. Argument and result are
 bytes whose meaning depends on the method (net/method.py). The error is null or [kind, text].
 
-What a server does not understand, it refuses before anything of it is done. Clients ask for its version first, and do
-not even send that (net/rpc_client.py).
+A server rejects a request that it does not understand before executing any of it. Clients learn its version in the
+handshake, and do not even send such requests (net/rpc_client.py).
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ class RpcRequest(msgspec.Struct, array_like=True, gc=False):
 
 
 class RpcFailure(msgspec.Struct, array_like=True, gc=False):
-    """``kind`` names an exception class of errors.py in the words of server/rpc_methods.py."""
+    """``kind`` names an exception class of errors.py, as server/rpc_methods.py maps them."""
 
     kind: str
     text: str
@@ -52,32 +51,32 @@ _decode_request = msgspec.msgpack.Decoder(RpcRequest).decode
 
 UNKNOWN = "unknown-method"
 UNREADABLE = "unreadable"
-"""Failures: the server has another version, and has done nothing."""
+"""Failure kinds: the server has another version, and has done nothing."""
 
 REDIAL = _encode(RpcAnswer(0, None, b""))
-"""An answer to nothing: the server wants the peer to replace this connection."""
+"""An unsolicited reply: the server wants the peer to replace this connection."""
 
 Reply = Callable[[RpcFailure | None, bytes], None]
 Handler = Callable[[A, Reply], None]
-"""Gets the argument and answers by calling reply once, now or later."""
+"""Gets the argument and calls ``reply`` once, now or later."""
 
 ConnectedHandler = Callable[[FrameConnection, A, Reply], None]
-"""A Handler that keeps something per connection."""
+"""A Handler with state per connection."""
 
 
 class RpcServer:
-    """Answers requests of accepted connections by the registered handlers."""
+    """Dispatches the requests of accepted connections to the registered handlers."""
 
     def __init__(self, requests: Count | None = None) -> None:
         self._requests = requests or Count()
         self._handlers: dict[str, tuple[Method[Any, Any], ConnectedHandler[Any]]] = {}
         self._for_servers: set[str] = set()
-        self._older: dict[str, tuple[Method[Any, Any], ConnectedHandler[Any]]] = {}
+        self._legacy_handlers: dict[str, tuple[Method[Any, Any], ConnectedHandler[Any]]] = {}
         self._closed: list[Callable[[FrameConnection], None]] = []
         self.register_for_clients(ASK_VERSION, lambda _, reply: reply(None, _encode((FORMAT, VERSION))))
 
     def register(self, method: Method[A, Any], handler: Handler[A]) -> None:
-        """A method for servers only, as far as the listener can tell who asks."""
+        """A method for servers only, as far as the listener can authenticate the peer."""
         self.register_for_clients(method, handler)
         self._for_servers.add(method.name)
 
@@ -90,15 +89,15 @@ class RpcServer:
         self._handlers[method.name] = method, handler
 
     def register_older(self, method: Method[A, Any], handler: ConnectedHandler[A]) -> None:
-        """Answers client agents of older versions: another method may have this name, and comes first."""
-        self._older[method.name] = method, handler
+        """A method for client agents of older versions. A current method of the same name is tried first."""
+        self._legacy_handlers[method.name] = method, handler
 
     def on_close(self, callback: Callable[[FrameConnection], None]) -> None:
-        """``callback`` is called for each connection that closed: nobody waits for its answers any more."""
+        """``callback`` is called for each connection that closed: its pending replies are no longer needed."""
         self._closed.append(callback)
 
     def accept(self) -> FrameConnection:
-        """The protocol object for one accepted connection (a Listener's Acceptor)."""
+        """The protocol factory for the Listener."""
         return FrameConnection(self._on_frames, self._on_close)
 
     def _on_frames(self, connection: FrameConnection, payloads: list[bytes]) -> None:
@@ -113,7 +112,7 @@ class RpcServer:
     def serve(self, connection: FrameConnection, name: str, data: bytes, reply: Reply) -> None:
         if name in self._for_servers and not connection.from_server:
             reply(RpcFailure("not-a-server", f"rpc: permission denied: {name} is for servers only"), b"")
-        elif name not in self._handlers and name not in self._older:
+        elif name not in self._handlers and name not in self._legacy_handlers:
             reply(RpcFailure(UNKNOWN, f"rpc: can't find method {name}"), b"")
         else:
             try:
@@ -123,13 +122,13 @@ class RpcServer:
 
     def _handle(self, connection: FrameConnection, name: str, data: bytes, reply: Reply) -> None:
         """Raises DecodeError before anything is done."""
-        method, handler = self._handlers.get(name) or self._older[name]
+        method, handler = self._handlers.get(name) or self._legacy_handlers[name]
         try:
             argument = method.read(data)
         except DecodeError:
-            if name not in self._older:
+            if name not in self._legacy_handlers:
                 raise
-            method, handler = self._older[name]
+            method, handler = self._legacy_handlers[name]
             argument = method.read(data)
         handler(connection, argument, reply)
 
@@ -141,7 +140,7 @@ class RpcServer:
 def _reply_on(connection: FrameConnection, number: int) -> Reply:
     def reply(failure: RpcFailure | None, result: bytes) -> None:
         if not connection.closed and not connection.send(_encode(RpcAnswer(number, failure, result))):
-            # The peer asks and does not read: it learns by the closed connection that its requests have no answer.
+            # The peer sends requests and does not read: the close tells it that no replies will come.
             connection.close("answers not read")
 
     return reply

@@ -1,4 +1,4 @@
-"""Asks other agents: many requests on one connection, which begins with a question for the server's version."""
+"""The client side of pyconsul's own RPC: multiplexes calls on one connection, which begins with a version handshake."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ R = TypeVar("R")
 Done = Callable[[RpcFailure | RpcError | None, bytes], None]
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_answer = msgspec.msgpack.Decoder(RpcAnswer).decode
+_decode_reply = msgspec.msgpack.Decoder(RpcAnswer).decode
 
 
 class Older(Protocol):
-    """Speaks with a server of an older version in its layouts."""
+    """Translates calls into the layouts of a server of an older version."""
 
     def takes(self, number: int, name: str, argument: bytes) -> bool:
-        """Whether it asks the server in another way. Then it calls ``RpcClient.answered`` with this number."""
+        """Whether the adapter handles this call. It then calls ``RpcClient.complete`` with this number."""
 
 
 class RpcClient:
-    """The requests of this agent to one other; dials when needed, one connection.
+    """This agent's RPC client for one server, with one connection that is dialed on demand.
 
-    ``older``: how to speak with servers of older versions, by their format.
+    ``older``: the adapters for servers of older versions, by their format.
     """
 
     def __init__(
@@ -49,28 +49,29 @@ class RpcClient:
     ) -> None:
         self.address = address
         self.format, self.version = FORMAT, VERSION
-        """Those of the server, as soon as there is a connection."""
+        """The server's format and version, once there is a connection."""
         self._protocol = protocol
         self._dialler = dialler or Dialler()
-        self._all_older = older or {}
-        self._older: Older | None = None
+        self._adapters = older or {}
+        self._adapter: Older | None = None
         self._connection: FrameConnection | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._queued: dict[int, tuple[Method[Any, Any], bytes]] = {}  # until the connection is there
+        self._queued: dict[int, tuple[Method[Any, Any], bytes]] = {}  # until connected
         self.waiting: dict[int, Done] = {}
-        """Who gets the answers, by the numbers of the requests."""
+        """The callbacks of pending calls, by request number."""
         self.fetching = 0
-        """So many answers come in pieces and are not complete: this connection is needed for the next piece."""
+        """The number of chunked replies in progress: they need this connection for their next chunk."""
         self._number = 0
         self._finishing = False
         self.on_redial: Callable[[], None] = self.finish
         """Called when the server wants another connection."""
 
     def call(self, method: Method[A, Any], argument: A, done: Done) -> int:
-        """``done`` is called once from the loop: with (None, result), with the peer's failure, or with an RpcError.
+        """Returns the number of the request, for ``forget``.
 
-        Returns the number of the request, for ``forget``."""
-        number = self._wait(done)
+        ``done`` is called once from the loop: with (None, result), with the peer's failure, or with an RpcError.
+        """
+        number = self._register(done)
         data = method.write(argument)
         if self._connection is not None and not self._connection.closed:
             self._send(self._connection, number, method, data)
@@ -80,24 +81,24 @@ class RpcClient:
             self._dialling = asyncio.get_running_loop().create_task(self._dial())
         return number
 
-    def _wait(self, done: Done) -> int:
+    def _register(self, done: Done) -> int:
         self._number += 1
         self.waiting[self._number] = done
         return self._number
 
     def forget(self, number: int) -> None:
-        """The response is not needed any more: ``done`` is not called, and an unsent request is not sent."""
+        """Cancels a call: ``done`` is not called, and an unsent request is not sent."""
         self.waiting.pop(number, None)
         self._queued.pop(number, None)
         self._close_if_finished()
 
     @property
     def is_open(self) -> bool:
-        """Whether there is a connection, or will be one."""
+        """Whether it is connected or dialing."""
         return self._connection is not None or self._dialling is not None
 
     async def ask(self, method: Method[A, R], argument: A, seconds_max: float | None = 5.0) -> R:
-        """As ``call``. Raises RpcError (also for the peer's failure and after the time, unless that is None)."""
+        """``call`` as a coroutine. Raises RpcError, also for the peer's failure and on timeout (None: no timeout)."""
         future: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
         def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
@@ -138,8 +139,8 @@ class RpcClient:
         if self._protocol != RPC_PROTOCOL:
             return await self._dialler.dial(self.address, self._protocol, self._on_frames, self._on_close)
         connection, self.format, self.version = await meet(self._dialler, self.address, self._on_frames, self._on_close)
-        older = self._all_older.get(self.format)
-        self._older = None if older is None else older(self)
+        older = self._adapters.get(self.format)
+        self._adapter = None if older is None else older(self)
         return connection
 
     def _fail_queued(self, error: RpcError) -> None:
@@ -148,7 +149,7 @@ class RpcClient:
             done(error, b"")
 
     def _send(self, connection: FrameConnection, number: int, method: Method[Any, Any], argument: bytes) -> None:
-        if self._older is not None and self._older.takes(number, method.name, argument):
+        if self._adapter is not None and self._adapter.takes(number, method.name, argument):
             return
         if method.since > self.format:
             failure = RpcFailure(UNKNOWN, f"rpc: can't find method {method.name}")
@@ -162,22 +163,22 @@ class RpcClient:
             asyncio.get_running_loop().call_soon(self.answered, number, error, b"")
 
     def send_older(self, method: Method[A, Any], argument: A, done: Done) -> None:
-        """Sends a request in the layout of an older server, for ``Older``."""
+        """Sends a request in the layout of an older server, for ``LegacyAdapter``."""
         if self._connection is None:
             asyncio.get_running_loop().call_soon(done, RpcError("EOF", sent=False), b"")
         else:
-            self._write(self._connection, self._wait(done), method.name, method.write(argument))
+            self._write(self._connection, self._register(done), method.name, method.write(argument))
 
     def answered(self, number: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         done = self.waiting.pop(number, None)
         if done is None:
             return
         if isinstance(failure, RpcFailure) and failure.kind in (UNKNOWN, UNREADABLE):
-            failure = RpcFailure(failure.kind, self._explained(failure.text))
+            failure = RpcFailure(failure.kind, self._with_upgrade_hint(failure.text))
         done(failure, result)
 
-    def _explained(self, text: str) -> str:
-        """Tells who has to be upgraded."""
+    def _with_upgrade_hint(self, text: str) -> str:
+        """Adds which side has to be upgraded."""
         if self.format == FORMAT:
             return text
         who, version = (f"server {self.address}", self.version) if self.format < FORMAT else ("this agent", VERSION)
@@ -186,18 +187,18 @@ class RpcClient:
     def _on_frames(self, connection: FrameConnection, payloads: list[bytes]) -> None:
         for payload in payloads:
             try:
-                answer = _decode_answer(payload)
+                reply = _decode_reply(payload)
             except msgspec.MsgspecError as error:
                 raise DecodeError(f"unreadable RPC answer: {error}") from error
-            if answer.number:
-                self.answered(answer.number, answer.failure, answer.result)
+            if reply.number:
+                self.answered(reply.number, reply.failure, reply.result)
             else:
                 self.on_redial()
         self._close_if_finished()
 
     def _on_close(self, connection: FrameConnection, reason: str) -> None:
         if connection is not self._connection:
-            return  # closed while dialling or replaced: its requests are queued for the next one
+            return  # closed while dialing, or replaced: its requests are queued for the next one
         self._connection = None
         waiting, self.waiting = self.waiting, {}
         for number in self._queued:
@@ -207,12 +208,12 @@ class RpcClient:
             done(error, b"")
 
     def finish(self) -> None:
-        """Closes as soon as all requests are answered completely."""
+        """Drains: closes as soon as all replies are complete."""
         self._finishing = True
         self._close_if_finished()
 
     def fetched(self) -> None:
-        """One of ``fetching`` is complete, or not needed any more."""
+        """A chunked reply is complete, or not needed any more."""
         self.fetching -= 1
         self._close_if_finished()
 
@@ -222,7 +223,7 @@ class RpcClient:
 
     def close(self) -> None:
         """Closes; requests in progress fail."""
-        self._finishing = True  # what is still asked later does not keep a connection open
+        self._finishing = True  # later calls do not keep a connection open
         if self._dialling is not None:
             self._dialling.cancel()
             self._dialling = None

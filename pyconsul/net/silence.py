@@ -1,4 +1,4 @@
-"""Notices that the other side of a TCP connection is gone without a word: lost power, or a firewall that forgot it."""
+"""TCP keepalive: detects a peer that vanished without closing, after a power loss or when a firewall drops the flow."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:  # commands start without typing
     from typing import Protocol
 
     class Configurable(Protocol):
-        """A socket, or what stands for one in uvloop."""
+        """A socket, or uvloop's wrapper of one."""
 
         def setsockopt(self, level: int, name: int, value: int, /) -> None: ...
 
@@ -18,18 +18,18 @@ PROBES = 5
 
 
 def keep_alive(connection: Configurable, seconds: int) -> None:
-    """Asks the other host whether it is still there, whenever nothing has come from it for so long.
+    """Sends keepalive probes when the connection was idle for ``seconds``.
 
-    That also keeps firewalls from forgetting the connection.
+    That also keeps the connection's state alive in firewalls.
     """
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL"):  # the second is the first one on a Mac
+    for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL"):  # macOS calls the first by the second name
         if hasattr(socket, name):
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), seconds)
 
 
 def end_when_silent(connection: Configurable, seconds: int) -> None:
-    """Has the system end the connection when the other host has confirmed nothing for so long, not even a probe."""
+    """Has the kernel drop the connection when the peer acknowledges nothing for ``seconds``, not even a probe."""
     keep_alive(connection, max(1, seconds // PROBES))
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)

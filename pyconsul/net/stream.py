@@ -32,7 +32,7 @@ _REASONS = {
 
 
 def bind_tcp(host: str, port: int) -> socket.socket:
-    """A bound, non-blocking, listening socket; "::" takes IPv4, too. Raises OSError."""
+    """A bound, non-blocking, listening socket; "::" is dual-stack. Raises OSError."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM)
     try:
@@ -51,7 +51,7 @@ def bind_tcp(host: str, port: int) -> socket.socket:
 async def exchange(
     host: str, port: int, data: bytes, read: Callable[[asyncio.StreamReader], Awaitable[T]], timeout: float
 ) -> T:
-    """Connects, sends, reads one message, closes. Raises PeerError with the text that Go programs show."""
+    """Connects, sends, reads one message, closes. Raises PeerError with Go's error text."""
     target = join_host_port(host, port)
     writer: asyncio.StreamWriter | None = None
     try:
@@ -79,13 +79,13 @@ async def exchange(
 async def close(writer: asyncio.StreamWriter) -> None:
     """Closes at once; what was written is still sent."""
     writer.close()
-    with contextlib.suppress(OSError, TimeoutError):  # it is over, however it ends
+    with contextlib.suppress(OSError, TimeoutError):  # closed either way
         async with asyncio.timeout(1.0):
             await writer.wait_closed()
 
 
 class StreamServer:
-    """Hands each connection to ``handle``, which must bound its own time. More than a limit at once are closed."""
+    """Passes each connection to ``handle``, which needs its own timeout. Connections over a limit are closed."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
-"""TLS between a transport and a protocol, with handshakes that take turns.
+"""Server-side TLS between a transport and a protocol, with time-sliced handshakes.
 
-A step of a handshake takes up to a millisecond of processor time. asyncio would do those of a thousand clients in one
-iteration of the event loop. Here they share the time that ``system/time_slices.py`` gives to work of others.
+A step of a handshake takes up to a millisecond of CPU time. asyncio would do those of a thousand clients in one
+iteration of the event loop. Here they are queued in time slices (``system/time_slices.py``).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyconsul.net.direct import DirectWriter
 from pyconsul.system.time_slices import Turns
 
 RECORD_BYTES_MAX = 16_384
-"""A record holds up to so much: one read takes it whole."""
+"""The largest TLS record: one read takes it whole."""
 HANDSHAKE_RECORD = 0x16
 """The first byte of every client that speaks TLS."""
 
@@ -25,8 +25,8 @@ HANDSHAKE_RECORD = 0x16
 class TlsServer:
     """What the TLS connections of a port share. ``context`` may be replaced; new connections use the new one.
 
-    ``plain_answer`` is sent to clients that do not speak TLS. ``for_agents``: agents connect here, not clients.
-    ``handshakes``: limits those that one address has begun.
+    ``plaintext_response`` is sent to clients that do not speak TLS. ``for_agents``: agents connect here, not clients.
+    ``handshakes``: limits concurrent handshakes per address.
     """
 
     def __init__(
@@ -49,8 +49,9 @@ class TlsServer:
         self.handshakes = handshakes or ClientLimit(0)
 
     def accept(self, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext | None = None) -> TlsConnection:
-        """The protocol for an accepted connection. ``protocol`` is made once the handshake is done. ``context``: in
-        place of the usual one."""
+        """The protocol for an accepted connection. ``protocol`` is called after the handshake. ``context`` overrides
+        the server's.
+        """
         return TlsConnection(self, protocol, context or self.context)
 
 
@@ -60,13 +61,13 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def __init__(self, server: TlsServer, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext) -> None:
         super().__init__()
         self._server = server
-        self._make = protocol
+        self._protocol_factory = protocol
         self._above: asyncio.Protocol | None = None
         self._below: asyncio.Transport
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._timer: asyncio.TimerHandle | None = None
-        self._begun = self._must_wait = self._ended = False
+        self._begun = self._step_queued = self._ended = False
         self._counted = ""
         """The client's address, as long as its handshake is counted."""
 
@@ -97,12 +98,12 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._incoming.write(data)
         if self._above is not None:
             self._read()
-        elif not self._must_wait:
-            self._must_wait = True
-            self._server.turns.later(self._shake_hands)
+        elif not self._step_queued:
+            self._step_queued = True
+            self._server.turns.later(self._handshake_step)
 
-    def _shake_hands(self) -> None:
-        self._must_wait = False
+    def _handshake_step(self) -> None:
+        self._step_queued = False
         if self._ended:
             return
         try:
@@ -111,12 +112,12 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._flush()
             return
         except ssl.SSLError as error:
-            self._flush()  # tells the client why
+            self._flush()  # sends the alert
             self._refuse(f"TLS handshake: {(error.reason or str(error)).lower().replace('_', ' ')}")
             return
         self._flush()
         self._handshake_ended()
-        self._above = self._make()
+        self._above = self._protocol_factory()
         self._above.connection_made(self)
         self._read()
 
@@ -133,15 +134,15 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             while not ends:
                 piece = self._tls.read(RECORD_BYTES_MAX)
                 data += piece
-                ends = not piece  # the client has said so
+                ends = not piece  # close_notify
                 if not self._incoming.pending:
-                    break  # asking once more would raise SSLWantReadError, which takes time
+                    break  # another read would raise SSLWantReadError, which is slow
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError:
             self.abort()
             return
-        self._flush()  # answers of TLS itself
+        self._flush()  # TLS's own messages
         if data and self._above is not None:
             self._above.data_received(data)
         if ends and not self._ended and (self._above is None or not self._above.eof_received()):
@@ -150,7 +151,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def eof_received(self) -> bool | None:
         if self._above is not None:
             self._above.eof_received()
-        return False  # there is no half of a TLS connection
+        return False  # TLS has no half-close
 
     def pause_writing(self) -> None:
         if self._above is not None:
@@ -189,7 +190,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     def close(self) -> None:
         if self._ended:
             return
-        with suppress(ssl.SSLError):  # the client need not answer
+        with suppress(ssl.SSLError):  # do not wait for the client's close_notify
             self._tls.unwrap()
         self._flush()
         self._end()

@@ -14,7 +14,7 @@ Receive = Callable[[bytes, tuple[bytes, int]], None]
 
 RECEIVE_BUFFER = 2 * 1024 * 1024
 RECEIVE_BUFFER_MIN = 64 * 1024
-# A destination's fault, or a queue that is full for the moment: datagrams may get lost, gossip sends again.
+# Errors of one destination, or of a full queue: they count as packet loss, and gossip retransmits.
 LOSSES = {
     errno.EAGAIN,
     errno.ENOBUFS,
@@ -31,9 +31,9 @@ LOSSES = {
 
 
 def bind_udp(host: str, port: int, *, one_family: bool = False) -> socket.socket:
-    """A bound, non-blocking socket with a receive buffer as large as the system grants. Raises OSError.
+    """A bound, non-blocking socket with a receive buffer as large as the system allows. Raises OSError.
 
-    "::" takes IPv4, too, unless ``one_family`` is set.
+    "::" is dual-stack, unless ``one_family`` is set.
     """
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_DGRAM)
@@ -41,7 +41,7 @@ def bind_udp(host: str, port: int, *, one_family: bool = False) -> socket.socket
         sock.setblocking(False)
         size = RECEIVE_BUFFER
         while size >= RECEIVE_BUFFER_MIN:
-            with contextlib.suppress(OSError):  # too large for this system: ask for half
+            with contextlib.suppress(OSError):  # too large for this system: try half
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
                 break
             size //= 2
@@ -63,13 +63,13 @@ class _Protocol(asyncio.DatagramProtocol):
         self._receive(data, (ipaddress.ip_address(addr[0].partition("%")[0]).packed, addr[1]))
 
     def error_received(self, exc: Exception) -> None:
-        # An earlier datagram bounced (ICMP), or could not be sent; failure detection sees that for itself.
+        # An earlier datagram bounced (ICMP), or could not be sent; the failure detector notices that itself.
         if isinstance(exc, OSError) and exc.errno not in LOSSES:
             self._lost(exc)
 
 
 class UdpEndpoint:
-    """``lost`` is told of errors that are not a destination's fault."""
+    """``lost`` is called with socket errors other than packet loss."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock

@@ -1,4 +1,4 @@
-"""How requests that came over RPC are answered."""
+"""Sends the replies of RPC handlers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyconsul.system.tasks import Tasks
 
 
 def send(reply: Reply, result: object) -> None:
-    """A PyconsulError is sent as the failure that stands for it."""
+    """Sends a result, or a PyconsulError as the matching RPC failure."""
     if isinstance(result, PyconsulError):
         reply(rpc_methods.failure_of(result), b"")
     else:
@@ -19,7 +19,7 @@ def send(reply: Reply, result: object) -> None:
 
 
 class Answering:
-    """Calls that are answered by coroutines."""
+    """Runs coroutines as RPC handlers, and replies with their results."""
 
     def __init__(self) -> None:
         self._tasks = Tasks()

@@ -1,7 +1,8 @@
-"""Saves the state as an archive of Consul, and restores one.
+"""Snapshot save and restore, in Consul's archive format.
 
-A new state goes through the log piece by piece, beside the one in use, and takes its place by one last entry. So all
-servers have the old state or the new one, whatever happens in between. Nothing here holds more than a few pieces.
+A restore goes through the Raft log in pieces. They build a new state beside the current one, and one last entry swaps
+the two. So every server has either the old state or the new one, whatever fails in between. Only a few pieces are in
+memory at a time.
 """
 
 from __future__ import annotations
@@ -33,16 +34,16 @@ from pyconsul.system.clock import Clock, random_uuid
 from pyconsul.system.time_slices import Turns
 
 READ_BYTES = 16_384
-"""So much of a packed archive is read at once: up to a thousand times as much when it is unpacked."""
+"""Compressed bytes per read: they may expand a thousandfold."""
 STEP_BYTES = 16_384
-"""One step handles so much of an unpacked state: several hundred records."""
+"""Uncompressed bytes per time slice: several hundred records."""
 ROWS_MAX = 256
-"""One entry in the log has up to so many rows: it shall not keep the event loop busy for long."""
-ANOTHER = "another snapshot is being restored, or the leader gave this one up: try again"
+"""Rows per log entry, so that applying one does not block the event loop."""
+RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
 
 
 class Saved(NamedTuple):
-    """``last_index``: the largest one in the state. ``pieces``: the archive."""
+    """``last_index``: the highest index in the state. ``pieces``: the archive."""
 
     last_index: int
     meta: ReadMeta
@@ -59,7 +60,7 @@ def _scratch_file() -> IO[bytes]:
 
 
 class Archives:
-    """Belongs to one HTTP API."""
+    """Saves and restores snapshots for one HTTP API."""
 
     def __init__(self, consensus: ConsensusApi, clock: Clock, turns: Turns) -> None:
         self._consensus = consensus
@@ -69,7 +70,7 @@ class Archives:
     # Saving
 
     async def save(self, mode: ReadMode) -> Saved:
-        """The state at this moment. Raises PyconsulError if there is no leader, and OSError if a disk is full."""
+        """A point-in-time snapshot. Raises PyconsulError if there is no leader, and OSError if a disk is full."""
         read = await self._consensus.read(mode)
         store = self._consensus.store
         contents, index = store.freeze(), store.applied_index + store.shift
@@ -94,11 +95,11 @@ class Archives:
         except BaseException:
             await loop.run_in_executor(None, file.close)
             raise
-        pieces = self._packed(file, meta)
-        weakref.finalize(pieces, file.close)  # nobody may ever ask for the first one
+        pieces = self._compressed(file, meta)
+        weakref.finalize(pieces, file.close)  # the generator may never be started
         return Saved(index, read, pieces)
 
-    async def _packed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes, None]:
+    async def _compressed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes, None]:
         loop = asyncio.get_running_loop()
         async with _closing(file):
             writer = ArchiveWriter(int(self._clock.wall()))
@@ -111,41 +112,41 @@ class Archives:
     # Restoring
 
     async def restore(self, archive: AsyncIterator[bytes], config: RuntimeConfig | None = None) -> list[str]:
-        """Replaces the state. Returns what the operator should know of the new one. ``config``: of this server.
+        """Replaces the state. Returns warnings for the operator. ``config``: this server's.
 
-        Raises DecodeError for a damaged archive, and other PyconsulErrors; then nothing has changed, except after
-        LeadershipLostError, which leaves that open.
+        Raises DecodeError for a corrupt archive, and other PyconsulErrors. Then nothing has changed, except after
+        LeadershipLostError, which leaves the outcome unknown.
         """
         loop = asyncio.get_running_loop()
         async with _closing(await loop.run_in_executor(None, _scratch_file)) as file:
             write = GentleWriter(file).write
             async for data in archive:
                 await loop.run_in_executor(None, write, data)
-            async for _ in self._rows(file, _Found()):
-                pass  # all of it can be read
-            restore, found = _Restore(self._consensus), _Found()
+            async for _ in self._rows(file, _Summary()):
+                pass  # a dry run validates the whole archive
+            restore, summary = _Restore(self._consensus), _Summary()
             try:
-                async for row in self._rows(file, found):
-                    found.note(row)
+                async for row in self._rows(file, summary):
+                    summary.note(row)
                     await restore.add(row)
-                if config is not None and self._needs_root(config, found):
+                if config is not None and self._needs_root(config, summary):
                     made = await first_authority(normal_names(config.connect.ca_config), self._clock.wall())
                     await restore.add((AUTHORITY, made))
-                await restore.finish(found)
+                await restore.finish(summary)
             except BaseException:
-                await asyncio.shield(restore.give_up())
+                await asyncio.shield(restore.abort())
                 raise
-        return found.warnings
+        return summary.warnings
 
-    def _needs_root(self, config: RuntimeConfig, found: _Found) -> bool:
-        """Whether the new state is that of a primary datacenter, and lacks the root certificate that tells so."""
+    def _needs_root(self, config: RuntimeConfig, summary: _Summary) -> bool:
+        """Whether the new state is that of a primary datacenter, and lacks the CA root that marks it as such."""
         store = self._consensus.store
-        if found.has_authority or not is_unconfirmed(config):
+        if summary.has_ca or not is_unconfirmed(config):
             return False
-        return keeps_own_data(config, store) or found.bootstrap_index not in (0, store.acl.bootstrap_index)
+        return keeps_own_data(config, store) or summary.bootstrap_index not in (0, store.acl.bootstrap_index)
 
-    async def _rows(self, file: IO[bytes], found: _Found) -> AsyncIterator[Row]:
-        """What an archive holds; ``found`` is complete at the end. Raises DecodeError."""
+    async def _rows(self, file: IO[bytes], summary: _Summary) -> AsyncIterator[Row]:
+        """The rows of an archive; ``summary`` is complete at the end. Raises DecodeError."""
         loop = asyncio.get_running_loop()
         outer, inner = ArchiveReader(), StateReader()
         await loop.run_in_executor(None, file.seek, 0)
@@ -158,7 +159,7 @@ class Archives:
         index = outer.end().index
         for row in inner.end():
             yield row
-        found.index, found.key_index, found.warnings = max(index, inner.index), inner.key_index, inner.warnings
+        summary.index, summary.key_index, summary.warnings = max(index, inner.index), inner.key_index, inner.warnings
 
 
 @asynccontextmanager
@@ -176,32 +177,34 @@ async def _closing(file: IO[bytes]) -> AsyncIterator[IO[bytes]]:
 
 
 @dataclass(slots=True)
-class _Found:
-    """What a state says: its largest index, that of the last change of any key, and what its operator should know."""
+class _Summary:
+    """A summary of a snapshot: its highest index, the index of the last KV change, and warnings for the operator."""
 
     index: int = 0
     key_index: int = 0
     warnings: list[str] = field(default_factory=list)
-    has_authority: bool = False
+    has_ca: bool = False
     bootstrap_index: int = 0
 
     def note(self, row: Row) -> None:
         kind, value = row
         if kind == AUTHORITY:
-            self.has_authority = True
+            self.has_ca = True
         elif kind == MARKS and value[0] == BOOTSTRAP:
             self.bootstrap_index = value[1]
 
 
 class _Restore:
-    """The pieces of one new state, in the log."""
+    """Writes the pieces of one restore to the log."""
 
     def __init__(self, consensus: ConsensusApi) -> None:
         self._consensus = consensus
         self._id = random_uuid()
         self._pieces = 0
         self._rows: dict[int, list[Any]] = {}
-        """By kind. They come mixed, each node with its services and checks, and each piece waits for a majority."""
+        """Batched by kind: the archive interleaves nodes, services and checks, and each piece costs a Raft round
+        trip.
+        """
 
     async def add(self, row: Row) -> None:
         kind, value = row
@@ -212,20 +215,20 @@ class _Restore:
 
     async def _send(self, kind: int) -> None:
         for payload in encode_rows(self._rows.pop(kind)):
-            decode_rows(payload, self._consensus.store.parts[kind])  # the log keeps it for good
+            decode_rows(payload, self._consensus.store.parts[kind])  # validate: the log keeps it for good
             piece = RestorePiece(self._id, self._pieces, kind, payload)
             self._pieces += 1
             if not await self._consensus.write(piece):
-                raise CallerError(ANOTHER, 500)
+                raise CallerError(RESTORE_ABORTED, 500)
 
-    async def finish(self, found: _Found) -> None:
+    async def finish(self, summary: _Summary) -> None:
         for kind in list(self._rows):
             await self._send(kind)
         if not self._pieces:
             raise DecodeError("the snapshot holds nothing, not even its own server")
-        if not await self._consensus.write(RestoreEnd(self._id, self._pieces, found.index, found.key_index)):
-            raise CallerError(ANOTHER, 500)
+        if not await self._consensus.write(RestoreEnd(self._id, self._pieces, summary.index, summary.key_index)):
+            raise CallerError(RESTORE_ABORTED, 500)
 
-    async def give_up(self) -> None:
+    async def abort(self) -> None:
         if self._pieces:
             await self._consensus.write(RestoreEnd(self._id))

@@ -1,6 +1,6 @@
-"""The certificate authority for services: roots and their rotation, which are the leader's work, and signing.
+"""The built-in Connect CA: the leader creates and rotates roots, and any server signs leaf certificates.
 
-Keys are made, and certificates signed, in a thread: the event loop only reads and writes the replicated state.
+Key generation and signing run in a thread: the event loop only reads and writes the replicated state.
 """
 
 from __future__ import annotations
@@ -31,38 +31,37 @@ BARRIER = TombstoneReap(0)
 """A log entry that changes nothing, and that servers of every release can read."""
 
 RENEW_AFTER = 0.9
-"""The part of its lifetime after which a root is followed by another."""
-LOOK_SECONDS = 3600.0
-"""How often a leader looks for roots whose time is over."""
+"""The fraction of its lifetime after which a root is rotated."""
+CHECK_SECONDS = 3600.0
+"""How often the leader checks for roots to rotate or prune."""
 DUE_SECONDS = 3000.0
-"""For so long a root has to be due: the clock may be wrong for a while after a start."""
+"""How long a root must be due before it is rotated: the clock may be wrong for a while after a start."""
 
 
 class AuthorityApi(Protocol):
-    """The certificate authority, as agents use it. All raise CallerError and RetryError."""
+    """The CA, as agents use it. All methods raise CallerError and RetryError."""
 
     async def begin(self) -> None:
-        """Makes the first root, if there is none."""
+        """Initializes the CA with its first root, if there is none."""
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
-        """A leaf certificate. ``request``: a certificate signing request, in PEM, of which only the key counts."""
+        """Signs a leaf certificate. ``request``: a CSR in PEM, of which only the public key is used."""
 
     async def certify_signer(self, request: str) -> str:
-        """A certificate with which a secondary datacenter signs by itself, in PEM."""
+        """Signs an intermediate CA certificate for a secondary datacenter, in PEM."""
 
     async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
-        """Replaces the configuration. If this changes the key, a new root takes over."""
+        """Replaces the configuration. If this changes the key, the root is rotated."""
 
     async def another_root(self, root_id: str) -> None:
-        """Returns as soon as another root than this one is active."""
+        """Waits until a root other than this one is active."""
 
 
 class CertificateAuthority:
-    """The first root is made when somebody needs it: most clusters never do, and save the memory for it.
+    """The first root is created lazily: most clusters never need one, and save the memory.
 
-    Another one follows when its time is nearly over, and when it was made while the clock was wrong.
-
-    ``config``: of the agent's configuration, for the first root. If it says something, the root is made at once.
+    A root is rotated when it is about to expire, and when it was created while the clock was wrong. ``config``: the
+    agent's ``connect.ca_config``, for the first root. If it is not empty, the root is created at once.
     """
 
     def __init__(
@@ -79,9 +78,9 @@ class CertificateAuthority:
         self._datacenter = datacenter
         self._config = normal_names(config)
         self.at_once = bool(config)
-        """Whether the first root is made before anybody asks for it."""
+        """Whether the first root is created without waiting for a request."""
         self._due = "", 0.0
-        """The root that has to be replaced, and since when."""
+        """The root that is due for rotation, and since when."""
         self._changing = asyncio.Lock()
 
     @property
@@ -93,15 +92,17 @@ class CertificateAuthority:
         return self._consensus.store.authority.current
 
     async def lead(self) -> None:
-        """A leader's duty, until it is cancelled: a first root ``at_once``, the next ones, their end."""
+        """The leader's routine, until it is cancelled: creates the first root if ``eager``, rotates and prunes
+        roots.
+        """
 
-        async def look() -> None:
+        async def check() -> None:
             if self.at_once:
                 await self.begin()
-            await self._replace_due()
-            await self._forget_retired()
+            await self._rotate_if_due()
+            await self._prune_retired()
 
-        await Patience(self._logger, "the certificate authority waits").repeat(look, LOOK_SECONDS)
+        await Patience(self._logger, "the certificate authority waits").repeat(check, CHECK_SECONDS)
 
     async def begin(self) -> None:
         async with self._changing:
@@ -112,44 +113,44 @@ class CertificateAuthority:
             except RetryError:
                 if self._current is None:
                     raise
-                return  # somebody else was faster, perhaps an earlier request whose client has gone
+                return  # lost a race, perhaps to an earlier request that was cancelled
             self._logger.info(f"initialized {self._role} datacenter CA with provider", extra=pairs(provider=PROVIDER))
 
-    async def _replace_due(self) -> None:
-        """A root whose time is nearly over, or that was made while the clock was wrong."""
+    async def _rotate_if_due(self) -> None:
+        """Rotates a root that is about to expire, or that was created while the clock was wrong."""
         async with self._changing:
             old, now = self._current, self._clock.monotonic()
             root_id = old.roots[0].id if old is not None and self._is_due(old) else ""
             if root_id != self._due[0]:
                 self._due = root_id, now
             elif old is not None and root_id and now - self._due[1] >= DUE_SECONDS:
-                await self._configure(old.config, another=True)
+                await self._configure(old.config, force_rotation=True)
                 self._logger.info("the root certificate has been replaced by another one")
 
     def _is_due(self, authority: Authority) -> bool:
-        """One that operators gave is theirs to replace."""
+        """A root that operators supplied is theirs to rotate."""
         root = authority.roots[0]
         end = root.not_before + RENEW_AFTER * (root.not_after - root.not_before)
         is_given = bool(read_settings(authority.config).root_cert)
         return not is_given and not root.not_before <= self._clock.wall() < end
 
     async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
-        """Replaces the configuration. What concerns the key leads to a new root, signed by the old one too.
+        """Replaces the configuration. A change of the key settings creates a new root, cross-signed by the old one.
 
-        Raises CallerError for a wrong configuration, RetryError when another change came first.
+        Raises CallerError for an invalid configuration, RetryError after a concurrent change.
         """
         check_config(provider, config)
         async with self._changing:
             await self._configure(normal_names(config))
 
-    async def _configure(self, config: Mapping[str, Any], another: bool = False) -> None:
-        """``another``: the root is replaced in any case."""
+    async def _configure(self, config: Mapping[str, Any], force_rotation: bool = False) -> None:
+        """``force_rotation``: the root is replaced in any case."""
         settings, old, now = read_settings(config), self._current, self._clock.wall()
         if old is None:
             await self._write(await first_authority(config, now), None)
             return
         roots, trust_domain = list(old.roots), old.trust_domain
-        if another or settings.identity != read_settings(old.config).identity:
+        if force_rotation or settings.identity != read_settings(old.config).identity:
             active = roots[0] if roots[0].not_before <= now < roots[0].not_after else None
             new = await computed(lambda x509: _new_root(x509, settings, trust_domain, now, active))
             if active is None or new.id != active.id:
@@ -157,10 +158,10 @@ class CertificateAuthority:
         await self._write(Authority(old.cluster_id, shown(config), roots), old)
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
-        """Signs a certificate, at any server. Raises CallerError (500) and RetryError.
+        """Signs a leaf certificate, on any server. Raises CallerError (500) and RetryError.
 
-        Agents of Consul pass a renewed one on to their proxies only if its index has grown. So each takes an index of
-        the log, which grows also over changes of the leader and restored snapshots.
+        Consul agents forward a renewed leaf to their proxies only if its index has grown. So each takes an index of the
+        log, which also grows across leader changes and restored snapshots.
         """
         while (current := self._current) is None:
             await self.begin()
@@ -168,7 +169,7 @@ class CertificateAuthority:
         now, seconds = self._clock.wall(), read_settings(current.config).leaf_seconds
         signed: Certificate = await computed(lambda x509: x509.certify(root, request, uri, now, seconds, hosts))
         await self._consensus.write(BARRIER)
-        await self._consensus.read(ReadMode.DEFAULT)  # a follower has applied it then
+        await self._consensus.read(ReadMode.DEFAULT)  # until a follower has applied the barrier
         store = self._consensus.store
         return msgspec.structs.replace(signed, index=store.applied_index + store.shift)
 
@@ -182,7 +183,7 @@ class CertificateAuthority:
         return signed
 
     async def another_root(self, root_id: str) -> None:
-        """Returns as soon as another root than this one is active."""
+        """Waits until a root other than this one is active."""
         while (current := self._current) is None or current.roots[0].id == root_id:
             changed = asyncio.Event()
             handle = self._consensus.store.watches.table("authority", changed.set)
@@ -192,11 +193,11 @@ class CertificateAuthority:
                 handle.cancel()
 
     def _in_use(self, authority: Authority) -> list[Root]:
-        """Two lifetimes of a certificate after its end, nobody shows one of a retired root."""
+        """A retired root is kept for two leaf TTLs: after that, none of its leaves is in use."""
         oldest = self._clock.wall() - 2 * read_settings(authority.config).leaf_seconds
         return [root for root in authority.roots if not root.retired or root.retired > oldest]
 
-    async def _forget_retired(self) -> None:
+    async def _prune_retired(self) -> None:
         old = self._current
         if old is None:
             return
@@ -210,7 +211,7 @@ class CertificateAuthority:
 
 
 async def first_authority(config: Mapping[str, Any], now: float) -> Authority:
-    """A certificate authority with its first root."""
+    """A CA with its first root."""
     settings, cluster_id = read_settings(config), str(config.get("ClusterID") or random_uuid())
     root = await computed(lambda x509: _new_root(x509, settings, f"{cluster_id}.consul", now, None))
     return Authority(cluster_id, shown(config), [root])
@@ -232,12 +233,12 @@ def _new_root(
 
 
 def retired(root: Root, now: float) -> Root:
-    """It signs no more: its key goes."""
+    """The root after its rotation: it no longer signs, so its private key is dropped."""
     return msgspec.structs.replace(root, private_key="", retired=root.retired or int(now))
 
 
 async def computed(work: Callable[[ModuleType], T]) -> T:
-    """Runs ``work`` on the module with the certificates, which takes a while to load, in a thread."""
+    """Runs ``work`` in a thread, with the module ``certificates``, which is slow to import."""
 
     def run() -> T:
         from pyconsul.server import certificates

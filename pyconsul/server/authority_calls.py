@@ -1,4 +1,4 @@
-"""The certificate authority as every server offers it: each signs leaf certificates, the leader does the rest."""
+"""The CA on any server: it signs leaf certificates locally, and forwards the rest to the leader."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
 
 
 class LeadersAuthority:
-    """AuthorityApi on a server. ``authority`` is this server's own, which changes roots while it leads."""
+    """CaApi on a server. ``ca`` is this server's own, which changes roots while it is the leader."""
 
     def __init__(self, consensus: Consensus, authority: CertificateAuthority) -> None:
         self._consensus = consensus
-        self._authority = authority
-        self._serving = Answering()
-        self.stop = self._serving.stop
+        self._ca = authority
+        self._replies = Answering()
+        self.stop = self._replies.stop
 
     async def begin(self) -> None:
-        """Makes the first root, if there is none. Then this server knows it too."""
+        """Initializes the CA if it has no root, and waits until this server has applied that."""
         await self._consensus.read(ReadMode.DEFAULT)
         if self._consensus.store.authority.current is None:
             await self._consensus.at_leader(rpc_methods.BEGIN_AUTHORITY, None, self._begin)
@@ -35,7 +35,7 @@ class LeadersAuthority:
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
         await self.begin()
-        return await self._authority.certify(name, request, kind, hosts)
+        return await self._ca.certify(name, request, kind, hosts)
 
     async def certify_signer(self, request: str) -> str:
         return await self._consensus.at_leader(
@@ -50,7 +50,7 @@ class LeadersAuthority:
         )
 
     async def another_root(self, root_id: str) -> None:
-        await self._authority.another_root(root_id)
+        await self._ca.another_root(root_id)
 
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.BEGIN_AUTHORITY, self._on_begin)
@@ -59,25 +59,25 @@ class LeadersAuthority:
         server.register(rpc_methods.CONFIGURE_AUTHORITY, self._on_configure)
 
     def _on_begin(self, argument: None, reply: Reply) -> None:
-        self._serving.answer(self._begin(), reply)
+        self._replies.answer(self._begin(), reply)
 
     def _on_certify(self, argument: tuple[str, str, rpc_methods.Purpose], reply: Reply) -> None:
-        self._serving.answer(self.certify(*argument), reply)
+        self._replies.answer(self.certify(*argument), reply)
 
     def _on_certify_signer(self, request: str, reply: Reply) -> None:
-        self._serving.answer(self._certify_signer(request), reply)
+        self._replies.answer(self._certify_signer(request), reply)
 
     def _on_configure(self, argument: tuple[str, dict[str, Any]], reply: Reply) -> None:
-        self._serving.answer(self._configure(*argument), reply)
+        self._replies.answer(self._configure(*argument), reply)
 
     async def _begin(self) -> None:
         self._consensus.raft.check_leads(caught_up=True)
-        await self._authority.begin()
+        await self._ca.begin()
 
     async def _certify_signer(self, request: str) -> str:
         self._consensus.raft.check_leads(caught_up=True)
-        return await self._authority.certify_signer(request)
+        return await self._ca.certify_signer(request)
 
     async def _configure(self, provider: str, config: Mapping[str, Any]) -> None:
         self._consensus.raft.check_leads(caught_up=True)
-        await self._authority.configure(provider, config)
+        await self._ca.configure(provider, config)

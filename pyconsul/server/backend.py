@@ -30,7 +30,7 @@ T = TypeVar("T")
 class ReadMode(Enum):
     """The consistency modes of reads. HTTP reference, "Consistency".
 
-    DEFAULT: the leader's state, protected by its lease. CONSISTENT: confirmed by a majority. STALE: this server's copy.
+    DEFAULT: the leader's state, protected by its lease. CONSISTENT: confirmed by a quorum. STALE: this server's copy.
     """
 
     DEFAULT = "leader"
@@ -122,10 +122,12 @@ class ConsensusApi(Protocol):
         """
 
     async def read(self, mode: ReadMode) -> ReadMeta:
-        """Waits until a read in this mode may use ``store``. Raises NoLeaderError after the hold time, or RpcError."""
+        """Waits until a read in this mode may use ``store``. Raises RpcError, or NoLeaderError after the hold
+        timeout.
+        """
 
     def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
-        """Replicates a command. ``by``: who wants it, for the history of keys (``records.history.Author`` in msgpack).
+        """Replicates a command. ``by``: its author, for the key history (``model.history.Author`` in msgpack).
 
         ``done`` is called exactly once on the event loop, never before this call returns. It gets the result
         (state/fsm/commands.py), an ApplyError or a RetryError. The error's ``forwarded`` is True if another server
@@ -136,7 +138,7 @@ class ConsensusApi(Protocol):
         """Like ``submit``, but returns the result or raises the error."""
 
     def renew_now(self, session_id: str) -> Session | None:
-        """Like ``renew_session``, but returns at once. None: ask ``renew_session``, which may find it elsewhere."""
+        """Like ``renew_session``, but returns at once. None: call ``renew_session``, which may go to the leader."""
 
     async def renew_session(self, session_id: str) -> Session | None:
         """Restarts the session's TTL. Returns None for an unknown session. Raises RetryError, or ApplyError (bad
@@ -157,7 +159,7 @@ class ConsensusApi(Protocol):
 
 
 async def result_of(begin: Callable[[Callable[[T | PyconsulError], None]], None]) -> T:
-    """What ``begin`` passes to its callback, later or at once. Raises it if it is an error."""
+    """Awaits the result that ``begin`` passes to its callback, later or at once. Raises it if it is an error."""
     future: asyncio.Future[T | PyconsulError] = asyncio.get_running_loop().create_future()
 
     def done(result: T | PyconsulError) -> None:
@@ -172,9 +174,9 @@ async def result_of(begin: Callable[[Callable[[T | PyconsulError], None]], None]
 
 
 class OperatorApi(Protocol):
-    """Operations for administrators, carried out by the leader.
+    """Operator actions, carried out by the leader.
 
-    All methods raise NoLeaderError after the hold time, RpcError, or CallerError (500) if the request is impossible.
+    All methods raise NoLeaderError after the hold timeout, RpcError, or CallerError (500) if the request is impossible.
     """
 
     async def autopilot_state(self) -> AutopilotState | None:
@@ -187,10 +189,10 @@ class OperatorApi(Protocol):
         """
 
     async def bootstrap_access(self, token: Token) -> Token:
-        """Makes the first management token. Raises ApplyError if there was one, and nobody asked for another."""
+        """ACL bootstrap: creates the first management token. Raises ApplyError if that was done and not reset."""
 
     async def replication_status(self) -> ReplicationStatus | None:
-        """How far access control has been taken over from the primary datacenter; None in that one."""
+        """The status of ACL replication from the primary datacenter; None in the primary."""
 
     async def transfer_leadership(self, to: str) -> None:
         """Transfers leadership to this server; with an empty ID, to the most up-to-date one. Returns when it is
@@ -210,13 +212,13 @@ class AgentApi(Protocol):
         """Why this server knows of no leader; None if it knows of one. Raises CallerError (500) on a client agent."""
 
     async def join(self, address: str, wan: bool) -> list[str]:
-        """Joins the cluster through this address. Returns what stands in the way although an agent answered there.
+        """Joins the cluster through this address. Returns warnings about a join that succeeded but may not work.
 
-        Raises CallerError (500) with Consul's message if that fails.
+        Raises CallerError (500) with Consul's message if it fails.
         """
 
     async def leave(self) -> None:
-        """Leaves the cluster. Returns when that is done; then the process ends."""
+        """Leaves the cluster gracefully. Returns when that is done; then the process exits."""
 
     async def force_leave(self, node: str, prune: bool, wan: bool = False) -> None:
         """Raises CallerError (500) ``agent: No node found with name '…'``. ``wan``: only in that pool, whose names are

@@ -28,7 +28,7 @@ class Conflict(msgspec.Struct, frozen=True):
 
 
 class AskPeers(msgspec.Struct, frozen=True):
-    """Enough servers are known. Ask each for its Raft peers; if none has any, bootstrap with ``configuration``."""
+    """Enough servers are known. Query each for its Raft peers; if none has any, bootstrap with ``configuration``."""
 
     configuration: Configuration
 

@@ -1,4 +1,4 @@
-"""Starts a new cluster once ``bootstrap.py`` says so, unless one of the servers already belongs to a cluster."""
+"""Bootstraps a new cluster once ``bootstrap.py`` decides so, unless one of the servers already belongs to a cluster."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ CHECK_AGAIN_SECONDS = 1.0
 
 
 class BootstrapWork:
-    """Decides whether this server begins a cluster, and who may join it.
+    """Decides whether this server bootstraps a cluster, and which servers may join it.
 
     ``expect``: how many servers the first election waits for; 0 once there is a cluster.
     """
@@ -58,28 +58,30 @@ class BootstrapWork:
         self._membership = membership
         self._tasks = tasks
         self._logger = logger
-        self._asking = False
+        self._querying = False
 
     async def founds(self) -> bool:
-        """Whether this server starts a cluster of its own: in bootstrap mode, on a new disk, if there is none."""
+        """Whether this server bootstraps alone: in bootstrap mode, with an empty data directory, if no cluster
+        exists.
+        """
         core = self._raft.core
         return self._config.bootstrap and not core.last_index and not core.term and not await self.is_there_a_cluster()
 
     def found(self, address: str) -> None:
-        """Starts a cluster of this server alone. ``address``: where others reach it."""
+        """Bootstraps a single-server cluster. ``address``: this server's advertised RPC address."""
         self._raft.core.bootstrap(Configuration((Server(self._config.node_id, address, True),)))
 
     async def is_there_a_cluster(self) -> bool:
-        """Whether, in bootstrap mode, a member that this server joins has peers, to whom it belongs on its new disk.
+        """Whether a join address belongs to a server that has Raft peers: then this one has only lost its disk.
 
-        With a cluster of its own it would meet them as another leader, and both would overwrite each other's log.
+        Bootstrapping again would cause a split brain, and the two leaders would overwrite each other's log.
         """
         for member in self._config.join:
             try:
                 address = join_host_port(split_host_port(member, 0)[0], self._config.rpc_port)
             except PeerError:
                 continue
-            if await self._ask_peers(address):
+            if await self._query_peers(address):
                 self._logger.warning(PEERS_REPORTED, extra=pairs(server=member))
                 return True
         return False
@@ -96,28 +98,28 @@ class BootstrapWork:
         return False
 
     async def is_beside_another(self) -> bool:
-        """Whether a leader sees a living server that belongs to another cluster, because somebody has joined two.
+        """Whether the leader sees an alive server of another cluster, because two clusters were joined.
 
-        Until one of them is gone, nobody is added: servers that both leaders know would take entries from either. One
-        that knows our servers was removed while it was away.
+        Until one of them is gone, no server is added: one that both leaders know would take entries from either. A
+        server that knows our peers is not foreign: it was removed while it was down.
         """
         membership = self._membership()
         if membership is None:
             return False
-        # Not their addresses: a server on a new disk has that of its former self, which the old cluster still knows.
+        # By ID, not address: a server with a new disk has its old address, which the old cluster still knows.
         ids = {server.id for server in self._raft.core.configuration.servers}
         for server in membership.servers():
             if server.id in ids or server.status != ALIVE:
                 continue
-            peers = await self._ask_peers(server.rpc_address, rpc_methods.PEER_IDS)
-            both_founded = server.bootstrap and self._config.bootstrap  # also if the other one does not answer
-            if not ids & peers and (peers or both_founded):
-                self._logger.error(TWO_CLUSTERS if both_founded else OTHER_CLUSTER, extra=pairs(other=server.name))
+            peers = await self._query_peers(server.rpc_address, rpc_methods.PEER_IDS)
+            both_bootstrapped = server.bootstrap and self._config.bootstrap  # also if the other one does not reply
+            if not ids & peers and (peers or both_bootstrapped):
+                self._logger.error(TWO_CLUSTERS if both_bootstrapped else OTHER_CLUSTER, extra=pairs(other=server.name))
                 return True
         return False
 
-    async def _ask_peers(self, address: str, method: Method[None, list[str]] = rpc_methods.STATUS_PEERS) -> set[str]:
-        """The peers that a server states; none if it does not answer."""
+    async def _query_peers(self, address: str, method: Method[None, list[str]] = rpc_methods.STATUS_PEERS) -> set[str]:
+        """The Raft peers that a server reports; none if it does not reply."""
         try:
             return set(await self._pool.client(address).ask(method, None, PEERS_SECONDS))
         except RpcError:
@@ -126,19 +128,19 @@ class BootstrapWork:
     def check(self) -> None:
         """Called when a server joins."""
         membership, core = self._membership(), self._raft.core
-        if membership is None or self.expect == 0 or self._asking:
+        if membership is None or self.expect == 0 or self._querying:
             return
         if core.last_index or core.term:
-            self.expect = 0  # it has a log, or was asked for its vote: there is a cluster
+            self.expect = 0  # it has a log, or got a vote request: there is a cluster
             return
         decision = decide(self.expect, self._config.datacenter, membership.servers())
         if isinstance(decision, Conflict):
             self._logger.error("%s", decision.why)
         elif isinstance(decision, AskPeers):
-            self._asking = True
-            self._tasks.start(self._ask_and_begin(decision, membership.servers()))
+            self._querying = True
+            self._tasks.start(self._query_and_bootstrap(decision, membership.servers()))
 
-    async def _ask_and_begin(self, decision: AskPeers, servers: list[ServerInfo]) -> None:
+    async def _query_and_bootstrap(self, decision: AskPeers, servers: list[ServerInfo]) -> None:
         core = self._raft.core
         try:
             for server in servers:
@@ -154,15 +156,15 @@ class BootstrapWork:
             self.expect = 0
             self._raft.wake()
         finally:
-            self._asking = False
-            # Servers that joined meanwhile were not looked at.
+            self._querying = False
+            # Servers that joined meanwhile were not checked.
             if self.expect and not core.last_index:
                 asyncio.get_running_loop().call_later(CHECK_AGAIN_SECONDS, self.check)
 
     async def _peers_of(self, server: ServerInfo) -> list[str]:
         if server.id == self._config.node_id:
             return self._consensus.peer_addresses()
-        pause = 0.25
+        backoff = 0.25
         for _ in range(PEERS_TRIES):
             try:
                 return await self._pool.client(server.rpc_address).ask(rpc_methods.STATUS_PEERS, None)
@@ -172,9 +174,9 @@ class BootstrapWork:
                     extra=pairs(server=server.name, error=error),
                 )
                 if not self._is_alive(server):
-                    return []  # a server that never answers does not block the others
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, 4.0)
+                    return []  # a server that never replies does not block the others
+                await asyncio.sleep(backoff)
+                backoff = min(2 * backoff, 4.0)
         return []
 
     def _is_alive(self, server: ServerInfo) -> bool:

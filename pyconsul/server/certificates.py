@@ -1,6 +1,6 @@
-"""X.509 for services: roots, certificates that they sign, and requests for these. SPIFFE ids stand in the names.
+"""X.509 for the Connect CA: roots, intermediates, leaf certificates and CSRs, with SPIFFE IDs as URI SANs.
 
-Making a key may take seconds (RSA), and loading this module takes a moment: call it from a thread (``computed``).
+Key generation may take seconds (RSA), and this module is slow to import: call it from a thread (``in_x509_thread``).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 CURVES = {224: ec.SECP224R1(), 256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
 BACKDATE_SECONDS = 60
-"""Certificates count a little earlier already: the clocks of others may be behind."""
+"""Certificates are backdated, to allow for clock skew."""
 
 
 def new_key(kind: str, bits: int) -> Key:
@@ -38,8 +38,8 @@ def new_key(kind: str, bits: int) -> Key:
 
 
 def new_root(trust_domain: str, key: Key, now: float, seconds: float) -> Root:
-    """A root of its own, for ``spiffe://<trust domain>``."""
-    serial = x509.random_serial_number() >> 96  # shown as a number, which clients read into 64 bits
+    """A self-signed root for ``spiffe://<trust domain>``."""
+    serial = x509.random_serial_number() >> 96  # clients parse it as a 64-bit number
     name = f"pri-{serial:x}.consul.ca.{trust_domain[:8]}.consul"
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     builder = _builder(subject, subject, key.public_key(), serial, now, now + seconds)
@@ -50,7 +50,7 @@ def new_root(trust_domain: str, key: Key, now: float, seconds: float) -> Root:
 
 
 def given_root(certificate: str, private_key: str) -> Root:
-    """The root of an operator. Raises CallerError for what is no root, or not its key."""
+    """A root that an operator supplied. Raises CallerError if it is not a CA certificate, or the key does not match."""
     key = read_key(private_key)
     pem = next((block.text for block in blocks_in(certificate) if block.is_certificate), "")
     try:
@@ -66,7 +66,7 @@ def given_root(certificate: str, private_key: str) -> Root:
 def read_key(private_key: str, is_stored: bool = False) -> Key:
     """Raises CallerError for what is neither an EC nor an RSA key in PEM.
 
-    ``is_stored``: it was validated when it came. With RSA that stops all threads for up to half a second.
+    ``is_stored``: it was validated when it was written. Validating an RSA key holds the GIL for up to half a second.
     """
     found = next((block for block in blocks_in(private_key) if block.is_key), None)
     if found is not None and found.is_locked:
@@ -97,7 +97,7 @@ def root_of(certificate: x509.Certificate, key: Key) -> Root:
 
 
 def cross_signed(new: Root, old: Root) -> str:
-    """The new root's certificate, signed by the old root: who only knows the old one trusts the new one by it."""
+    """The new root's certificate, cross-signed by the old root, for peers that trust only the old one."""
     certificate, signer = (x509.load_pem_x509_certificate(root.certificate.encode()) for root in (new, old))
     builder = x509.CertificateBuilder(
         issuer_name=signer.subject,
@@ -114,23 +114,23 @@ def cross_signed(new: Root, old: Root) -> str:
 
 
 def certify_signer(root: Root, request: str, trust_domain: str, now: float, seconds: float) -> str:
-    """A certificate, in PEM, with which a secondary datacenter signs by itself. Raises CallerError."""
-    signer, asked = x509.load_pem_x509_certificate(root.certificate.encode()), _read_request(request)
+    """Signs the intermediate CA certificate of a secondary datacenter, in PEM. Raises CallerError."""
+    signer, csr = x509.load_pem_x509_certificate(root.certificate.encode()), _read_request(request)
     own = f"spiffe://{trust_domain}"
-    for uri in _names_in(asked, x509.UniformResourceIdentifier):
+    for uri in _names_in(csr, x509.UniformResourceIdentifier):
         if uri.lower() != own:
             raise CallerError(f'incoming CSR domain "{uri}" is not valid for our domain "{own}"', 500)
     end, serial = min(now + seconds, root.not_after), x509.random_serial_number() >> 96
-    key = asked.public_key()
-    builder = _builder(asked.subject, signer.subject, key, serial, now, end, _key_id_of_consul(key))
+    key = csr.public_key()
+    builder = _builder(csr.subject, signer.subject, key, serial, now, end, _key_id_of_consul(key))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(key_usage(signs_certificates=True), critical=True)
-    builder = builder.add_extension(_uri(own), critical=not asked.subject)
+    builder = builder.add_extension(_uri(own), critical=not csr.subject)
     return _pem(_signed(builder, read_key(root.private_key, is_stored=True), _key_id(signer)))
 
 
 def signer_request(trust_domain: str, datacenter: str, key: Key) -> str:
-    """Asks the primary datacenter for such a certificate."""
+    """The CSR of a secondary datacenter for its intermediate certificate."""
     name = f"sec-{x509.random_serial_number() >> 128:x}.{datacenter}.consul.ca.{trust_domain[:8]}.consul"
     builder = x509.CertificateSigningRequestBuilder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])]))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -139,7 +139,7 @@ def signer_request(trust_domain: str, datacenter: str, key: Key) -> str:
 
 
 def signing_with(root: Root, signer: str, key: Key) -> Root:
-    """The primary datacenter's root, in a secondary one that signs with this certificate."""
+    """The primary datacenter's root, with the intermediate certificate and key that a secondary one signs with."""
     found = x509.load_pem_x509_certificate(signer.encode())
     return msgspec.structs.replace(
         root, signer=_pem(found), private_key=_key_pem(key), key_id=colons(_key_id(found).digest)
@@ -147,27 +147,27 @@ def signing_with(root: Root, signer: str, key: Key) -> Root:
 
 
 def lifetime(certificate: str) -> tuple[float, float]:
-    """When the certificate begins and ends, in seconds since 1970."""
+    """The certificate's validity period, in seconds since 1970."""
     found = x509.load_pem_x509_certificate(certificate.encode())
     return found.not_valid_before_utc.timestamp(), found.not_valid_after_utc.timestamp()
 
 
 def new_request() -> tuple[str, str]:
-    """A private key, and the request to certify it. The authority puts the name in."""
+    """A private key, and a CSR for it. The CA adds the name."""
     key = ec.generate_private_key(ec.SECP256R1())
     request = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(key, hashes.SHA256())
     return _key_pem(key), request.public_bytes(Encoding.PEM).decode()
 
 
 def names_in(request: str) -> tuple[str, list[Host]]:
-    """The one URI that a request asks for, and its DNS names and IP addresses. Raises CallerError."""
-    asked = _read_request(request)
-    uris = _names_in(asked, x509.UniformResourceIdentifier)
+    """The single URI SAN of a CSR, and its DNS names and IP addresses. Raises CallerError."""
+    csr = _read_request(request)
+    uris = _names_in(csr, x509.UniformResourceIdentifier)
     if len(uris) != 1:
         raise CallerError(f"CSR SAN contains an invalid number of URIs: {len(uris)}", 500)
-    if _names_in(asked, x509.RFC822Name):
+    if _names_in(csr, x509.RFC822Name):
         raise CallerError("CSR SAN does not allow specifying email addresses", 500)
-    hosts = _names_in(asked, x509.DNSName) + _names_in(asked, x509.IPAddress)
+    hosts = _names_in(csr, x509.DNSName) + _names_in(csr, x509.IPAddress)
     for host in hosts:
         if not isinstance(host, Host) or not str(host).isascii():
             raise CallerError(f"CSR SAN {str(host)!r} is neither a DNS name in ASCII nor an IP address", 500)
@@ -175,13 +175,13 @@ def names_in(request: str) -> tuple[str, list[Host]]:
 
 
 def certify(root: Root, request: str, uri: str, now: float, seconds: float, hosts: Sequence[Host] = ()) -> Certificate:
-    """Signs the key of a request for a SPIFFE id. Raises CallerError."""
-    signer, asked = x509.load_pem_x509_certificate((root.signer or root.certificate).encode()), _read_request(request)
+    """Signs a leaf certificate with the CSR's key and a SPIFFE ID. Raises CallerError."""
+    signer, csr = x509.load_pem_x509_certificate((root.signer or root.certificate).encode()), _read_request(request)
     end = min(now + seconds, signer.not_valid_after_utc.timestamp())
     if end <= now:
         what = "intermediate" if root.signer else "root"
         raise CallerError(f"{what} expired: certificate expired, expiration date: {signer.not_valid_after_utc}", 500)
-    builder = _builder(x509.Name([]), signer.subject, asked.public_key(), x509.random_serial_number(), now, end)
+    builder = _builder(x509.Name([]), signer.subject, csr.public_key(), x509.random_serial_number(), now, end)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(key_usage(signs_certificates=False), critical=True)
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
@@ -202,16 +202,16 @@ def certify(root: Root, request: str, uri: str, now: float, seconds: float, host
 def _read_request(request: str) -> x509.CertificateSigningRequest:
     """Raises CallerError."""
     try:
-        asked = x509.load_pem_x509_csr(request.encode())
+        csr = x509.load_pem_x509_csr(request.encode())
     except ValueError as error:
         raise CallerError(f"error parsing CSR: {error}", 500) from error
-    if not asked.is_signature_valid:
+    if not csr.is_signature_valid:
         raise CallerError("the CSR is not signed by its own key", 500)
-    return asked
+    return csr
 
 
 def _names_in(request: x509.CertificateSigningRequest, kind: type[Any]) -> list[Any]:
-    """Its subject alternative names of one kind. Raises CallerError."""
+    """The CSR's subject alternative names of one kind. Raises CallerError."""
     try:
         names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -246,13 +246,13 @@ def _builder(
 
 
 def _key_id_of_consul(key: CertificatePublicKeyTypes) -> x509.SubjectKeyIdentifier:
-    """By this, what a datacenter of Consul signs names its signer, whose subject is empty."""
+    """The subject key ID as Consul computes it. Its leaves name their issuer only by this: the subject is empty."""
     packed = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return x509.SubjectKeyIdentifier(hashlib.sha256(packed).digest())
 
 
 def _key_id(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
-    """The ID that the certificate says: others may compute it in another way."""
+    """The subject key ID from the certificate itself, since other CAs may compute it differently."""
     try:
         return certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:
@@ -260,7 +260,7 @@ def _key_id(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
 
 
 def _signed(builder: x509.CertificateBuilder, key: Key, signer: x509.SubjectKeyIdentifier) -> x509.Certificate:
-    """``signer``: the identifier of the key, by which clients find the signer's certificate."""
+    """``signer``: the authority key ID, by which clients find the issuer's certificate."""
     identifier = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(signer)
     return builder.add_extension(identifier, critical=False).sign(key, hashes.SHA256())
 

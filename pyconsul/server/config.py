@@ -16,8 +16,9 @@ TICK_SECONDS = 0.05
 
 HEARTBEAT_TICKS = 2
 ELECTION_TICKS = 14
-"""Election timeouts are drawn from 0.7 to 1.4 s at multiplier 1: a killed leader is replaced in well under 2 s, and a
-follower has to miss seven heartbeats in a row before it asks around (docs/decisions, "Election timeouts")."""
+"""Election timeouts are drawn from 0.7 to 1.4 s at multiplier 1: failover takes well under 2 s, and a follower has to
+miss seven heartbeats in a row before it starts a pre-vote (docs/decisions, "Election timeouts").
+"""
 
 
 class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,24 +43,26 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     key_history: KeyHistory = default(KeyHistory)
     bootstrap: bool = False
     join: tuple[str, ...] = ()
-    """Addresses of members that may have a cluster already. Then ``bootstrap`` starts no other."""
+    """Join addresses. If a cluster exists there, ``bootstrap`` does not start another."""
     bootstrap_expect: int = 0
     autopilot: dict[str, bool | int | str] = {}
     authority: dict[str, Any] | None = None
-    """``connect.ca_config``; None: there are no certificates for services."""
+    """``connect.ca_config``; None: Connect is disabled."""
     initial_management: str | None = None
-    """The secret of a management token that the leader makes; may be empty. None: access control is off."""
+    """The secret of the management token that the leader creates; may be empty. None: ACLs are disabled."""
     primary_datacenter: str = ""
-    """The one that access control, config entries and the root certificate come from; empty: this one."""
+    """The source of ACLs, config entries and the CA root; empty: this datacenter."""
     primary_datacenter_confirmed: bool = False
     replicates_tokens: bool = False
-    """Tokens come from the primary datacenter, too, and there may be local ones."""
+    """Tokens are replicated from the primary datacenter, too, and there may be local ones."""
     first_entries: tuple[ConfigEntry, ...] = ()
-    """Config entries that a leader writes unless they are there."""
+    """``config_entries.bootstrap``: the leader writes them unless they exist."""
 
     @property
     def names_primary(self) -> bool:
-        """Whether another datacenter is named. ``secondary/own_data.py`` tells whether this one follows it."""
+        """Whether another datacenter is configured as the primary. ``secondary/own_data.py`` decides if that
+        applies.
+        """
         return self.primary_datacenter not in ("", self.datacenter)
 
     @property

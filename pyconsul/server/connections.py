@@ -1,4 +1,4 @@
-"""The connections between servers: the port where others reach this one, its calls to them, and Raft's messages."""
+"""A server's connections to other servers: the server port, outgoing RPC, and the Raft transport."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from pyconsul.telemetry.names import RPC_REQUEST
 class Connections:
     """All connections of one server with others.
 
-    ``rpc`` answers calls from others, ``pool`` makes calls to them. ``port`` is the real one after ``listen``.
+    ``rpc`` serves incoming calls, ``pool`` makes outgoing ones. ``port`` is the bound one after ``listen``.
     """
 
     def __init__(self, config: ServerConfig, metrics: Metrics, logger: logging.Logger) -> None:
@@ -43,7 +43,7 @@ class Connections:
         return join_host_port(self._config.advertise_address, self.port)
 
     def carry_raft(self, receive: Callable[[list[bytes]], None], logger: logging.Logger) -> RaftTransport:
-        """Returns the way for Raft's messages. Those from others go to ``receive``."""
+        """Creates the Raft transport. Incoming messages go to ``receive``."""
         self._transport = transport = RaftTransport(logger, receive, self.dialler)
         self.listener.protocols[RAFT_PROTOCOL] = transport.accept
         return transport

@@ -1,7 +1,7 @@
 """Reads and writes of the replicated state, at any server: implements ConsensusApi (server/backend.py) with a RaftLoop.
 
-If there is no leader, a request is held and retried until the hold time is over. A write that may have reached a leader
-is never sent again, because it might be carried out twice.
+If there is no leader, a request is held and retried until ``rpc_hold_timeout``. A write that may have reached a leader
+is never sent again, because it might be applied twice.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ from pyconsul.system.clock import Clock, Random
 A = TypeVar("A")
 T = TypeVar("T")
 
-SIGNED_SECONDS = 0.05
-"""So exact is the time of a write, for the history of keys."""
+AUDIT_CACHE_SECONDS = 0.05
+"""The precision of a write's timestamp in the key history."""
 
 DEFAULT = ReadMode.DEFAULT
 STALE = ReadMode.STALE
 CONSISTENT = ReadMode.CONSISTENT
-"""Members of an enumeration cost twice as much to look up, which every read would pay."""
+"""Enum members cost twice as much to look up, which every read would pay."""
 
 
 class Consensus:
@@ -73,8 +73,8 @@ class Consensus:
         self._loop = asyncio.get_running_loop()
         self._leased_reads: _Reads | None = None
         self._confirmed_reads: _Reads | None = None
-        self._signatures: dict[bytes, bytes] = {}
-        """The signatures of those who write at this moment."""
+        self._audit_headers: dict[bytes, bytes] = {}
+        """The audit headers of the current writers, cached by author."""
         self._default_meta = ReadMeta(known_leader=True, last_contact_ms=0, forwarded=False)
         self._forwarded_meta = ReadMeta(known_leader=True, last_contact_ms=0, forwarded=True)
 
@@ -130,20 +130,20 @@ class Consensus:
         return await result_of(lambda done: self.read_then(mode, done))
 
     def confirmed_meta(self) -> ReadMeta:
-        """The metadata of a read that was just confirmed by a majority."""
+        """The metadata of a read that was just confirmed by a quorum."""
         return self._default_meta if self.is_leader else self._forwarded_meta
 
     def hold_read(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
-        """Retries the read when there may be a leader, until the hold time is over."""
+        """Retries the read when there may be a leader, until the hold timeout."""
         _HeldRead(self, mode, done).hold()
 
-    def reads_answered(self, reads: _Reads, good: bool) -> None:
-        """The leader or a majority has confirmed these reads (``good``); otherwise they are held and retried."""
+    def reads_finished(self, reads: _Reads, confirmed: bool) -> None:
+        """The leader's lease or a quorum has ``confirmed`` these reads; otherwise they are held and retried."""
         if reads is self._leased_reads:
             self._leased_reads = None
         elif reads is self._confirmed_reads:
             self._confirmed_reads = None
-        if good:
+        if confirmed:
             meta = self.confirmed_meta()
             for done in reads.waiting:
                 done(meta)
@@ -155,18 +155,18 @@ class Consensus:
         _Write(self, command, self._encoded(command, by), done).route()
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
-        """The encoded command, with a signature if the history of keys is kept."""
+        """The encoded command, with an audit header if the key history is on."""
         if not (command.signed and self.raft.machine.store.history.on):
             return commands.encode(command)
-        begun = self._signatures.get(by)
+        begun = self._audit_headers.get(by)
         if begun is None:
-            if not self._signatures:
-                self._loop.call_later(SIGNED_SECONDS, self._signatures.clear)
-            begun = self._signatures[by] = signature(by, int(self._clock.wall() * 1000))
+            if not self._audit_headers:
+                self._loop.call_later(AUDIT_CACHE_SECONDS, self._audit_headers.clear)
+            begun = self._audit_headers[by] = signature(by, int(self._clock.wall() * 1000))
         return begun + commands.encode(command)
 
     def submit_here(self, command: Command[R], done: Callable[[R | PyconsulError], None]) -> None:
-        """Writes what a leader decides itself. If this server may not propose it, nobody else is asked."""
+        """Writes a command of the leader's own. It is never forwarded, even if this server may not propose it."""
         self.propose(command, self._encoded(command, b""), done)
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
@@ -184,7 +184,7 @@ class Consensus:
     def renew_here(self, session_id: str, done: Callable[[Session | PyconsulError | None], None]) -> None:
         """Renews a session at this server. Fails with NotLeaderError if it is not the leader.
 
-        One that was replaced without knowing must not promise that the session lives on.
+        Leadership is confirmed first: a deposed leader must not promise that the session lives on.
         """
         self.raft.confirm_leadership(lambda leads: done(self._expiry.renew(session_id) if leads else NotLeaderError()))
 
@@ -195,8 +195,8 @@ class Consensus:
         if not address:
             return {}
         try:
-            return await self._ask(address, rpc_methods.SESSION_TIMES, None)
-        except (RpcError, NoLeaderError, NotLeaderError):  # only a display asks, and it asks again
+            return await self._call(address, rpc_methods.SESSION_TIMES, None)
+        except (RpcError, NoLeaderError, NotLeaderError):  # only for display, and polled
             return {}
 
     async def raft_configuration(self, stale: bool) -> tuple[list[RaftPeer], int]:
@@ -212,11 +212,11 @@ class Consensus:
         argument: A,
         here: Callable[[], Awaitable[T]],
     ) -> T:
-        """Runs ``here()`` if this server is the leader; otherwise sends the request to the leader.
+        """Runs ``here()`` if this server is the leader; otherwise forwards the request to the leader.
 
-        ``here`` raises NotLeaderError if it did nothing because leadership was lost; then the next leader is asked.
-        Raises the leader's errors, NoLeaderError after the hold time, and RpcError if the connection to the leader was
-        lost.
+        ``here`` raises NotLeaderError if it did nothing because leadership was lost; then the next leader is tried.
+        Raises the leader's errors, NoLeaderError after the hold timeout, and RpcError if the connection to the leader
+        was lost.
         """
         deadline = self.holding.deadline()
         while True:
@@ -225,7 +225,7 @@ class Consensus:
                 if self.is_leader:
                     return await here()
                 if address:
-                    return await self._ask(address, method, argument)
+                    return await self._call(address, method, argument)
             except RpcError as error:
                 if error.sent:
                     raise
@@ -234,11 +234,11 @@ class Consensus:
             await self.holding.pause(deadline)
 
     def propose_for(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
-        """``propose`` for another server. This one's clock counts."""
+        """``propose`` for a forwarded command. Its audit header gets this server's time."""
         self.propose(command, signed_at(data, int(self._clock.wall() * 1000)), done)
 
     def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
-        """Writes into the log. ``data``: the encoded command.
+        """Appends to the log. ``data``: the encoded command.
 
         ``done`` gets NotLeaderError, at once, if this server may not propose the command now. A command that cannot
         succeed gets its result without being replicated.
@@ -258,7 +258,7 @@ class Consensus:
                 return
         self.readers.propose(command, data, done)
 
-    async def _ask(self, address: str, method: Method[A, T], argument: A) -> T:
+    async def _call(self, address: str, method: Method[A, T], argument: A) -> T:
         """Sends a request to another server. Raises RpcError, or the error that the server returns."""
         future: asyncio.Future[bytes] = self._loop.create_future()
 
@@ -310,8 +310,8 @@ class _Reads:
         self.rounds_begun = rounds_begun
         self.waiting: list[Callable[[ReadMeta | PyconsulError], None]] = []
 
-    def __call__(self, good: bool) -> None:
-        self._consensus.reads_answered(self, good)
+    def __call__(self, confirmed: bool) -> None:
+        self._consensus.reads_finished(self, confirmed)
 
 
 class _HeldRead:
@@ -326,9 +326,9 @@ class _HeldRead:
         self._deadline = consensus.holding.deadline()
 
     def hold(self) -> None:
-        self._consensus.holding.hold(self._deadline, self._again, self._expired)
+        self._consensus.holding.hold(self._deadline, self._retry, self._expired)
 
-    def _again(self) -> None:
+    def _retry(self) -> None:
         consensus = self._consensus
         meta = consensus.read_now(self._mode)
         if meta is not None:
@@ -338,8 +338,8 @@ class _HeldRead:
         else:
             self.hold()
 
-    def __call__(self, good: bool) -> None:
-        if good:
+    def __call__(self, confirmed: bool) -> None:
+        if confirmed:
             self._done(self._consensus.confirmed_meta())
         else:
             self.hold()
@@ -349,14 +349,14 @@ class _HeldRead:
 
 
 class _Write(msgspec.Struct, Generic[R], eq=False):
-    """A write until it is answered."""
+    """A write in progress: proposed here, forwarded to the leader, or held."""
 
     _consensus: Consensus
     _command: Command[R]
     _data: bytes
     _done: Callable[[R | PyconsulError], None]
     _deadline: float = 0.0
-    """Set when it first has to wait."""
+    """Set when it is first held."""
 
     def route(self) -> None:
         consensus = self._consensus
@@ -375,7 +375,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             except NotYetError as error:
                 asyncio.get_running_loop().call_soon(self._done, error)
                 return
-        consensus.pool.client(address).call(rpc_methods.APPLY, data, self._answered)
+        consensus.pool.client(address).call(rpc_methods.APPLY, data, self._forwarded)
 
     def _proposed(self, result: R | PyconsulError) -> None:
         """Called with the result if this server is the leader."""
@@ -384,7 +384,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
         else:
             self._done(result)
 
-    def _answered(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+    def _forwarded(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if failure is None:
             self._done(commands.decode_result(self._command, result))
         elif isinstance(failure, RpcError):

@@ -1,4 +1,4 @@
-"""What other servers ask of this one: to carry out a write, renew a session, or say who belongs to the cluster."""
+"""RPC handlers for other servers: forwarded writes, session renewals, and the Raft peers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyconsul.state.fsm.signature import signed_like
 
 
 class ConsensusCalls:
-    """Answers at a server. What only the leader may answer fails with NotLeaderError elsewhere."""
+    """Leader-only methods fail with NotLeaderError on a follower."""
 
     def __init__(self, consensus: Consensus, expiry: Expiry) -> None:
         self._consensus = consensus
@@ -37,7 +37,7 @@ class ConsensusCalls:
         except DecodeError:
             done(CallerError("the leader has an older version, which does not know this command", 500))
             return
-        # An older server that is no member of the cluster may write it in another layout.
+        # An older server that is not a Raft peer may encode it in another layout.
         data = signed_like(commands.encode(command), argument) if command.tells_release else argument
         consensus.propose_for(command, data, done)
 
@@ -45,17 +45,17 @@ class ConsensusCalls:
         self._consensus.renew_here(session_id.decode(errors="replace"), partial(send, reply))
 
     def _on_session_times(self, argument: None, reply: Reply) -> None:
-        _answer(reply, self._consensus.is_leader, self._expiry.session_times)
+        _send_if(reply, self._consensus.is_leader, self._expiry.session_times)
 
     def _on_status_peers(self, argument: None, reply: Reply) -> None:
-        _answer(reply, True, self._consensus.peer_addresses)
+        _send_if(reply, True, self._consensus.peer_addresses)
 
     def _on_peer_ids(self, argument: None, reply: Reply) -> None:
-        _answer(reply, True, lambda: [each.id for each in self._consensus.raft.core.configuration.servers])
+        _send_if(reply, True, lambda: [each.id for each in self._consensus.raft.core.configuration.servers])
 
     def _on_raft_configuration(self, argument: None, reply: Reply) -> None:
-        _answer(reply, self._consensus.is_leader, self._consensus.raft_rows)
+        _send_if(reply, self._consensus.is_leader, self._consensus.raft_rows)
 
 
-def _answer(reply: Reply, may_answer: bool, ask: Callable[[], object]) -> None:
-    send(reply, ask() if may_answer else NotLeaderError())
+def _send_if(reply: Reply, may_serve: bool, result: Callable[[], object]) -> None:
+    send(reply, result() if may_serve else NotLeaderError())

@@ -48,8 +48,8 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics
 
-LOOK_SECONDS = 0.2
-"""How often sessions, withheld votes and the history of keys are looked at."""
+CHECK_SECONDS = 0.2
+"""How often session TTLs, withheld votes and the key history are checked."""
 
 
 class ConsensusServer:
@@ -80,16 +80,16 @@ class ConsensusServer:
         self._on_fatal = on_fatal
         self._storage: RaftStorage
         self._writer: DiskWriter
-        self._authority: CertificateAuthority
+        self._ca: CertificateAuthority
         self._expiry: Expiry
         self._full_disk: FullDisk
         self._kept_own_data = False
         self._tasks = Tasks(lambda error: logger.error("a background task failed", exc_info=error))
 
-    # Life
+    # Lifecycle
 
     async def open(self, primary: Primary | None = None) -> None:
-        """Loads the data from disk. ``primary``: the other datacenter that the configuration names, if any.
+        """Loads the data from disk. ``primary``: the primary datacenter, if another one is configured.
 
         Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``).
         """
@@ -115,16 +115,16 @@ class ConsensusServer:
             raft, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
         )
         authority = consensus, clock, logger.getChild("connect"), config.datacenter, config.authority or {}
-        self._authority = (
+        self._ca = (
             CertificateAuthority(*authority)
             if primary is None
             else SecondaryAuthority(*authority, primary, lambda: not keeps_own_data(config, consensus.store))
         )
-        self._leaders = Leaders(consensus, logger)
-        self.authority = LeadersAuthority(consensus, self._authority)
+        self._leader_changes = Leaders(consensus, logger)
+        self.authority = LeadersAuthority(consensus, self._ca)
         self.bootstrap = BootstrapWork(config, raft, consensus, pool, lambda: self.membership, self._tasks, logger)
         self.duties = LeaderDuties(
-            config, consensus, self._expiry, self._authority, self.bootstrap, lambda: self.membership, clock,
+            config, consensus, self._expiry, self._ca, self.bootstrap, lambda: self.membership, clock,
             self._tasks, logger,
         )  # fmt: skip
         if primary is not None:
@@ -153,24 +153,24 @@ class ConsensusServer:
         )
         log_role(Role.FOLLOWER, core.leader_id, core.term, connections.own_address, self._raft_logger)
         if [each.id for each in core.configuration.servers] == [self.config.node_id]:
-            core.campaign()  # nobody else can lead, so there is nothing to wait for
+            core.campaign()  # a single voter need not wait for an election timeout
         self.raft.start()
-        self._tasks.start(self._look())
+        self._tasks.start(self._tick_loop())
         self._tasks.start(self.consensus.readers.watch())
 
     def configure(self, config: ServerConfig) -> None:
-        """Applies those settings that may change while the server runs."""
+        """Applies the reloadable settings."""
         core = self.raft.core
         core.config = msgspec.structs.replace(core.config, trailing_entries=config.raft.trailing_logs)
         self.snapshots.timing = config.raft
         self.connections.listener.clients.maximum = config.limits.rpc_max_conns_per_client
 
     async def prepare_leave(self) -> None:
-        """Hands leadership to another server, if one can take it."""
+        """Transfers leadership to another server, if one can take it."""
         await leaving.hand_over(self.raft, self._clock, self._logger)
 
     async def refuse_requests(self) -> None:
-        """After the last voter has left, clients shall look elsewhere: it answers nothing but stale reads."""
+        """The last voter steps down after leaving, so that clients fail over. It then serves only stale reads."""
         if self.raft.is_leader and len(self.raft.core.voters) == 1:
             await leaving.give_up(self.raft, self._clock)
             self.consensus.holding.give_up()
@@ -194,7 +194,7 @@ class ConsensusServer:
         self.connections.pool.close()
         self._storage.close()
 
-    # What changes
+    # Events
 
     def members_changed(self, joined_server: bool, names: Collection[str] | None = None) -> None:
         """Called after every event of the LAN pool. ``names``: the members concerned; None: check all."""
@@ -214,13 +214,15 @@ class ConsensusServer:
         if soft.role is not Role.LEADER and self._expiry.active:
             self._logger.info("cluster leadership lost")
             self.duties.end()
-        self._leaders.changed(soft.leader)
+        self._leader_changes.changed(soft.leader)
         self.consensus.readers.look()
         if soft.role is Role.LEADER and self.config.names_primary and is_founding(core):
-            self.consensus.submit_here(SECONDARY, self._founded)  # before the first node makes the state look old
+            self.consensus.submit_here(
+                SECONDARY, self._secondary_recorded
+            )  # before the first node makes the state look old
         self.consensus.holding.wake()
 
-    def _founded(self, result: bool | PyconsulError) -> None:
+    def _secondary_recorded(self, result: bool | PyconsulError) -> None:
         if isinstance(result, PyconsulError):
             self._logger.warning("the new cluster was not recorded as a secondary one", extra=pairs(error=result))
 
@@ -244,18 +246,18 @@ class ConsensusServer:
             self.duties.begin()
         self.duties.restart_if_primary_changed()
 
-    async def _look(self) -> None:
+    async def _tick_loop(self) -> None:
         withheld_votes = WithheldVotes(self.raft, self._clock, self._raft_logger)
         history = HistoryDisk(self._storage.history, self._writer, lambda: self.raft.machine.store.history)
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(CHECK_SECONDS)
             self._expiry.tick()
             withheld_votes.look()
             history.look()
             self._warn_of_own_data()
 
     def _warn_of_own_data(self) -> None:
-        """Once, and only of the newest state: an earlier one of the log may tell something else."""
+        """Warns once, and only when caught up: an earlier state of the log may give another result."""
         core = self.raft.core
         if core.leader_id and core.applied_index >= core.commit_index:
             keeps = keeps_own_data(self.config, self.consensus.store)
@@ -268,7 +270,7 @@ class ConsensusServer:
         self._on_fatal(error)
 
     def _describe_peer(self, server_id: str) -> tuple[str, str] | None:
-        """The node name of a server and its version of Raft, if gossip knows them."""
+        """The node name of a server and its Raft protocol version, if gossip knows them."""
         servers = self.membership.servers() if self.membership is not None else ()
         server = by_id(servers, self.raft.core.configuration).get(server_id)
         return None if server is None else (server.name, server.raft_version)

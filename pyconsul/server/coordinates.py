@@ -12,18 +12,18 @@ from pyconsul.state.fsm.commands import Command, CoordinateBatch
 from pyconsul.system.log import pairs
 
 PERIOD_SECONDS = 2.5
-"""Who tells a coordinate finds it in the catalog within three seconds."""
+"""An update is visible in the catalog within three seconds."""
 BATCH_MAX = 128
 BATCHES_MAX = 5
-"""Log entries in one period; nodes beyond them are told again by their agents."""
+"""Log entries per period; updates beyond them are dropped, and their agents send them again."""
 
 SEND_SECONDS_MIN = 15.0
 SEND_PER_SECOND = 64
-"""What all agents together send; in large clusters each sends more rarely."""
+"""The target rate of all agents together; in large clusters each sends less often."""
 
 
 def send_interval(members: int) -> float:
-    """Seconds between two updates by one agent, before adding a random part."""
+    """Seconds between two updates by one agent, before jitter."""
     return max(SEND_SECONDS_MIN, members / SEND_PER_SECOND)
 
 

@@ -1,4 +1,4 @@
-"""Requests that wait for a leader: each is retried when there may be one, until its hold time is over."""
+"""Holds requests while there is no leader: each is retried when there may be one, until ``rpc_hold_timeout``."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from pyconsul.errors import NoLeaderError
 from pyconsul.system.clock import Clock, Random
 
 RETRY_SECONDS = 0.1
-"""Pause before a leader that could not be reached, or that says it is none, is asked again."""
+"""The delay before retrying a leader that was unreachable, or replied that it is not the leader."""
 
 JITTER = 1 / 16
 HELD_MAX = 65536
-"""Requests held at once; further ones are answered as if their time were over."""
+"""The most requests held at once; further ones time out immediately."""
 
 
 class Holding:
-    """``leader_known()`` tells whether this server knows a leader."""
+    """The requests that wait for a leader. ``leader_known()``: whether this server knows one."""
 
     def __init__(self, clock: Clock, random: Random, hold_seconds: float, leader_known: Callable[[], bool]) -> None:
         self._clock = clock
@@ -25,22 +25,22 @@ class Holding:
         self._hold_seconds = hold_seconds
         self._leader_known = leader_known
         self._loop = asyncio.get_running_loop()
-        self._held: dict[_Held, None] = {}  # in the order of arrival
-        self._hopeless = False
+        self._held: dict[_HeldRequest, None] = {}  # in the order of arrival
+        self._closed = False
 
     def deadline(self) -> float:
-        """When the hold time of a request that begins now is over."""
+        """The deadline of a request that begins now, with jitter."""
         return self._clock.monotonic() + self._hold_seconds * (1 + JITTER * self._random.random())
 
     def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None]) -> None:
         """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline."""
         now = self._clock.monotonic()
-        if now >= deadline or self._hopeless or len(self._held) >= HELD_MAX:
+        if now >= deadline or self._closed or len(self._held) >= HELD_MAX:
             self._loop.call_soon(expired)
             return
-        # While no leader is known only a change (or the deadline) can help; else the one we know is asked again.
+        # Without a known leader, only a leader change (or the deadline) helps; a known one is retried.
         pause = RETRY_SECONDS if self._leader_known() else deadline - now
-        held = _Held(self._held, retry)
+        held = _HeldRequest(self._held, retry)
         held.timer = self._loop.call_later(pause, held.wake)
         self._held[held] = None
 
@@ -62,15 +62,15 @@ class Holding:
             held.wake()
 
     def give_up(self) -> None:
-        """There will be no leader: no request is held from here on."""
-        self._hopeless = True
+        """There will be no leader: from now on, requests fail instead of being held."""
+        self._closed = True
         self.wake()
 
 
-class _Held:
+class _HeldRequest:
     __slots__ = ("_held", "_retry", "timer")
 
-    def __init__(self, held: dict[_Held, None], retry: Callable[[], None]) -> None:
+    def __init__(self, held: dict[_HeldRequest, None], retry: Callable[[], None]) -> None:
         self._held = held
         self._retry = retry
         self.timer: asyncio.TimerHandle | None = None

@@ -1,6 +1,6 @@
-"""Asks identity providers and Kubernetes for those who log in, and keeps the keys that providers sign with.
+"""The HTTP client of auth methods: calls identity providers and Kubernetes, and caches each provider's JWKS.
 
-One that does not answer costs only its own people time: questions wait for others to the same place only.
+Concurrency is limited per host, so an unresponsive provider delays only its own logins.
 """
 
 from __future__ import annotations
@@ -26,29 +26,31 @@ if TYPE_CHECKING:
     from jwt import PyJWK
 
 SECONDS_MAX = 10.0
-"""For an answer, the time until its turn included."""
-NO_ANSWER = f"no answer within {SECONDS_MAX:.0f} seconds"
-AT_A_TIME = 32
-"""Questions to one place."""
-ANSWER_BYTES_MAX = 1_048_576
-KEYS_KEPT_S = 300.0
-KEYS_AGAIN_S = 1.0
-"""Between two questions for keys: anybody may log in with a key that nobody knows."""
+"""The timeout of a request, including the wait for the host's semaphore."""
+TIMED_OUT = f"no answer within {SECONDS_MAX:.0f} seconds"
+CONCURRENCY_MAX = 32
+"""Concurrent requests to one host."""
+RESPONSE_BYTES_MAX = 1_048_576
+JWKS_TTL_S = 300.0
+JWKS_REFETCH_S = 1.0
+"""The least time between two fetches of a JWKS: anybody can log in with an unknown key ID."""
 
-_places: WeakKeyDictionary[asyncio.AbstractEventLoop, defaultdict[str, asyncio.Semaphore]] = WeakKeyDictionary()
-"""Who waits for whom, by address."""
+_semaphores: WeakKeyDictionary[asyncio.AbstractEventLoop, defaultdict[str, asyncio.Semaphore]] = WeakKeyDictionary()
+"""A semaphore for each host."""
 _providers: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[tuple[str, str, bool], Provider]] = WeakKeyDictionary()
 
 
-async def ask(url: str, authority: str = "", body: object = None, bearer: str = "") -> dict[str, Any]:
-    """The JSON object in the answer. ``authority``: in PEM; empty: those of this system. Raises CallerError (500)."""
-    place = urlsplit(url).netloc
-    turns = _places.setdefault(asyncio.get_running_loop(), defaultdict(lambda: asyncio.Semaphore(AT_A_TIME)))
+async def ask(url: str, ca_pem: str = "", body: object = None, bearer: str = "") -> dict[str, Any]:
+    """The JSON object in the response. ``ca_pem``: empty for the system's trust store. Raises CallerError (500)."""
+    host = urlsplit(url).netloc
+    semaphores = _semaphores.setdefault(
+        asyncio.get_running_loop(), defaultdict(lambda: asyncio.Semaphore(CONCURRENCY_MAX))
+    )
     try:
-        async with asyncio.timeout(SECONDS_MAX), turns[place]:
-            status, data = await _answer(url, authority, body, bearer)
+        async with asyncio.timeout(SECONDS_MAX), semaphores[host]:
+            status, data = await _request(url, ca_pem, body, bearer)
     except TimeoutError as error:
-        raise _failed(url, NO_ANSWER) from error
+        raise _failed(url, TIMED_OUT) from error
     try:
         found = json.loads(data)
     except ValueError:
@@ -58,25 +60,25 @@ async def ask(url: str, authority: str = "", body: object = None, bearer: str = 
     return found
 
 
-async def _answer(url: str, authority: str, body: object, bearer: str) -> tuple[int, bytes]:
+async def _request(url: str, ca_pem: str, body: object, bearer: str) -> tuple[int, bytes]:
     await load("aiohttp")
     import aiohttp
 
     headers = {"Accept": "application/json"}
     if bearer:
         headers["Authorization"] = f"Bearer {bearer}"
-    context = await asyncio.to_thread(_context, authority)  # plain HTTP may lead on to HTTPS
+    context = await asyncio.to_thread(_context, ca_pem)  # plain HTTP may redirect to HTTPS
     try:
         async with (
             aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context, force_close=True)) as session,
             session.request(
                 "GET" if body is None else "POST", url, json=body, headers=headers, proxy=proxy_for(url)
-            ) as answer,
+            ) as response,
         ):
             data = b""
-            while len(data) < ANSWER_BYTES_MAX and (piece := await answer.content.readany()):
+            while len(data) < RESPONSE_BYTES_MAX and (piece := await response.content.readany()):
                 data += piece
-            return answer.status, data
+            return response.status, data
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise _failed(url, str(error)) from error
 
@@ -86,81 +88,81 @@ def _failed(url: str, why: str) -> CallerError:
 
 
 @cache
-def _context(authority: str) -> ssl.SSLContext:
+def _context(ca_pem: str) -> ssl.SSLContext:
     try:
-        return checking(authority)
+        return checking(ca_pem)
     except ConfigError as error:
         raise CallerError("the auth method's CA certificate cannot be read", 500) from error
 
 
 class Provider:
-    """The keys of one that publishes them, at an address of its own or in its description for OpenID."""
+    """The cached signing keys of a provider, from its JWKS URL or by OIDC discovery."""
 
-    def __init__(self, url: str, authority: str, described: bool) -> None:
+    def __init__(self, url: str, ca_pem: str, discovery: bool) -> None:
         self._url = url
-        self._authority = authority
-        self._described = described
+        self._ca_pem = ca_pem
+        self._discovery = discovery
         self._keys: list[PyJWK] = []
-        self._tried = self._known = -KEYS_KEPT_S
-        self._asking: asyncio.Task[None] | None = None
+        self._tried = self._fetched = -JWKS_TTL_S
+        self._fetching: asyncio.Task[None] | None = None
 
-    async def keys(self, name: str | None) -> list[PyJWK]:
-        """Those that may have signed a token; ``name``: what it says of its key (``kid``). Raises CallerError."""
-        found = self._named(name) if time.monotonic() - self._known < KEYS_KEPT_S else []
+    async def keys(self, key_id: str | None) -> list[PyJWK]:
+        """The keys that may have signed a token with this key ID (``kid``). Raises CallerError."""
+        found = self._matching(key_id) if time.monotonic() - self._fetched < JWKS_TTL_S else []
         try:
             async with asyncio.timeout(SECONDS_MAX):
                 is_new = False
                 while not found and not is_new:
-                    is_new = self._asking is None
-                    if self._asking is None:
-                        self._asking = asyncio.create_task(self._ask())
-                        self._asking.add_done_callback(_heard)
-                    await asyncio.shield(self._asking)  # all who wait share the answer
-                    found = self._named(name)
+                    is_new = self._fetching is None
+                    if self._fetching is None:
+                        self._fetching = asyncio.create_task(self._refresh())
+                        self._fetching.add_done_callback(_retrieve_exception)
+                    await asyncio.shield(self._fetching)  # all waiters share one fetch
+                    found = self._matching(key_id)
         except TimeoutError as error:
-            raise _failed(self._url, NO_ANSWER) from error
+            raise _failed(self._url, TIMED_OUT) from error
         return found
 
-    async def _ask(self) -> None:
+    async def _refresh(self) -> None:
         try:
-            await asyncio.sleep(self._tried + KEYS_AGAIN_S - time.monotonic())
+            await asyncio.sleep(self._tried + JWKS_REFETCH_S - time.monotonic())
             self._tried = time.monotonic()
-            self._keys = await self._published()
-            self._known = time.monotonic()
+            self._keys = await self._fetch_jwks()
+            self._fetched = time.monotonic()
         finally:
-            self._asking = None
+            self._fetching = None
 
-    def _named(self, name: str | None) -> list[PyJWK]:
-        """A token or a key without a name fits all."""
-        return [key for key in self._keys if name is None or key.key_id in (name, None)]
+    def _matching(self, key_id: str | None) -> list[PyJWK]:
+        """A token or a key without a key ID matches all."""
+        return [key for key in self._keys if key_id is None or key.key_id in (key_id, None)]
 
-    async def _published(self) -> list[PyJWK]:
+    async def _fetch_jwks(self) -> list[PyJWK]:
         from jwt import PyJWK, PyJWTError
 
         url = self._url
-        if self._described:
-            about = await ask(f"{url.rstrip('/')}/.well-known/openid-configuration", self._authority)
+        if self._discovery:
+            about = await ask(f"{url.rstrip('/')}/.well-known/openid-configuration", self._ca_pem)
             url = str(about.get("jwks_uri", ""))
-        published = (await ask(url, self._authority)).get("keys")
+        published = (await ask(url, self._ca_pem)).get("keys")
         keys = []
         for each in published if isinstance(published, list) else []:
             try:
                 if each.get("use", "sig") == "sig":
                     keys.append(PyJWK.from_dict(each))
             except (PyJWTError, AttributeError, ValueError, TypeError):
-                continue  # of a kind that is not known here, which others may need
+                continue  # an unknown key type, meant for other clients
         if not keys:
             raise _failed(url, "it publishes no keys that sign")
         return keys
 
 
-def _heard(asking: asyncio.Task[None]) -> None:
-    """All who waited may have gone; asyncio would complain that nobody looked at the error."""
-    if not asking.cancelled():
-        asking.exception()
+def _retrieve_exception(fetching: asyncio.Task[None]) -> None:
+    """Retrieves the exception: all waiters may be gone, and asyncio would warn."""
+    if not fetching.cancelled():
+        fetching.exception()
 
 
-async def keys_of(config: JwtConfig, name: str | None) -> list[PyJWK]:
+async def keys_of(config: JwtConfig, key_id: str | None) -> list[PyJWK]:
     """As ``Provider.keys``."""
     which = (
         (config.discovery_url, config.discovery_ca, True)
@@ -170,4 +172,4 @@ async def keys_of(config: JwtConfig, name: str | None) -> list[PyJWK]:
     providers = _providers.setdefault(asyncio.get_running_loop(), {})
     if which not in providers:
         providers[which] = Provider(*which)
-    return await providers[which].keys(name)
+    return await providers[which].keys(key_id)

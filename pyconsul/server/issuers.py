@@ -1,6 +1,6 @@
-"""The keys and certificates by which auth methods know whom to trust.
+"""Parses and validates the public keys and CA certificates of auth methods.
 
-They are checked when a method is written: a damaged one would refuse all who want to log in later.
+They are validated when a method is written: a damaged one would make all later logins fail.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ _ALGORITHMS = ("EdDSA", *(f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bit
 
 
 def public_key(text: str) -> PublicKey:
-    """The first one in PEM, that of a certificate too, or one as SSH has it. Raises ValueError."""
-    from cryptography import x509  # takes long to load
+    """The first public key in PEM, also from a certificate, or one in OpenSSH format. Raises ValueError."""
+    from cryptography import x509  # slow to import
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
     from cryptography.hazmat.primitives.serialization import load_pem_public_key, load_ssh_public_key
@@ -46,17 +46,17 @@ def public_key(text: str) -> PublicKey:
 
 
 def certificates(text: str) -> str:
-    """Those in a text, in plain PEM."""
+    """The certificates in a text, as normalized PEM."""
     return "".join(block.text for block in blocks_in(text) if block.is_certificate)
 
 
 def check_issuer(config: JwtConfig | KubernetesConfig) -> None:
     """May take a while. Raises CallerError (500)."""
-    for mistake in _in_jwt(config) if isinstance(config, JwtConfig) else _in_kubernetes(config):
-        raise invalid_method(mistake)
+    for problem in _jwt_errors(config) if isinstance(config, JwtConfig) else _kubernetes_errors(config):
+        raise invalid_method(problem)
 
 
-def _in_jwt(config: JwtConfig) -> Iterator[str]:
+def _jwt_errors(config: JwtConfig) -> Iterator[str]:
     for at, text in enumerate(config.keys):
         try:
             public_key(text)
@@ -70,13 +70,13 @@ def _in_jwt(config: JwtConfig) -> Iterator[str]:
             yield f"Invalid supported algorithm: {algorithm}"
 
 
-def _in_kubernetes(config: KubernetesConfig) -> Iterator[str]:
+def _kubernetes_errors(config: KubernetesConfig) -> Iterator[str]:
     if not _has_certificate(config.ca):
         yield "error parsing kubernetes ca cert: data does not contain any valid RSA or ECDSA certificates"
 
 
 def _has_certificate(text: str) -> bool:
-    """Whether all of them can be read, and there are any."""
+    """Whether there is a certificate, and all of them parse."""
     from cryptography import x509
 
     try:

@@ -1,4 +1,4 @@
-"""Why a cluster has no leader, and what helps: from what one server knows. No IO."""
+"""Diagnoses why a cluster has no leader, and suggests a remedy, from what one server knows. No IO."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ UNREACHED = f"If that lasts, they do not reach each other at port {SERVER_PORT}:
 
 
 class Leaderless(msgspec.Struct, frozen=True):
-    """Whole sentences, and the command that ``remedy`` speaks of, if there is one.
+    """Whole sentences, and the command that ``remedy`` refers to, if there is one.
 
-    Anybody may read them: they tell no more of servers than their addresses, as ``/v1/status/peers`` does.
+    Reading them needs no token: they reveal only the servers' addresses, as ``/v1/status/peers`` does.
     """
 
     cause: str
@@ -39,24 +39,24 @@ def explain(
     servers: Sequence[ServerInfo],
     expect: int,
     join_address: str,
-    rivals: Iterable[tuple[str, str]] = (),
+    name_conflicts: Iterable[tuple[str, str]] = (),
 ) -> Leaderless:
-    """Tells why a server knows of no leader.
+    """Explains why a server knows no leader.
 
-    - ``servers``: of its datacenter, in any status, with itself.
+    - ``servers``: of its datacenter, in any status, including itself.
     - ``expect``: how many the first election waits for; 0 if it waits for none.
     - ``join_address``: what others need to join it.
-    - ``rivals``: pairs of addresses whose agents have the same node name.
+    - ``name_conflicts``: pairs of addresses whose agents have the same node name.
     """
     if configuration.servers:
-        return _without_majority(configuration, servers)
-    for one, other in rivals:
+        return _without_quorum(configuration, servers)
+    for one, other in name_conflicts:
         return Leaderless(
             f"The agents at {one} and {other} have the same node name, so one of them is left out.",
             "Start one of them with another -node.",
         )
     if expect:
-        return _before_the_first(servers, expect, join_address)
+        return _before_bootstrap(servers, expect, join_address)
     if len(servers) > 1:
         return Leaderless(
             f"The server at {join_address} waits until the others take it into their cluster, which has no leader.",
@@ -70,7 +70,7 @@ def explain(
     )
 
 
-def _without_majority(configuration: Configuration, servers: Sequence[ServerInfo]) -> Leaderless:
+def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo]) -> Leaderless:
     living = {server.id for server in servers if server.status == ALIVE}
     voters = [server for server in configuration.servers if server.voter]
     missing = [_short(server.address) for server in voters if server.id not in living]
@@ -86,13 +86,13 @@ def _without_majority(configuration: Configuration, servers: Sequence[ServerInfo
     return Leaderless(f"{cause}, {needed} are needed.", f"Start {which} again{listed}. {LOST}")
 
 
-def _before_the_first(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:
-    """Tells why a new cluster has no leader yet."""
+def _before_bootstrap(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:
+    """Explains why a new cluster has not bootstrapped yet."""
     expected = {server.expect for server in servers if server.expect}
     if len(expected) > 1:
-        shown = ", ".join(f"{server.expect} at {_short(server.rpc_address)}" for server in servers if server.expect)
+        listed = ", ".join(f"{server.expect} at {_short(server.rpc_address)}" for server in servers if server.expect)
         return Leaderless(
-            f"The servers were started with different -bootstrap-expect: {shown}.", "Start all with the same number."
+            f"The servers were started with different -bootstrap-expect: {listed}.", "Start all with the same number."
         )
     for server in servers:
         if server.bootstrap:
@@ -118,5 +118,5 @@ def _servers(count: int) -> str:
 
 
 def _short(address: str) -> str:
-    """The address of a server, without the port that most have."""
+    """The address of a server, without the default port."""
     return address.removesuffix(f":{SERVER_PORT}")

@@ -1,4 +1,4 @@
-"""How a server leaves Raft: it hands over leadership, and later waits until the leader has removed it."""
+"""A server's graceful leave from Raft: it transfers leadership, and later waits until the leader has removed it."""
 
 from __future__ import annotations
 
@@ -11,31 +11,31 @@ from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
-HANDED_OVER_SECONDS_MAX = 2.0
+TRANSFER_SECONDS_MAX = 2.0
 REMOVED_SECONDS_MAX = 5.0
 POLL_SECONDS = 0.02
 
 
 async def hand_over(raft: RaftLoop, clock: Clock, logger: logging.Logger) -> None:
-    """Hands leadership to another server, if this one leads and another can take it."""
+    """Transfers leadership, if this server is the leader and another can take over."""
     core = raft.core
     if not raft.is_leader or len(core.voters) < 2:
         return
     logger.info("transferring leadership to another server")
     try:
         core.transfer_leadership(None)
-    except PyconsulError as error:  # the others elect one when we are gone
+    except PyconsulError as error:  # the others elect a leader after we are gone
         logger.warning("no other server can take over leadership", extra=pairs(error=error))
         return
     raft.wake()
-    if await _until(lambda: not raft.is_leader, HANDED_OVER_SECONDS_MAX, clock):
+    if await _until(lambda: not raft.is_leader, TRANSFER_SECONDS_MAX, clock):
         logger.info("leadership was transferred", extra=pairs(leader=core.leader_id))
 
 
 async def give_up(raft: RaftLoop, clock: Clock) -> None:
-    """Leaves the cluster without a leader, as soon as what was begun is written."""
+    """Steps down without a successor, as soon as the pending writes are done."""
     raft.proposals_max = 0
-    await _until(lambda: not raft.is_writing, HANDED_OVER_SECONDS_MAX, clock)
+    await _until(lambda: not raft.is_writing, TRANSFER_SECONDS_MAX, clock)
     raft.resign()
 
 

@@ -1,4 +1,4 @@
-"""Finds out who logs in: checks a bearer token with its auth method."""
+"""ACL login: verifies a bearer token with its auth method."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyconsul.system.libraries import load
 
 
 async def identify(method: AuthMethod, bearer: str, now: float) -> Facts:
-    """What is known about the bearer. Raises CallerError: 403 if the token is not accepted."""
+    """The bearer's verified identity. Raises CallerError: 403 if the token is not accepted."""
     return await _VERIFIERS[method.kind](method.config, bearer, now)
 
 
@@ -30,7 +30,7 @@ async def _by_jwt(config: Mapping[str, Any], bearer: str, now: float) -> Facts:
 
 async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
     """The claims, if one of the issuer's keys signed them."""
-    await load("jwt")  # takes a while, and most servers never need it
+    await load("jwt")  # slow to import, and most servers never need it
     import jwt
 
     if bearer.count(".") != 2:
@@ -47,7 +47,7 @@ async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
                 options: Any = {"verify_signature": True, **dict.fromkeys(_UNCHECKED, False)}
                 claims: dict[str, Any] = jwt.decode(bearer, key, algorithms=algorithms, options=options)
                 return claims
-            except (jwt.PyJWTError, TypeError, ValueError) as error:  # also a key of another kind than the algorithm's
+            except (jwt.PyJWTError, TypeError, ValueError) as error:  # also a key type that does not fit the algorithm
                 refusal = error
     except jwt.PyJWTError as error:
         refusal = error
@@ -59,7 +59,7 @@ _UNCHECKED = ("verify_aud", "verify_exp", "verify_iat", "verify_iss", "verify_nb
 
 @lru_cache(256)
 def _public_key(text: str) -> Any:
-    """A text that is no key is nobody's."""
+    """A text that does not parse is returned as it is, and verifies no signature."""
     try:
         return public_key(text)
     except ValueError:
@@ -67,22 +67,22 @@ def _public_key(text: str) -> Any:
 
 
 async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> Facts:
-    """Asks Kubernetes whose token this is, and under which name the account registers its service."""
+    """Sends a TokenReview to Kubernetes, and looks up the service name of the service account."""
     settings = read_kubernetes_config(config)
     host = settings.host if "://" in settings.host else f"https://{settings.host}"
 
-    async def asked(path: str, body: object = None) -> dict[str, Any]:
+    async def call_api(path: str, body: object = None) -> dict[str, Any]:
         return await ask(host.rstrip("/") + path, settings.ca, body, settings.service_account_jwt)
 
     facts = service_account(
-        await asked(
+        await call_api(
             "/apis/authentication.k8s.io/v1/tokenreviews",
             {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": bearer}},
         )
     )
     try:
-        account = await asked(account_path(facts))
-    except CallerError as error:  # without it, the pod might get the rights of another service
+        account = await call_api(account_path(facts))
+    except CallerError as error:  # without it, the pod might get the permissions of another service
         raise CallerError(f"Permission denied: annotation lookup failed: {error}", 403) from error
     return service_name(facts, account)
 

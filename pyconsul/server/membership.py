@@ -12,7 +12,7 @@ from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.tags import ServerInfo, parse_server
 
 NEW_LEADER = "consul:new-leader"
-"""The gossip event by which a new leader makes itself known."""
+"""The gossip event that announces a new leader."""
 
 
 class Membership:
@@ -27,7 +27,7 @@ class Membership:
         return [server for server in found if server is not None]
 
     def views(self) -> Iterator[MemberView]:
-        """All members, as needed for the catalog. Each one is computed when it is asked for."""
+        """All members, as needed for the catalog, computed lazily."""
         return map(view_of, self._pool.members())
 
     def view(self, name: str) -> MemberView | None:
@@ -67,8 +67,8 @@ def view_of(member: Member) -> MemberView:
 def by_id(servers: Iterable[ServerInfo], configuration: Configuration) -> dict[str, ServerInfo]:
     """The servers by their IDs.
 
-    Gossip knows a renamed server by both names for a while: the living one counts. If both live, one is a copy of the
-    other's machine: Raft goes on with the one that it has.
+    Gossip knows a renamed server by both names for a while: the alive one wins. If both are alive, one is a clone of
+    the other's machine: Raft stays with the one in its configuration.
     """
     addresses = {server.id: server.address for server in configuration.servers}
 
@@ -79,6 +79,6 @@ def by_id(servers: Iterable[ServerInfo], configuration: Configuration) -> dict[s
 
 
 def addresses(servers: Mapping[str, ServerInfo]) -> dict[str, str]:
-    """Where to reach those that have not left, by their IDs."""
+    """The RPC addresses of the servers that have not left, by their IDs."""
     present = (ALIVE, LEAVING, FAILED)
     return {id_: server.rpc_address for id_, server in servers.items() if server.status in present}

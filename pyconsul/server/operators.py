@@ -1,4 +1,4 @@
-"""Operations for administrators. Any server accepts them; the leader carries them out."""
+"""Operator actions. Any server accepts them and forwards them to the leader."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import Clock
 
 CHANGE_SECONDS_MAX = 10.0
-"""How long a removal waits for its turn and for its commitment."""
+"""How long a removal waits for an earlier configuration change, and then to be committed."""
 
 RESET_FILE = "acl-bootstrap-reset"
 """In the data directory. Consul's name."""
@@ -33,8 +33,8 @@ POLL_SECONDS = 0.01
 
 
 class Operators:
-    """Implements OperatorApi (server/backend.py). ``state()`` returns autopilot's state, None unless this server
-    leads. ``replication()``: what this server knows of it.
+    """Implements OperatorApi (server/backend.py). ``state()`` returns autopilot's state, None unless this server is the
+    leader. ``replication()`` returns the status of ACL replication.
     """
 
     def __init__(
@@ -52,8 +52,8 @@ class Operators:
         self._state = state
         self._replication = replication
         self._reset_file = TextFile(data_dir / RESET_FILE)
-        self._serving = Answering()
-        self.stop = self._serving.stop
+        self._replies = Answering()
+        self.stop = self._replies.stop
 
     # OperatorApi
 
@@ -79,10 +79,10 @@ class Operators:
 
         leader_id = self._raft.core.leader_id
         if leader_id and self._consensus.readers.format_of(leader_id) < rpc_methods.REPLICATION_STATUS.since:
-            return None  # it takes over nothing
+            return None  # an older leader does not replicate
         return await self._consensus.at_leader(rpc_methods.REPLICATION_STATUS, None, here)
 
-    # For other servers
+    # RPC handlers
 
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.AUTOPILOT_STATE, self._on_state)
@@ -98,13 +98,13 @@ class Operators:
         send(reply, self._replication() if self._consensus.is_leader else NotLeaderError())
 
     def _on_remove(self, request: RemovePeerRequest, reply: Reply) -> None:
-        self._serving.answer(self._remove(request), reply)
+        self._replies.answer(self._remove(request), reply)
 
     def _on_transfer(self, to: bytes, reply: Reply) -> None:
-        self._serving.answer(self._transfer(to.decode(errors="replace")), reply)
+        self._replies.answer(self._transfer(to.decode(errors="replace")), reply)
 
     def _on_bootstrap(self, token: Token, reply: Reply) -> None:
-        self._serving.answer(self._bootstrap(token), reply)
+        self._replies.answer(self._bootstrap(token), reply)
 
     # At the leader
 
@@ -133,7 +133,7 @@ class Operators:
             await asyncio.sleep(POLL_SECONDS)
 
     async def _bootstrap(self, token: Token) -> Token:
-        """Whoever can write the index of the last time into a file here may do it again."""
+        """ACL bootstrap. It can be repeated by writing the index of the last one into the reset file."""
         self._raft.check_leads()
         in_thread = asyncio.get_running_loop().run_in_executor
         given = await in_thread(None, self._reset_file.read)

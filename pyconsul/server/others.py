@@ -1,4 +1,4 @@
-"""What other datacenters can be searched for, as this one sees them."""
+"""The interface for queries to remote datacenters: DNS lookups, prepared query failover, keyring and usage."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from pyconsul.server.backend import KeyringAnswer
 
 
 class FoundElsewhere(NamedTuple):
-    """``service``, ``ttl``: of the prepared query that was executed, if it was one. ``tried``: so many datacenters."""
+    """``service``, ``ttl``: of the prepared query, if one was executed. ``tried``: the number of datacenters
+    queried.
+    """
 
     instances: list[Health]
     datacenter: str
@@ -20,23 +22,23 @@ class FoundElsewhere(NamedTuple):
 
 
 class Others(Protocol):
-    """The other datacenters. Each search raises PyconsulError."""
+    """The remote datacenters. Each query raises PyconsulError."""
 
     def knows(self, datacenter: str) -> bool: ...
 
     async def node(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
-        """The node with an empty service; nothing if there is none."""
+        """The node, with an empty service; no instances if it does not exist."""
 
     async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> FoundElsewhere: ...
 
     async def execute(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
-        """What the prepared query of this name finds there."""
+        """Executes the prepared query of this name there."""
 
     async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringAnswer]:
-        """Lists or changes the gossip keys of each datacenter's own pool."""
+        """Lists or changes the gossip keys of each datacenter's LAN pool."""
 
     async def usage(self, secret: str) -> dict[str, Any]:
-        """What each datacenter holds."""
+        """The usage counts of each datacenter."""
 
     async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> FoundElsewhere | None:
-        """What a query finds in the first datacenter that has something for it. None: it wants no others."""
+        """The result from the first failover datacenter that has instances. None: the query has no failover."""

@@ -1,6 +1,6 @@
-"""Reads that wait until the leader confirms an index and the store has reached it. See raft/on_read.py.
+"""ReadIndex: reads wait until the leader confirms an index and the store has reached it. See raft/on_read.py.
 
-All reads of one event loop iteration share a round. If a round is not answered within an election timeout, its reads
+All reads of one event loop iteration share a round. If a round is not confirmed within an election timeout, its reads
 fail and are retried.
 """
 
@@ -56,9 +56,9 @@ class ReadRounds:
         if round_ is None:
             return False
         if state.index == 0:
-            _answer(round_[1], False)
+            _finish(round_[1], False)
         elif state.index <= self._core.applied_index:
-            _answer(round_[1], True)
+            _finish(round_[1], True)
         else:
             heappush(self._until_applied, (state.index, state.context, self._monotonic(), round_[1]))
         return bool(self._waiting_for_lease)
@@ -67,19 +67,19 @@ class ReadRounds:
         """The store has applied more entries."""
         late = self._until_applied
         while late and late[0][0] <= self._core.applied_index:
-            _answer(heappop(late)[3], True)
+            _finish(heappop(late)[3], True)
 
     def expire(self, now: float) -> None:
         limit = now - self._election_seconds
         for context in [context for context, (since, _) in self._rounds.items() if since < limit]:
-            _answer(self._rounds.pop(context)[1], False)
+            _finish(self._rounds.pop(context)[1], False)
         limit = now - BEHIND_SECONDS_MAX
         stuck = [each for each in self._until_applied if each[2] < limit]
         if stuck:
             self._until_applied = [each for each in self._until_applied if each[2] >= limit]
             heapify(self._until_applied)
             for each in stuck:
-                _answer(each[3], False)
+                _finish(each[3], False)
 
     def fail(self) -> None:
         """All waiting reads fail."""
@@ -88,7 +88,7 @@ class ReadRounds:
         groups += [self._waiting, self._waiting_for_lease]
         self._rounds, self._until_applied, self._waiting, self._waiting_for_lease = {}, [], [], []
         for waiters in groups:
-            _answer(waiters, False)
+            _finish(waiters, False)
 
     def _lease_round_open(self) -> bool:
         """Whether a request for the leader's lease is in progress. New reads wait for the next one and share it.
@@ -104,6 +104,6 @@ class ReadRounds:
         return self.begun
 
 
-def _answer(waiters: Iterable[ReadDone], good: bool) -> None:
+def _finish(waiters: Iterable[ReadDone], confirmed: bool) -> None:
     for done in waiters:
-        done(good)
+        done(confirmed)

@@ -1,6 +1,6 @@
-"""What the servers of the Raft configuration can read (formats.py). A leader writes nothing else into the log.
+"""Tracks which data format (formats.py) the Raft peers can read, so that the leader logs nothing newer.
 
-When all servers are equal, or a command needs nothing new, ``plain`` is all that a write looks at.
+When all servers have the same version, or a command needs nothing new, a write only checks ``plain``.
 """
 
 from __future__ import annotations
@@ -23,53 +23,53 @@ from pyconsul.state.fsm.needs import Need, needed, newest, without_dispensable
 from pyconsul.state.fsm.signature import signed_like
 from pyconsul.state.fsm.since import COMMANDS
 
-ASK_SECONDS = 10.0
-"""How often servers that state no format are asked again: they may have been upgraded."""
+PROBE_SECONDS = 10.0
+"""How often servers that advertise no format are probed: they may have been upgraded."""
 
 
 class Readers:
-    """``plain``: the commands that all servers read, whatever is in them."""
+    """``plain``: the command types that all servers can read, whatever their fields."""
 
     def __init__(self, raft: RaftLoop, pool: RpcPool) -> None:
         self.plain: Collection[type[Command[Any]]] = ()
         self.format = 0
-        """The format of the state, as far as ``plain`` goes by it."""
+        """The format of the state for which ``plain`` was computed."""
         self._raft = raft
         self._pool = pool
         self._servers: Mapping[str, ServerInfo] = {}
-        self._asked: dict[str, int] = {}
+        self._probed: dict[str, int] = {}
         raft.encode = self.encode
         raft.on_configuration = self.look
 
     def members_changed(self, servers: Mapping[str, ServerInfo]) -> None:
-        """``servers``: all that gossip knows, by ID. Those that it has forgotten count with what they said last."""
+        """``servers``: all that gossip knows, by ID. Reaped ones keep the format that they advertised last."""
         configured = {each.id for each in self._raft.core.configuration.servers}
         self._servers = {**{id_: each for id_, each in self._servers.items() if id_ in configured}, **servers}
         self.look()
 
     async def watch(self) -> None:
-        """Asks the servers that state no format, until it is cancelled."""
+        """Probes the servers that advertise no format, until it is cancelled."""
         while True:
-            await asyncio.sleep(ASK_SECONDS)
+            await asyncio.sleep(PROBE_SECONDS)
             for server in self._configured():
                 if server is not None and server.format is None and server.status == ALIVE:
-                    await self._ask(server)
+                    await self._probe(server)
 
     async def can_join(self, server: ServerInfo) -> bool:
-        """Whether a server that is not configured yet can read what there is."""
+        """Whether a server that is not a Raft peer yet can read the current state."""
         if server.format is None:
-            await self._ask(server)
+            await self._probe(server)
         return self.format_of(server.id) >= self._raft.machine.store.format
 
     def format_of(self, server_id: str) -> int:
-        """What a server reads. If it was never heard of, that is the format of the state: it was enough so far."""
+        """The format that a server reads. For an unknown one, that of the state: it was enough so far."""
         if server_id == self._raft.core.id:
             return FORMAT
         server = self._servers.get(server_id)
         if server is not None and server.format is not None:
             return server.format
         so_far = self._raft.machine.store.format
-        return so_far if server is None else self._asked.get(server_id, min(so_far, SECOND))
+        return so_far if server is None else self._probed.get(server_id, min(so_far, SECOND))
 
     # Writing
 
@@ -86,18 +86,18 @@ class Readers:
                 asyncio.get_running_loop().call_soon(done, error)
                 return
             if need.format > raft.machine.store.format:
-                first = _announcement(need.format)
+                first = _format_marker(need.format)
                 raft.propose(first, encode(first), lambda result: None)
             command = without_dispensable(command, self.oldest())
             data = signed_like(self.encode(command), data)
         raft.propose(command, data, done)
 
     def encode(self, command: Command[Any]) -> bytes:
-        """The command as a leader writes it."""
+        """The command as the leader logs it."""
         return encode_for_first_release(command) if self.oldest() == FIRST else encode(command)
 
     def encode_for(self, leader_id: str, command: Command[Any]) -> bytes:
-        """A command that another server shall write. Raises NotYetError."""
+        """Encodes a command to forward to the leader. Raises NotYetError."""
         self._require(leader_id, needed(command))
         known = self.format_of(leader_id)
         command = without_dispensable(command, known)
@@ -113,7 +113,7 @@ class Readers:
                 f"{need.what or 'this'}"
             )
 
-    # Inside
+    # Internals
 
     def _configured(self) -> list[ServerInfo | None]:
         return [self._servers.get(each.id) for each in self._raft.core.configuration.servers]
@@ -123,7 +123,7 @@ class Readers:
         return min((self.format_of(each.id) for each in self._raft.core.configuration.servers), default=FORMAT)
 
     def look(self) -> None:
-        """Call this also when the role or the format of the state has changed."""
+        """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft
         self.format = raft.machine.store.format
         # Before it has applied the log of former leaders, a leader does not know the format.
@@ -134,16 +134,16 @@ class Readers:
             command for command in COMMANDS if newest(command) <= known and newest(command, True) <= oldest
         )
 
-    async def _ask(self, server: ServerInfo) -> None:
+    async def _probe(self, server: ServerInfo) -> None:
         try:
-            self._asked[server.id] = await ask_format(self._pool.client(server.rpc_address))
-        except RpcError:  # it counts with what it said before
+            self._probed[server.id] = await ask_format(self._pool.client(server.rpc_address))
+        except RpcError:  # keep its last known format
             return
         self.look()
 
 
-def _announcement(number: int) -> Command[Any]:
-    """After this entry, the log is in this format. That of the second release shows by the layout of a node."""
+def _format_marker(number: int) -> Command[Any]:
+    """The entry that raises the log's format. For the second format, the layout of a node is the marker."""
     if number > SECOND:
         return FormatSet(number, RELEASES[number])
     return Txn([NodeOp("get", Node("", "", "", ""))])

@@ -1,4 +1,4 @@
-"""What the log says of Raft, in Consul's words: the role of this server, who leads, and who belongs to the cluster."""
+"""Raft's log lines, in Consul's words: this server's role, the leader, and the configuration."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.system.log import pairs
 
 OLD_LEADER_SECONDS = 1.0
-"""How long requests on their way to a leader that was replaced may still be answered by it."""
+"""How long a deposed leader may still reply to requests in flight."""
 
 
 def log_role(role: Role, leader: str, term: int, address: str, logger: logging.Logger) -> None:
-    """Logs the role of the server at ``address``. ``leader``: the ID of the server that a follower follows."""
+    """Logs the role of the server at ``address``. ``leader``: the leader's ID, for a follower."""
     if role is Role.LEADER:
         logger.info("entering leader state", extra=pairs(leader=f"Node at {address} [Leader]", term=term))
     elif role is Role.CANDIDATE:
@@ -53,6 +53,6 @@ class Leaders:
         self._last = leader
 
     def _drop_others(self, address: str) -> None:
-        """Requests sent to former leaders will not be answered any more."""
+        """Requests sent to former leaders will get no reply any more."""
         if self._consensus.leader_address() == address:
             self._consensus.pool.keep_only(address)

@@ -1,4 +1,4 @@
-"""Requests between servers: how they are sent to the leader, and how results and errors are encoded."""
+"""The RPC methods between servers, the encoding of their errors, and the connection pool."""
 
 from __future__ import annotations
 
@@ -59,10 +59,10 @@ RAFT_CONFIGURATION = Method[None, tuple[list[RaftRow], int]]("operator.raft-conf
 AUTOPILOT_STATE = Method[None, AutopilotState | None]("operator.autopilot-state", FIRST)
 
 REMOVE_PEER = Method[RemovePeerRequest, None]("operator.remove-peer", FIRST)
-"""Answered when the change is committed."""
+"""The reply comes when the change is committed."""
 
 TRANSFER_LEADER = Method[bytes, None]("operator.transfer-leader", FIRST)
-"""Argument: the id of the next leader, or nothing. Answered when this server leads no more."""
+"""Argument: the ID of the next leader, or nothing. The reply comes when this server has stepped down."""
 
 BOOTSTRAP_ACCESS = Method[Token, Token]("operator.bootstrap-access", SECOND)
 """Argument: the first management token. Result: the token as it is stored."""
@@ -71,21 +71,21 @@ REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replicatio
 """Result: None in the primary datacenter."""
 
 HAS_ROOM = Method[None, bool]("status.has-room", FIRST)
-"""Result: whether the server's disk takes writes."""
+"""Result: whether the server has free disk space."""
 
 BEGIN_AUTHORITY = Method[None, None]("authority.begin", SECOND)
-"""The response comes when there is a root."""
+"""The reply comes when there is a root."""
 
 Purpose = Literal["service", "agent"]
 
 CERTIFY = Method[tuple[str, str, Purpose], Certificate]("authority.certify", SECOND)
-"""Argument: name, certificate signing request, what it is for. Only followers of earlier releases ask."""
+"""Argument: name, CSR, kind of SPIFFE ID. Only followers of earlier releases call it."""
 
 CERTIFY_SIGNER = Method[str, str]("authority.certify-signer", THIRD)
-"""Argument: a certificate signing request. Result: a certificate with which a secondary datacenter signs."""
+"""Argument: a CSR. Result: an intermediate CA certificate for a secondary datacenter."""
 
 CONFIGURE_AUTHORITY = Method[tuple[str, dict[str, Any]], None]("authority.configure", SECOND)
-"""Argument: provider, configuration. The response comes when the change is committed."""
+"""Argument: provider, configuration. The reply comes when the change is committed."""
 
 SESSION_TIMES = Method[None, dict[str, float]]("session.times", FIRST)
 """Result: {session id: seconds left} as ConsensusApi.session_times returns it."""
@@ -104,7 +104,7 @@ encode_result = msgspec.msgpack.Encoder().encode
 
 
 DENIED = "denied"
-"""A failure for want of a right."""
+"""The failure kind for "Permission denied"."""
 
 
 def failure_of(error: PyconsulError) -> RpcFailure:
@@ -145,7 +145,7 @@ class RpcPool:
         return client
 
     def _replace(self, client: RpcClient) -> None:
-        """Later requests get a new connection. The old one closes when all is answered."""
+        """Later requests get a new connection. The old one is drained."""
         if self._clients.get(client.address) is client:
             del self._clients[client.address]
         client.finish()

@@ -10,10 +10,10 @@ from urllib.parse import quote, unquote
 from pyconsul.errors import CallerError
 
 SERVICE, AGENT, MESH_GATEWAY = "service", "agent", "mesh-gateway"
-"""Whom certificates are for."""
+"""The kinds of SPIFFE ID."""
 
 Host = str | IPv4Address | IPv6Address
-"""A DNS name or an IP address, which a certificate may have beside its ID."""
+"""A DNS name or an IP address, which a certificate may have as a SAN beside its ID."""
 
 _PATHS = {
     SERVICE: "ns/default/dc/{datacenter}/svc/{name}",
@@ -35,7 +35,7 @@ class SpiffeId(NamedTuple):
 
     @classmethod
     def parse(cls, uri: str) -> SpiffeId:
-        """The trust domain does not count: agents ask before they know it. Raises CallerError (500)."""
+        """Ignores the trust domain: agents send their CSR before they know it. Raises CallerError (500)."""
         for kind, pattern in _PATTERNS.items():
             if found := pattern.fullmatch(uri):
                 return cls(kind, unquote(found["datacenter"]), unquote(found.groupdict().get("name", "")))

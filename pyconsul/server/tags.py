@@ -20,8 +20,9 @@ _BUILD = re.compile(r"\d+\.\d+\.\d+")
 
 
 class ServerInfo(msgspec.Struct, frozen=True):
-    """A member that is a server. ``status``: 1 alive, 2 leaving, 3 left, 4 failed. ``format``, ``release``: as they are
-    stated (formats.py)."""
+    """A member that is a server. ``status``: 1 alive, 2 leaving, 3 left, 4 failed. ``format``, ``release``: as
+    advertised (formats.py).
+    """
 
     name: str
     id: str
@@ -66,8 +67,9 @@ def server_tags(
     wan_join_port: int | None,
     uses_tls: bool = False,
 ) -> dict[str, str]:
-    """The tags of a server. ``expect`` 0: not announced. ``uses_tls``: at its port; client agents of Consul follow
-    changes in the clear otherwise."""
+    """The tags of a server. ``expect`` 0: not announced. ``uses_tls``: on its server port; without this tag, Consul's
+    client agents subscribe to changes in plaintext.
+    """
     tags = {
         **_common_tags(SERVER_ROLE, node_id, datacenter),
         "raft_vsn": "3",

@@ -1,7 +1,7 @@
-"""What a token means in a datacenter, and how a server resolves tokens from its copy of the state.
+"""Token resolution on a server, from its copy of the state.
 
-Every request asks, so answers are kept until any record of access control changes. Authorizers are kept longer: tokens
-with the same policies share one, and most changes concern other policies.
+Every request resolves a token, so results are cached until any ACL record changes. Authorizers are cached longer:
+tokens with the same policies share one, and most changes concern other policies.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from pyconsul.system.clock import Clock
 from pyconsul.telemetry.metrics import Metrics, ShortTimes
 from pyconsul.telemetry.names import ACL_RESOLVE
 
-KEPT_MAX = 65_536
-RULES_MAX = 4096
-"""So many different rights are kept: of some kilobytes each, also those of policies that are gone."""
+CACHE_MAX = 65_536
+AUTHORIZERS_MAX = 4096
+"""The most cached authorizers: some kilobytes each, including those of deleted policies."""
 
 _RESERVED = ("allow", "deny", "manage")
-"""Secrets that had a meaning before there were policies."""
+"""The root ACLs of Consul's legacy system."""
 
 
 def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[Policy]) -> list[Policy] | None:
-    """Those of the token's ``policies`` that hold there; None: it may do everything. ``source``: where it is stored.
+    """The token's ``policies`` that apply in ``datacenter``; None for a management token. ``source``: where it is
+    stored.
 
-    They are in the order in which they count: of rules that give way to others, the first one does.
-    Raises LocalTokenError.
+    They are sorted by ID, which decides between rules of equal precedence. Raises LocalTokenError.
     """
     if token.local and source != datacenter:
         raise LocalTokenError(source)
@@ -50,7 +50,7 @@ def policies_in(datacenter: str, token: Token, source: str, policies: Iterable[P
 
 
 def forwarded_secret(resolver: Resolver, secret: str) -> str:
-    """With which a request goes to another datacenter. A local token stays here, so the anonymous one counts there."""
+    """The token to forward to a remote datacenter. A local token is stripped, so the anonymous one applies there."""
     try:
         return "" if resolver.resolve(secret).local else secret
     except CallerError:  # the other datacenter may know it
@@ -58,15 +58,15 @@ def forwarded_secret(resolver: Resolver, secret: str) -> str:
 
 
 async def judged(resolver: Resolver, secret: str) -> Resolved:
-    """``resolver.resolve``, after what it has to learn first."""
-    ask = resolver.learn(secret) if resolver.learn is not None else None
-    if ask is not None:
-        await result_of(ask)
+    """``resolver.resolve``, after fetching the token if the resolver has not cached it."""
+    fetch = resolver.learn(secret) if resolver.learn is not None else None
+    if fetch is not None:
+        await result_of(fetch)
     return resolver.resolve(secret)
 
 
 class TokenResolver:
-    """A ``Resolver``. ``default``: whether requests may do what no rule speaks of."""
+    """A ``Resolver``. ``default``: whether the default policy is allow."""
 
     learn: Learn | None = None
 
@@ -87,7 +87,7 @@ class TokenResolver:
         self._default = default
         self._seen: Store | None = None
         self._epoch: object = None
-        self._kept: dict[str, Resolved] = {}
+        self._cache: dict[str, Resolved] = {}
         self._authorizers: dict[tuple[tuple[str, int], ...], Authorizer] = {}
 
     def resolve(self, secret: str) -> Resolved:
@@ -95,12 +95,12 @@ class TokenResolver:
         try:
             if self._seen is not self._store():
                 self._watch()
-            resolved = self._kept.get(secret)
+            resolved = self._cache.get(secret)
             if resolved is None:
                 resolved = self._look_up(secret)
-                if len(self._kept) >= KEPT_MAX:
-                    self._kept.clear()
-                self._kept[secret] = resolved
+                if len(self._cache) >= CACHE_MAX:
+                    self._cache.clear()
+                self._cache[secret] = resolved
             if resolved.expires and self._now() >= resolved.expires:
                 raise UnknownTokenError
             return resolved
@@ -109,8 +109,8 @@ class TokenResolver:
                 self._times.add(began)
 
     def _watch(self) -> None:
-        """Forgets what is kept, until the next change."""
-        self._kept.clear()
+        """Clears the cache, and watches for the next change."""
+        self._cache.clear()
         self._seen = self._store()
         if self._epoch is not self._seen.epoch:  # in a restored state, the same index may stand for other rules
             self._epoch = self._seen.epoch
@@ -121,8 +121,9 @@ class TokenResolver:
         self._seen = None
 
     def _look_up(self, secret: str) -> Resolved:
-        """Who has this secret. The search is by hash: how long it takes tells nothing of how much of a guessed secret
-        is right."""
+        """Resolves a secret without the cache. The lookup is by hash, so its timing does not reveal how much of a
+        guessed secret is right.
+        """
         if secret in _RESERVED:
             raise CallerError("Cannot resolve root ACL", 500)
         acl = self._store().acl
@@ -130,7 +131,7 @@ class TokenResolver:
         if token is None:
             if secret:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)
-            token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has made it
+            token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has created it
         expires = token.expires_ns / 1e9
         return Resolved(token.accessor, self._authorizer(token), expires, token.description, local=token.local)
 
@@ -141,7 +142,7 @@ class TokenResolver:
         key = tuple((policy.id, policy.modify_index) for policy in policies)
         found = self._authorizers.get(key)
         if found is None:
-            if len(self._authorizers) >= RULES_MAX:
+            if len(self._authorizers) >= AUTHORIZERS_MAX:
                 self._authorizers.clear()
             found = Authorizer((rule for policy in policies for rule in rules_of(policy)), default=self._default)
             self._authorizers[key] = found

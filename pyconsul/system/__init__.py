@@ -1,1 +1,8 @@
-"""What the process needs of the operating system and of asyncio."""
+"""Helpers around the operating system and asyncio, for all other packages. Nothing here knows Consul's data.
+
+Each module is its own interface:
+
+- Scheduling: ``clock`` (injected time and randomness), ``tasks``, ``time_slices``, ``work_thread``, ``lazy_import``.
+- The operating system: ``descriptors``, ``processes``, ``oserrors``, ``text_files``, ``pem``.
+- Diagnostics: ``log`` (key-value pairs), ``invariant``.
+"""

@@ -1,4 +1,4 @@
-"""Time and randomness, injected: all that decides something takes them from here, so that tests can replace them."""
+"""Clock and randomness as injected dependencies, so that tests and the simulator can replace them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Random(Protocol):
 class SystemClock:
     """The machine's clocks."""
 
-    # The functions themselves: they are asked with every request.
+    # No wrappers: these are called for every request.
     monotonic = staticmethod(_time.monotonic)
     wall = staticmethod(_time.time)
 
@@ -53,7 +53,7 @@ def system_random() -> Random:
 
 
 def seeded_random(seed: int) -> Random:
-    """A generator that repeats itself, for tests and simulation."""
+    """A deterministic generator, for tests and simulation."""
     return _random.Random(seed)
 
 

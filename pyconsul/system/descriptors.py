@@ -1,8 +1,9 @@
-"""File descriptors: as many as the system grants, and who comes first when they run short.
+"""File descriptors: raises the limit, and sets priorities for when they run short.
 
-The last ones are for files (``from_reserve``), those before them for what the agent itself opens, such as connections
-to servers. Before them come those for connections of other agents. Clients get the rest: listeners close connections
-whose descriptor ``is_reserved``. A server must neither end nor lose sight of its peers because somebody connects a lot.
+The last ones are reserved for files (``from_reserve``), those before them for what the agent itself opens, such as
+connections to servers, and those before them for inbound connections from other agents. Clients get the rest: listeners
+close connections whose descriptor ``is_reserved``. A flood of connections must neither crash a server nor cut it off
+from its peers.
 """
 
 from __future__ import annotations
@@ -20,27 +21,28 @@ if sys.platform != "win32":
 
 T = TypeVar("T")
 
-FOR_FILES = 32
+FILE_RESERVE = 32
 RESERVE_MAX = 256
-"""For the agent itself, and as many for other agents."""
+"""Reserved for the agent itself, and as many again for other agents."""
 RESERVE_SHARE = 8
-"""One out of so many, if that is less."""
+"""The reserve is the limit divided by this, if that is less."""
 
 _CLOSE_ON_EXEC = 1
 
-_raised = threading.Lock()
+_limit_lock = threading.Lock()
 
 
 def raise_limit() -> None:
-    """Takes all that the system grants, but for those that only files get. Call it once, at the start."""
+    """Raises the soft limit to the hard limit, less the reserve for files. Call it once, at startup."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard != resource.RLIM_INFINITY and hard > 2 * FOR_FILES:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard - FOR_FILES, hard))
+    if hard != resource.RLIM_INFINITY and hard > 2 * FILE_RESERVE:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard - FILE_RESERVE, hard))
 
 
 def is_reserved(descriptor: int, *, from_agent: bool) -> bool:
-    """Whether so few are left that connections of other agents, or those of clients, have to wait: a new descriptor has
-    the lowest free number, so all below it are in use."""
+    """Whether so few descriptors are left that a connection from an agent, or from a client, has to be refused. A new
+    descriptor has the lowest free number, so all below it are in use.
+    """
     if sys.platform == "win32":  # no such limit
         return False
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -48,24 +50,24 @@ def is_reserved(descriptor: int, *, from_agent: bool) -> bool:
     return limit != resource.RLIM_INFINITY and descriptor >= limit - (reserve if from_agent else 2 * reserve)
 
 
-def from_reserve(opened: Callable[[], T]) -> T:
-    """The result of ``opened``, which opens a file, also when all other descriptors are in use. Raises OSError."""
+def from_reserve(open_file: Callable[[], T]) -> T:
+    """Calls ``open_file``, with the reserve for files if all other descriptors are in use. Raises OSError."""
     try:
-        return opened()
+        return open_file()
     except OSError as error:
         if error.errno != errno.EMFILE:
             raise
-    with _raised:
+    with _limit_lock:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
         try:
-            return opened()
+            return open_file()
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
 def memory_file(name: str) -> int:
-    """The descriptor of a new file without a place on any disk. Raises OSError.
+    """The descriptor of a new anonymous file in memory. Raises OSError.
 
     ``os.memfd_create`` is missing where Python was built for old systems, as conda's is.
     """
@@ -73,7 +75,7 @@ def memory_file(name: str) -> int:
 
     library = ctypes.CDLL(None, use_errno=True)
     if not hasattr(library, "memfd_create"):  # before glibc 2.27
-        return _nameless_file()
+        return _unlinked_temp_file()
     descriptor: int = library.memfd_create(name.encode(), _CLOSE_ON_EXEC)
     if descriptor < 0:
         number = ctypes.get_errno()
@@ -81,7 +83,7 @@ def memory_file(name: str) -> int:
     return descriptor
 
 
-def _nameless_file() -> int:
+def _unlinked_temp_file() -> int:
     import tempfile
 
     descriptor, path = tempfile.mkstemp(dir="/dev/shm")

@@ -1,4 +1,4 @@
-"""Libraries that only some work needs, loaded when the first such work comes."""
+"""Imports heavy libraries on first use."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _loaded: set[str] = set()
 
 
 async def load(name: str) -> None:
-    """Imports a module in a thread: it may take half a second, which the event loop must not wait."""
+    """Imports a module in a thread: it may take half a second, which would block the event loop."""
     if name not in _loaded:
         await asyncio.to_thread(import_module, name)
         _loaded.add(name)

@@ -1,13 +1,12 @@
-"""Log lines with pairs.
+"""Structured logging: key-value pairs on log records.
 
-``logger.info("snapshot complete", extra=pairs(index=7))`` shows ``snapshot complete: index=7``.
-
-How a line looks is decided in logs/log_lines.py; whoever logs only says what belongs to it.
+``logger.info("snapshot complete", extra=pairs(index=7))`` logs ``snapshot complete: index=7``.
+logs/log_lines.py formats the line.
 """
 
 from __future__ import annotations
 
 
 def pairs(**values: object) -> dict[str, object]:
-    """For the ``extra`` of a logging call. Exceptions are shown by their text."""
+    """For the ``extra`` of a logging call. Exceptions are logged as their text."""
     return {"pairs": {name: str(value) if isinstance(value, Exception) else value for name, value in values.items()}}

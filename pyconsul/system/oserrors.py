@@ -1,4 +1,4 @@
-"""Errors of the operating system in Go's words: ``open x: no such file or directory``."""
+"""Operating system errors, worded as Go does: ``open x: no such file or directory``."""
 
 from __future__ import annotations
 
@@ -6,37 +6,37 @@ import os
 import signal
 from contextlib import suppress
 
-LINE_MAX = 256
-"""Linux reads so many bytes of the first line of a script."""
-NOT_STARTED = 127
-"""How a shell ends that cannot start a program."""
+SHEBANG_BYTES_MAX = 256
+"""Linux reads this many bytes of a shebang line."""
+EXIT_NOT_FOUND = 127
+"""The exit status of a shell that cannot find a program."""
 _SIGNAL_WORDS = {signal.SIGKILL: "killed", signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
 
 
 def errno_text(error: OSError) -> str:
-    """The reason alone: strerror's text with a small first letter, as Go keeps them."""
+    """The reason alone: strerror's text with a lower-case first letter, as in Go."""
     text = os.strerror(error.errno) if error.errno else str(error)
     return text[:1].lower() + text[1:]
 
 
 def exec_error(program: str, error: OSError) -> str:
-    """Why a program cannot be started. If it is a script that is there, the system means what its first line names."""
+    """Why a program cannot be started. For a script that exists, ENOENT refers to the interpreter in its shebang."""
     text = f"fork/exec {program}: {errno_text(error)}"
     first = _first_line(program) if isinstance(error, FileNotFoundError) else b""
     if not first.startswith(b"#!"):
         return text
     if first.endswith(b"\r\n"):
-        return f"{text}: {_from_windows(program)}"
+        return f"{text}: {_crlf_hint(program)}"
     return f"{text}: its first line names a program that is not there: {first.decode(errors='replace').strip()}"
 
 
 def _first_line(path: str) -> bytes:
     with suppress(OSError), open(path, "rb") as file:  # noqa: PTH123 - commands start without pathlib
-        return file.readline(LINE_MAX)
+        return file.readline(SHEBANG_BYTES_MAX)
     return b""
 
 
-def _from_windows(program: str) -> str:
+def _crlf_hint(program: str) -> str:
     return f"the script has Windows line ends: sed -i 's/\\r$//' {program}"
 
 
@@ -45,15 +45,15 @@ def go_error(operation: str, path: str, error: OSError) -> str:
 
 
 def ending(code: int, command: str = "") -> str:
-    """``exit status 3``, ``signal: killed``; empty for a good end. ``code`` as subprocess tells it.
+    """``exit status 3``, ``signal: killed``; empty for success. ``code`` is subprocess's return code.
 
-    ``command``: what was to be run. Of a script from Windows, shells say that there is none.
+    ``command``: the command line. Shells report a script with Windows line ends as not found.
     """
     if code == 0:
         return ""
-    program = command.split()[0] if code == NOT_STARTED and command.split() else ""
+    program = command.split()[0] if code == EXIT_NOT_FOUND and command.split() else ""
     if program and _first_line(program).startswith(b"#!") and _first_line(program).endswith(b"\r\n"):
-        return f"exit status {code}: {_from_windows(program)}"
+        return f"exit status {code}: {_crlf_hint(program)}"
     if code > 0:
         return f"exit status {code}"
     number = signal.Signals(-code)

@@ -1,8 +1,8 @@
-"""Certificates and private keys as people bring them, made fit for OpenSSL.
+"""Reads certificates and private keys leniently, and normalizes their PEM for OpenSSL.
 
 Keys come out of mails, spreadsheets, environment variables and other systems: with other line ends, indented, all on
-one line, with ``\\n`` spelt out, or below a description. What is meant is clear, so it is used. Where it is not, the
-error names the file and the remedy.
+one line, with a literal backslash and ``n``, or below a description. Where the meaning is clear, the input is used.
+Where it is not, the error names the file and the remedy.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOT
 _CERTIFICATES = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 _WIDTH = 64
 
-_SEQUENCE = re.compile(rb"0(?:\x82..|\x81.|[\0-\x7f])(?:0|\x02\x01([\0\1\3]))", re.DOTALL)
-"""How files in DER begin. With a number: keys; with 3: PKCS #12."""
-_NO_PAIR = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
+_DER_START = re.compile(rb"0(?:\x82..|\x81.|[\0-\x7f])(?:0|\x02\x01([\0\1\3]))", re.DOTALL)
+"""The start of a DER file. The group is the version number that keys have; 3 means PKCS #12."""
+_KEY_MISMATCH = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
 
 WITHOUT_PASSPHRASE = "nobody can type it in when it is needed, so take it off: openssl pkey -in {} -out NEW_FILE"
 
 
 class Block(NamedTuple):
-    """``label``: what stands behind BEGIN."""
+    """A PEM block. ``label``: the text after BEGIN."""
 
     label: str
     text: str
@@ -47,12 +47,12 @@ class Block(NamedTuple):
 
     @property
     def is_locked(self) -> bool:
-        """A key that needs a passphrase."""
+        """Whether it is a key that needs a passphrase."""
         return self.is_key and (self.label.startswith("ENCRYPTED") or "ENCRYPTED" in self.text.partition("-----\n")[2])
 
 
 def blocks(data: bytes) -> list[Block]:
-    """What a file holds, in its order and in plain PEM. Text around the blocks is skipped."""
+    """The blocks of a file, in order and normalized. Text around them is skipped."""
     # Descriptions above the blocks may be in any encoding, so they are cut off first.
     begin = data.find(b"-----BEGIN ")
     if begin >= 0:
@@ -64,13 +64,13 @@ def blocks(data: bytes) -> list[Block]:
 
 
 def blocks_in(text: str) -> list[Block]:
-    """The same of a text that came over HTTP."""
+    """The same for text, such as a field of an HTTP request."""
     found = _BLOCK.findall(text.encode("ascii", "ignore").decode("ascii"))
-    return [Block(label, _plain(label, body)) for label, body in found]
+    return [Block(label, _normalize(label, body)) for label, body in found]
 
 
-def _plain(label: str, body: str) -> str:
-    """A header, as keys with a passphrase may have, stays as it is: nobody can use such a key here."""
+def _normalize(label: str, body: str) -> str:
+    """A block with headers, as encrypted keys may have, is left as it is: such a key is unusable anyway."""
     if ":" not in body:
         letters = "".join(re.sub(r"\\[rn]", "", body).split())
         body = "\n".join(["", *(letters[at : at + _WIDTH] for at in range(0, len(letters), _WIDTH)), ""])
@@ -78,7 +78,7 @@ def _plain(label: str, body: str) -> str:
 
 
 def read_blocks(path: str) -> list[Block]:
-    """Raises ConfigError, for a file that cannot be read too."""
+    """Raises ConfigError, also for a file that cannot be read."""
     try:
         return blocks(read_data(path))
     except OSError as error:
@@ -86,7 +86,7 @@ def read_blocks(path: str) -> list[Block]:
 
 
 def trust(context: ssl.SSLContext, path: str) -> None:
-    """Certificates that these authorities have signed count from now on. A damaged one among others is left out.
+    """Adds the CA certificates of a file to the trust store. A damaged one among others is skipped.
 
     Raises ConfigError if none can be read, and OSError.
     """
@@ -97,81 +97,81 @@ def trust(context: ssl.SSLContext, path: str) -> None:
                 context.load_verify_locations(cadata=block.text)
                 found += 1
     if not found:
-        raise ConfigError(f"Couldn't parse PEM in: {path}{_binary('certificate', path)}")
+        raise ConfigError(f"Couldn't parse PEM in: {path}{_binary_hint('certificate', path)}")
 
 
-def checking(authority: str = "") -> ssl.SSLContext:
-    """For connections to servers of others, whose certificates and names are checked. Reads files: some milliseconds.
+def checking(ca_pem: str = "") -> ssl.SSLContext:
+    """A client context for third-party servers that verifies certificate and host name. Reads files: some milliseconds.
 
-    ``authority``: the text of its certificate; empty: those of this system. Raises ConfigError for another text.
-    Private authorities often make certificates that the strict check of Python 3.13 refuses (no Authority Key
-    Identifier), and that all other programs take.
+    ``ca_pem``: the CA's certificate; empty: the system's trust store. Raises ConfigError if it is not PEM. Private CAs
+    often issue certificates that the strict check of Python 3.13 rejects (no Authority Key Identifier), and that all
+    other programs accept.
     """
-    named = "".join(block.text for block in blocks_in(authority) if block.is_certificate)
-    if authority and not named:
-        raise ConfigError("the certificate of the authority cannot be read")  # all of the system's would be too many
-    context = ssl.create_default_context(cadata=named or None)
+    ca_certs = "".join(block.text for block in blocks_in(ca_pem) if block.is_certificate)
+    if ca_pem and not ca_certs:
+        raise ConfigError("the certificate of the authority cannot be read")  # the system's CAs would trust too much
+    context = ssl.create_default_context(cadata=ca_certs or None)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # whoever is named is trusted, an intermediate one too
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an intermediate CA may be the trust anchor
     return context
 
 
 def use_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """New connections show this certificate. Raises ConfigError, with the cause and the remedy."""
+    """New connections present this certificate. Raises ConfigError, with the cause and the remedy."""
     chain, key = read_blocks(cert_file), read_blocks(key_file)
     certificates = [block.text for block in chain if block.is_certificate]
     keys = [block for block in key if block.is_key]
     if not certificates:
-        raise ConfigError(_missing("certificate", cert_file, any(block.is_key for block in chain)))
+        raise ConfigError(_missing_text("certificate", cert_file, any(block.is_key for block in chain)))
     if not keys:
-        raise ConfigError(_missing("key", key_file, any(block.is_certificate for block in key)))
+        raise ConfigError(_missing_text("key", key_file, any(block.is_certificate for block in key)))
     if keys[0].is_locked:
         remedy = WITHOUT_PASSPHRASE.format(key_file)
         raise ConfigError(f"tls: failed to parse private key: {key_file} has a passphrase; {remedy}")
     errors = []
-    for at, own in enumerate(certificates):  # it should be the first
+    for at, leaf in enumerate(certificates):  # the leaf should be the first
         try:
-            use_pem(context, keys[0].text + own + "".join(certificates[:at] + certificates[at + 1 :]))
+            use_pem(context, keys[0].text + leaf + "".join(certificates[:at] + certificates[at + 1 :]))
             return
         except ssl.SSLError as error:
             errors.append(error)
-            if error.reason not in _NO_PAIR:
+            if error.reason not in _KEY_MISMATCH:
                 break
-    raise ConfigError(_why(errors[0], cert_file, key_file)) from errors[0]
+    raise ConfigError(_load_error_text(errors[0], cert_file, key_file)) from errors[0]
 
 
-def _missing(what: str, path: str, is_the_other: bool) -> str:
-    """Consul's words, and what is in the file instead."""
+def _missing_text(what: str, path: str, is_the_other: bool) -> str:
+    """Consul's error message, and what is in the file instead."""
     other = "certificate" if what == "key" else "private key"
     found = f"is a {other}: are the two files swapped?" if is_the_other else f"holds no whole {what} in PEM"
-    return f"tls: failed to find any PEM data in {what} input: {path} {found}{_binary(what, path)}"
+    return f"tls: failed to find any PEM data in {what} input: {path} {found}{_binary_hint(what, path)}"
 
 
-def _binary(what: str, path: str) -> str:
-    """What to do with a file in DER or PKCS #12; empty for others."""
-    begin = _SEQUENCE.match(read_data(path))
+def _binary_hint(what: str, path: str) -> str:
+    """The remedy for a file in DER or PKCS #12; empty for others."""
+    begin = _DER_START.match(read_data(path))
     if begin is None:
         return ""
     tool = "pkcs12 -nodes" if begin[1] == b"\x03" else "pkey" if what == "key" else "x509"
     return f": it is binary, so make PEM of it: openssl {tool} -in {path} -out NEW_FILE"
 
 
-def _why(error: ssl.SSLError, cert_file: str, key_file: str) -> str:
-    if error.reason in _NO_PAIR:
+def _load_error_text(error: ssl.SSLError, cert_file: str, key_file: str) -> str:
+    if error.reason in _KEY_MISMATCH:
         return f"tls: private key does not match public key: {key_file} belongs to another certificate than {cert_file}"
     reason = (error.reason or "").lower().replace("_", " ")
     return f"tls: failed to parse {cert_file} or {key_file}{reason and f' ({reason})'}: one of them is damaged"
 
 
 def use_pem(context: ssl.SSLContext, pem: str) -> None:
-    """New connections show this certificate, which comes with its key. Raises ssl.SSLError."""
+    """New connections present this certificate; ``pem`` includes its key. Raises ssl.SSLError."""
     with _as_file(pem) as path:
-        context.load_cert_chain(path, password=lambda: "")  # without it, OpenSSL asks on the terminal
+        context.load_cert_chain(path, password=lambda: "")  # otherwise OpenSSL prompts on the terminal
 
 
 @contextmanager
 def _as_file(text: str) -> Iterator[str]:
-    """OpenSSL takes certificates from files only. This one never reaches a disk where the system can do without."""
+    """OpenSSL loads certificates from files only. On Linux this one stays in memory."""
     if sys.platform == "linux":
         from pyconsul.system.descriptors import memory_file
 
@@ -182,7 +182,7 @@ def _as_file(text: str) -> Iterator[str]:
         finally:
             os.close(descriptor)
     else:
-        from tempfile import NamedTemporaryFile  # with what it needs, it takes a while to load
+        from tempfile import NamedTemporaryFile  # slow to import
 
         with NamedTemporaryFile("w") as file:
             file.write(text)

@@ -1,4 +1,4 @@
-"""Programs that an agent runs for somebody."""
+"""Runs child processes: script checks, watch handlers and remote exec."""
 
 from __future__ import annotations
 
@@ -20,24 +20,23 @@ class StartError(Exception):
 
 @contextlib.asynccontextmanager
 async def running(
-    words: Sequence[str], output: asyncio.Protocol, given: bytes = b"", environ: Mapping[str, str] | None = None
+    args: Sequence[str], output: asyncio.Protocol, given: bytes = b"", environ: Mapping[str, str] | None = None
 ) -> AsyncIterator[asyncio.subprocess.Process]:
-    """A program whose ``output`` goes there. If the block fails, it is killed with its children.
+    """Starts a program, with stdout and stderr going to ``output``. If the block raises, its process group is killed.
 
-    ``given``: its input. ``environ``: its environment, by default that of this process.
-
-    Under ``sudo`` it is another user's, and goes on: nobody waits for it then. Raises StartError.
+    ``given``: its stdin. ``environ``: its environment, by default that of this process. Under ``sudo`` it belongs to
+    another user and cannot be killed: it is then left running. Raises StartError.
     """
     try:
         reading, writing = os.pipe()
     except OSError as error:  # too many open files
-        raise StartError(words[0], error) from error
-    # A pipe of our own: a program that leaves the group may keep it open for ever, we do not.
+        raise StartError(args[0], error) from error
+    # Our own pipe, so that we can close it: a child that leaves the process group may hold it open for ever.
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: output, os.fdopen(reading, "rb", 0))
     try:
         starting = asyncio.ensure_future(
             asyncio.create_subprocess_exec(
-                *words, stdin=asyncio.subprocess.PIPE if given else asyncio.subprocess.DEVNULL, stdout=writing,
+                *args, stdin=asyncio.subprocess.PIPE if given else asyncio.subprocess.DEVNULL, stdout=writing,
                 stderr=writing, start_new_session=True, env=environ,
             )
         )  # fmt: skip
@@ -47,13 +46,13 @@ async def running(
             with contextlib.suppress(OSError, ValueError):
                 await _kill(await starting)
             raise
-        except (OSError, ValueError) as error:  # ValueError: a zero byte in a word
-            raise StartError(words[0], error) from error
+        except (OSError, ValueError) as error:  # ValueError: a zero byte in an argument
+            raise StartError(args[0], error) from error
         finally:
             os.close(writing)
-        if process.stdin is not None and not process.stdin.is_closing():  # it may have ended already
+        if process.stdin is not None and not process.stdin.is_closing():  # it may have exited already
             process.stdin.write(given)
-            process.stdin.close()  # once all is written; whoever does not read it need not
+            process.stdin.close()  # after the buffer is written; the child need not read it
         try:
             yield process
         except BaseException:
@@ -64,8 +63,8 @@ async def running(
 
 
 async def _kill(process: asyncio.subprocess.Process) -> None:
-    """Ends it with its children, unless it is another user's."""
+    """Kills the process group, unless it is another user's."""
     with contextlib.suppress(PermissionError):
-        with contextlib.suppress(ProcessLookupError):  # it has just ended, and the event loop has yet to learn that
+        with contextlib.suppress(ProcessLookupError):  # it has just exited, and the event loop has yet to notice
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()

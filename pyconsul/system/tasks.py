@@ -1,4 +1,4 @@
-"""Tasks that run beside their owner and end with it."""
+"""Background tasks that are cancelled with their owner."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Item = TypeVar("Item")
 
 
 async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item]:
-    """The items, with a chance for all others after each ``size`` of them: long work must not block the event loop."""
+    """The items, yielding to the event loop after each ``size`` of them, so that long work does not block it."""
     for number, item in enumerate(items, 1):
         yield item
         if number % size == 0:
@@ -24,12 +24,12 @@ async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item
 
 @contextmanager
 def errors_logged(logger: logging.Logger, text: str) -> Iterator[None]:
-    """For one turn of a loop, or one of its items: an error is logged with ``text``, and the loop goes on."""
+    """For one iteration of a loop: an error is logged with ``text``, and the loop goes on."""
     try:
         yield
     except (PyconsulError, OSError) as error:
         logger.error(text, extra=pairs(error=error))
-    except Exception:  # not foreseen, so the log shows where
+    except Exception:  # unexpected, so log the traceback
         logger.exception(text)
 
 
@@ -43,7 +43,7 @@ class Tasks:
 
     def __init__(self, on_failure: Callable[[BaseException], None] | None = None) -> None:
         self._on_failure = on_failure
-        self._running: set[asyncio.Task[None]] = set()  # the event loop does not keep its tasks alive
+        self._running: set[asyncio.Task[None]] = set()  # the event loop has only weak references to tasks
 
     def __len__(self) -> int:
         return len(self._running)
@@ -51,17 +51,17 @@ class Tasks:
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
         self._running.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_done)
         return task
 
     async def stop(self) -> None:
-        """Cancels all tasks and waits until they have ended. If one of them is the caller, it goes on."""
+        """Cancels all tasks and waits for them. The calling task, if it is one of them, is not cancelled."""
         others = self._running - {asyncio.current_task()}
         for task in others:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
         if self._on_failure is not None and not task.cancelled() and (error := task.exception()) is not None:
             self._on_failure(error)

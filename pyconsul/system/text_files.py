@@ -1,4 +1,4 @@
-"""Opens the files that people write. What their bytes mean, ``codec.text`` says."""
+"""Reads files that people write. ``codec.text`` decodes them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def read_data(path: str | PathLike[str], limit: int = -1) -> bytes:
-    """The bytes as they are. Raises OSError, and ConfigError for more than ``limit``."""
+    """The raw bytes. Raises OSError, and ConfigError for more than ``limit``."""
     with open(path, "rb") as file:  # noqa: PTH123 - commands start without pathlib
         data = file.read(limit + 1 if limit >= 0 else -1)
     if 0 <= limit < len(data):
@@ -21,7 +21,7 @@ def read_data(path: str | PathLike[str], limit: int = -1) -> bytes:
 
 
 def read_text(path: str | PathLike[str], limit: int = -1, mend: Callable[[str], str] | None = None) -> str:
-    """The text of a file. Raises OSError, and ConfigError that names file, line and column of what is no text.
+    """The text of a file. Raises OSError, and ConfigError with file, line and column of bytes that are not text.
 
     ``mend``: see ``text_of``.
     """

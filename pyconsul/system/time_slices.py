@@ -1,4 +1,4 @@
-"""Limits how long work that others cause may keep the event loop busy: requests of clients, gossip of members.
+"""Time slices: limits how long requests of clients and gossip of members may keep the event loop busy.
 
 After 5 ms of such work, the rest waits for the next iteration of the loop. In between, the loop handles Raft messages,
 timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-work-in-turns.md).
@@ -19,13 +19,13 @@ T = TypeVar("T")
 TURN_SECONDS = 0.005
 
 PART_ROWS = 256
-"""So many records are looked at, or shown, in one step."""
+"""How many records are scanned or serialized in one step."""
 
 Work = Callable[[], None]
 
 
 def part_by_part(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
-    """Calls ``work`` with all rows, some at a time. b"" before each of several parts: there is nothing yet."""
+    """Calls ``work`` with all rows, in batches. Yields b"" (no output yet) before each batch, if there are several."""
     for begin in range(0, len(rows), PART_ROWS):
         if len(rows) > PART_ROWS:
             yield b""
@@ -33,28 +33,28 @@ def part_by_part(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> It
 
 
 class Turns:
-    """The queue of such work. One per HTTP server, per connection of a client agent, and per kind of gossip work.
+    """A queue of time-sliced work. One per HTTP server, per connection of a client agent, and per kind of gossip work.
 
-    Before starting work, check ``is_over``. If it returns True, pass the work to ``later``. ``common``: several queues
-    share its time, and take it one after the other.
+    Before starting work, check ``is_over``. If it returns True, pass the work to ``later``. ``parent``: several queues
+    share its time slice, one after the other.
     """
 
-    __slots__ = ("_began", "_common", "_ends", "_held", "_now", "_waiting", "began_s")
+    __slots__ = ("_began", "_deadline", "_now", "_parent", "_paused", "_waiting", "began_s")
 
-    def __init__(self, clock: Clock, common: Turns | None = None) -> None:
+    def __init__(self, clock: Clock, parent: Turns | None = None) -> None:
         self._now = clock.monotonic
-        self._common = common
+        self._parent = parent
         self.began_s = 0.0
-        """When the current iteration began, or the last one with such work."""
-        self._began = self._held = False
-        self._ends = 0.0
+        """When the current time slice began, or the last one."""
+        self._began = self._paused = False
+        self._deadline = 0.0
         self._waiting: deque[Work] = deque()
 
     def is_over(self) -> bool:
-        """Whether the time for this iteration is used up, or other work is already queued."""
-        if self._began or self._held:
-            return self._held or bool(self._waiting) or self._now() >= self._ends
-        if self._common is not None and self._common.is_over():
+        """Whether this iteration's time slice is used up, or other work is already queued."""
+        if self._began or self._paused:
+            return self._paused or bool(self._waiting) or self._now() >= self._deadline
+        if self._parent is not None and self._parent.is_over():
             return True
         self._begin()
         return False
@@ -70,50 +70,50 @@ class Turns:
             self._begin()
 
     def end(self) -> None:
-        """Ends the time for this iteration early, for work that was just started and continues in the next one."""
-        self._ends = 0.0
-        if self._common is not None:
-            self._common.end()
+        """Ends this iteration's time slice early, for work that was just started and continues in the next one."""
+        self._deadline = 0.0
+        if self._parent is not None:
+            self._parent.end()
 
     def hold(self) -> None:
-        """Lets all work wait for ``release``: those it is for cannot take more now."""
-        self._held = True
+        """Backpressure: pauses all work until ``release``."""
+        self._paused = True
 
     def release(self) -> None:
-        self._held = False
+        self._paused = False
         if self._waiting and not self._began:
             self._begin()
 
     async def next(self) -> None:
-        """Waits for a later iteration and takes all of its time, for one large step."""
-        came = asyncio.get_running_loop().create_future()
-        self.later(partial(self._give, came))
-        await came
+        """Waits for a later iteration and takes its whole time slice, for one large step."""
+        granted = asyncio.get_running_loop().create_future()
+        self.later(partial(self._grant, granted))
+        await granted
 
-    def _give(self, came: asyncio.Future[None]) -> None:
-        if not came.done():  # nobody waits for it any more
-            came.set_result(None)
+    def _grant(self, granted: asyncio.Future[None]) -> None:
+        if not granted.done():  # unless the waiter was cancelled
+            granted.set_result(None)
             self.end()
 
     def _begin(self) -> None:
         self._began = True
         self.began_s = self._now()
-        self._ends = self.began_s + TURN_SECONDS
+        self._deadline = self.began_s + TURN_SECONDS
         asyncio.get_running_loop().call_soon(self._next)
 
     def _next(self) -> None:
-        if self._common is not None and self._waiting and self._common.is_over():
-            self._common.later(self._work)
+        if self._parent is not None and self._waiting and self._parent.is_over():
+            self._parent.later(self._work)
         else:
             self._work()
 
     def _work(self) -> None:
         waiting = self._waiting
         self._began = False
-        if self._held or not waiting:
+        if self._paused or not waiting:
             return
         self._begin()
-        while waiting and not self._held:
+        while waiting and not self._paused:
             waiting.popleft()()
-            if self._now() >= self._ends:
+            if self._now() >= self._deadline:
                 return

@@ -12,15 +12,15 @@ Result = TypeVar("Result")
 
 
 class WorkThread:
-    """Does one piece of work after the other. The thread starts with the first, also in a forked process."""
+    """An executor with a single thread, which starts on first use, also in a forked process."""
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._begin()
+        self._new_executor()
         if hasattr(os, "register_at_fork"):  # not on Windows
-            os.register_at_fork(after_in_child=self._begin)
+            os.register_at_fork(after_in_child=self._new_executor)
 
-    def _begin(self) -> None:
+    def _new_executor(self) -> None:
         """A forked process does not have the threads of its parent, but the executor would wait for them."""
         self._executor = ThreadPoolExecutor(1, self._name)
 

@@ -287,7 +287,7 @@ def waiting_writes_survive_leadership(patch: Patch) -> None:
 
 @bug
 def a_write_is_sent_again_when_its_answer_is_lost(patch: Patch) -> None:
-    answered = consensus._Write._answered
+    answered = consensus._Write._forwarded
 
     def again(self: Any, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if isinstance(failure, RpcError):
@@ -295,7 +295,7 @@ def a_write_is_sent_again_when_its_answer_is_lost(patch: Patch) -> None:
         else:
             answered(self, failure, result)
 
-    patch.setattr(consensus._Write, "_answered", again)
+    patch.setattr(consensus._Write, "_forwarded", again)
 
 
 @bug

@@ -10,17 +10,17 @@ from pyconsul.net.http.head import FIELD_LINES, Refused
 SIZE_LINE_MAX = 256
 TRAILER_MAX = 8192
 CHUNKS_MAX = 2048
-"""Tiny chunks take long for their size: no more of them are parsed in one step."""
+"""Tiny chunks are slow to parse for their size: at most this many are parsed in one step."""
 
 _size_line = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;[\t -~\x80-\xff]*)?\r\n").match
 _trailer = re.compile(rb"%b\r\n" % FIELD_LINES).match
 
 
 class Body(Protocol):
-    """An incremental parser. ``whole``: the body is complete. ``rests``: ``take`` stopped early and can go on."""
+    """An incremental parser. ``complete``: the body has ended. ``paused``: ``take`` stopped early; call it again."""
 
-    whole: bool
-    rests: bool
+    complete: bool
+    paused: bool
 
     def take(self, data: bytes, at: int) -> tuple[bytes, int]:
         """Parses ``data`` from offset ``at``. Returns the decoded bytes, and the offset of the first unused byte.
@@ -32,36 +32,36 @@ class Body(Protocol):
 class SizedBody:
     """A body of ``size`` bytes."""
 
-    __slots__ = ("_left", "whole")
-    rests = False
+    __slots__ = ("_left", "complete")
+    paused = False
 
     def __init__(self, size: int) -> None:
         self._left = size
-        self.whole = not size
+        self.complete = not size
 
     def take(self, data: bytes, at: int) -> tuple[bytes, int]:
         piece = data[at : at + self._left]
         self._left -= len(piece)
-        self.whole = not self._left
+        self.complete = not self._left
         return piece, at + len(piece)
 
 
 class ChunkedBody:
     """A body in chunked transfer encoding. Trailers are ignored."""
 
-    __slots__ = ("_left", "_trails", "rests", "whole")
+    __slots__ = ("_in_trailer", "_left", "complete", "paused")
 
     def __init__(self) -> None:
         self._left = 0
-        """The bytes that are missing of the chunk that has begun, with the line end behind it."""
-        self._trails = self.whole = self.rests = False
+        """The bytes still missing from the current chunk, including its CR LF."""
+        self._in_trailer = self.complete = self.paused = False
 
     def take(self, data: bytes, at: int) -> tuple[bytes, int]:
         pieces: list[bytes] = []
-        self.rests = False
-        while not self._trails:
+        self.paused = False
+        while not self._in_trailer:
             if len(pieces) >= CHUNKS_MAX:
-                self.rests = True
+                self.paused = True
                 return b"".join(pieces), at
             if self._left > 2:
                 piece = data[at : at + self._left - 2]
@@ -81,19 +81,19 @@ class ChunkedBody:
                     raise Refused(400, b": malformed chunk")
                 return b"".join(pieces), at
             size, at = int(line[1], 16), line.end()
-            self._trails = not size
+            self._in_trailer = not size
             if size and data[at + size : at + size + 2] == b"\r\n":
                 pieces.append(data[at : at + size])
                 at += size + 2
                 self._left = 0
             else:
                 self._left = size + 2
-        return b"".join(pieces), self._end(data, at)
+        return b"".join(pieces), self._read_trailer(data, at)
 
-    def _end(self, data: bytes, at: int) -> int:
+    def _read_trailer(self, data: bytes, at: int) -> int:
         trailer = _trailer(data, at)
         if trailer is not None:
-            self.whole = True
+            self.complete = True
             return trailer.end()
         if len(data) - at > TRAILER_MAX or data.find(b"\r\n\r\n", at) >= 0 or data.startswith(b"\r\n", at):
             raise Refused(400, b": malformed trailer")

@@ -1,22 +1,22 @@
 """An HTTP/1.1 server connection without IO: bytes in, requests out; responses in, bytes out.
 
-              ┌───────────────── answered ────────────────┐
+              ┌───────────────── response ────────────────┐
               v                                           │
-             HEAD ───────────── whole request ────────> ANSWER ─── answered, the last one ──> CLOSED
+             HEAD ───────────── whole request ────────> RESPOND ─── the last response ──────> CLOSED
               │                                          ^  ^                                   ^
               ├─ body to come ───> BODY ─── body read ───┘  │                                   │
-              │                      │ too long             │ body read                         │
+              │                      │ too large            │ body read                         │
               │                      v                      │                                   │
-              ├─ streamed ──────> UPLOAD ───────────────────┴───── answered before its end ─────┤
-              │  or too long                                                                    │
-              └─ refused, also in BODY ─────────────────────────────────────────────────────────┘
+              ├─ streamed ──────> UPLOAD ───────────────────┴───── response before its end ─────┤
+              │  or too large                                                                   │
+              └─ invalid, also in BODY ─────────────────────────────────────────────────────────┘
 
 - **HEAD**: waiting for the request line and headers, which may be partly received.
 - **BODY**: collecting the request body.
-- **ANSWER**: the request is being handled. Pipelined requests wait until it is answered, so each of them sees the
-  effects of the one before.
+- **RESPOND**: the request is being handled. Pipelined requests wait for its response, so each of them sees the effects
+  of the one before.
 - **UPLOAD**: the request is being handled while its body is still arriving; ``take_piece`` returns the body piece by
-  piece. If the answer comes before the end of the body, the connection is closed.
+  piece. If the response comes before the end of the body, the connection is closed.
 - **CLOSED**: all further input is ignored.
 """
 
@@ -33,10 +33,12 @@ from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
-HEAD_KEPT_MAX = 2048
-"""Ten thousand connections shall not hold megabytes."""
+PARSE_AGAIN = b""
+"""An event of ``next_event``: nothing to send, more to parse. Empty, so that the hot path tests its truth."""
+HEAD_CACHED_MAX = 2048
+"""The largest head that a connection caches: ten thousand connections must not hold megabytes."""
 BODY_UNCOUNTED_MAX = 524_288
-"""A larger body counts as held until it is answered."""
+"""A larger body counts against the buffer budget until its response is sent."""
 
 NO_TAIL = Tail(b" HTTP/1.0\r\n\r\n")
 NO_REQUEST = Request(b"", b"")
@@ -45,12 +47,12 @@ NO_REQUEST = Request(b"", b"")
 class State(Enum):
     HEAD = "head"
     BODY = "body"
-    ANSWER = "answer"
+    RESPOND = "respond"
     UPLOAD = "upload"
     CLOSED = "closed"
 
 
-HEAD, BODY, ANSWER, UPLOAD, CLOSED = State
+HEAD, BODY, RESPOND, UPLOAD, CLOSED = State
 
 
 class Rules(Protocol):
@@ -67,14 +69,14 @@ class Rules(Protocol):
 class Connection:
     """The state of one connection.
 
-    ``ends``: close after the current (or next) answer. ``cut_short``: closed while the client may still be sending.
-    ``all_read``: all received bytes were consumed.
+    ``must_close``: close after the current (or next) response. ``must_linger``: closed while the client may still be
+    sending. ``all_read``: all received bytes were consumed.
     """
 
     __slots__ = (
-        "_at", "_body", "_chunks", "_collected", "_continues", "_data", "_encode", "_left", "_line_seen", "_partial",
-        "_rules", "_size", "_tail", "_tail_bytes", "all_read", "cut_short", "ends", "large_bytes", "peer", "request",
-        "state",
+        "_at", "_body", "_chunked", "_collected", "_data", "_encode", "_expects_continue", "_left",
+        "_line_seen", "_partial", "_rules", "_size", "_tail", "_tail_bytes", "all_read", "cut_short", "ends",
+        "large_bytes", "peer", "request", "state",
     )  # fmt: skip
 
     def __init__(self, rules: Rules, peer: str = "") -> None:
@@ -85,27 +87,27 @@ class Connection:
         self.ends = self.cut_short = False
         self.all_read = True
         self.large_bytes = 0
-        """The size of the current request's head and body, where they are large: they are not kept longer than
-        necessary.
+        """The size of the current request's head and body, if they are large: they are released as early as
+        possible.
         """
         self._data = b""
         self._at = 0
-        """Where in ``_data`` begins what was not read yet."""
+        """The offset of the unparsed bytes in ``_data``."""
         self._partial = bytearray()
-        """A head without its end, and whether its first line was looked at."""
+        """An incomplete head, and whether its request line was validated."""
         self._line_seen = False
         self._tail_bytes = b""
         self._tail = NO_TAIL
-        """Clients send the same header lines with each request: what these bytes say is known."""
+        """The last header block and its parse result: clients send the same headers with each request."""
         self.request = NO_REQUEST
-        """The one that was given out last."""
+        """The request last returned by ``next_event``."""
         self._body: Body = SizedBody(0)
         self._collected: list[bytes] = []
-        self._continues = False
+        self._expects_continue = False
         self._size = 0
-        self._chunks = False
+        self._chunked = False
         self._left: int | None = None
-        """Whether an answer in pieces is sent as chunks, and how much is missing of its announced length."""
+        """Whether a streamed response is chunked, and how many bytes of its Content-Length are left."""
 
     # From bytes to requests
 
@@ -119,12 +121,12 @@ class Connection:
 
     @property
     def unread_bytes(self) -> int:
-        """How many received bytes wait to be parsed."""
+        """Received bytes that are not parsed yet."""
         return len(self._data) - self._at
 
     @property
     def held_bytes(self) -> int:
-        """What this connection holds of requests that are not complete, or have to wait."""
+        """The bytes buffered for incomplete or pipelined requests."""
         return self.large_bytes + self._size + len(self._partial) + len(self._data) - self._at
 
     @property
@@ -133,10 +135,12 @@ class Connection:
         return bool(self._partial)
 
     def next_event(self) -> Request | bytes | None:
-        """The next request, or bytes to send at once: ``100 Continue``, or a final error response. Empty bytes: call
-        again, there is more to parse.
+        """Parses what was received. The result is one of four events:
 
-        None if nothing can be done until more is received or the current request is answered.
+        - A ``Request``: handle it, then send its response.
+        - ``None``: nothing to do until more data arrives or the current request has its response.
+        - ``PARSE_AGAIN``: parsing paused to yield to the event loop; call again.
+        - Other bytes: send them at once. They are ``100 Continue``, or a final error response.
         """
         try:
             if self.state is HEAD:
@@ -163,7 +167,7 @@ class Connection:
                 self._data, self._at = data[at:].lstrip(b"\r\n"), 0
                 return self._read_head() if self._data else None
             raise Refused(400)
-        if end - at > HEAD_KEPT_MAX:
+        if end - at > HEAD_CACHED_MAX:
             if end - at > self._rules.head_bytes_max:
                 raise Refused(431)
             self.large_bytes = end - at
@@ -171,7 +175,7 @@ class Connection:
         tail = self._tail
         if tail_bytes != self._tail_bytes:
             tail = self._tail = Tail(tail_bytes)
-            self._tail_bytes = tail_bytes if len(tail_bytes) <= HEAD_KEPT_MAX else b""
+            self._tail_bytes = tail_bytes if len(tail_bytes) <= HEAD_CACHED_MAX else b""
         if not target.isascii():
             target = escape_beyond_ascii(target)
         if PERCENT in target and is_malformed(target.partition(b"?")[0]):
@@ -186,7 +190,7 @@ class Connection:
         else:
             self._at = end
             return self._begin_body(request, length)
-        self.state = ANSWER
+        self.state = RESPOND
         self.all_read = self._at == len(data)
         return request
 
@@ -204,29 +208,29 @@ class Connection:
         if len(partial) > self._rules.head_bytes_max:
             raise Refused(431)
         if not self._line_seen and b"\n" in partial:
-            if not begins_well(partial):  # what is no request may never have an end
+            if not begins_well(partial):  # garbage may never be followed by an empty line
                 raise Refused(400)
             self._line_seen = True
         return False
 
     def _begin_body(self, request: Request, length: int | None) -> Request | bytes | None:
         self._body = ChunkedBody() if length is None else SizedBody(length)
-        self._continues = self._tail.continues
+        self._expects_continue = self._tail.continues
         if self._rules.streams_body(request):
             self.state = UPLOAD
             return request
         if length is not None and length > self._rules.body_max:
-            return self._leave_body(request)
+            return self._skip_body(request)
         self.state = BODY
         return self.invite() or self._read_body()
 
     def invite(self) -> bytes:
         """``100 Continue``, if the client waits for it before it sends the body."""
-        waits, self._continues = self._continues and self._at == len(self._data), False
+        waits, self._expects_continue = self._expects_continue and self._at == len(self._data), False
         return CONTINUE if waits else b""
 
-    def _leave_body(self, request: Request) -> Request:
-        """The body is too long: the request is handled without it."""
+    def _skip_body(self, request: Request) -> Request:
+        """The body is too large: the request is handled without it."""
         self._collected.clear()
         self._size = 0
         request.body = None
@@ -239,42 +243,42 @@ class Connection:
         self._collected.append(piece)
         self._size += len(piece)
         if self._size > self._rules.body_max:
-            return self._leave_body(request)
-        if not self._body.whole:
-            return b"" if self._body.rests else None
+            return self._skip_body(request)
+        if not self._body.complete:
+            return PARSE_AGAIN if self._body.paused else None
         request.body = b"".join(self._collected)
         if self._size > BODY_UNCOUNTED_MAX:
             self.large_bytes += self._size
         self._collected.clear()
         self._size = 0
-        self.state = ANSWER
+        self.state = RESPOND
         self.all_read = self._at == len(self._data)
         return request
 
     def take_piece(self) -> bytes | None:
-        """The next piece of a streamed body; b"" if more must be received first, None at the end. Raises Refused."""
+        """The next chunk of a streamed body; b"" if more must be received first, None at the end. Raises Refused."""
         if self.state is not UPLOAD:
             return None
         piece, self._at = self._body.take(self._data, self._at)
-        if self._body.whole:
-            self.state = ANSWER
+        if self._body.complete:
+            self.state = RESPOND
             self.all_read = self._at == len(self._data)
             return piece or None
         return piece
 
-    # From answers to bytes
+    # From responses to bytes
 
     def answer(self, response: Response) -> bytes:
         """The response to the current request, as bytes to send."""
         tail = self._tail
-        if tail.keep_alive and self.state is ANSWER and not self.ends:
+        if tail.keep_alive and self.state is RESPOND and not self.ends:
             self.state = HEAD
             return self._encode(self.request, response, True, tail.http_1_0)
-        self._end()
+        self._close()
         return self._encode(self.request, response, False, tail.http_1_0)
 
     def forget(self) -> None:
-        """Lets go of the answered request. An idle connection shall not hold its body, nor a large head."""
+        """Releases the finished request: an idle connection must not hold its body, nor a large head."""
         self.request = NO_REQUEST
         if self.large_bytes:
             self.large_bytes = 0
@@ -286,28 +290,28 @@ class Connection:
     def begin_answer(self, response: StreamedResponse) -> bytes:
         """The headers of a streamed response."""
         http_1_0, self._left = self._tail.http_1_0, response.size
-        endless = response.size is None and http_1_0
-        self._chunks = response.size is None and not http_1_0
-        if endless or not self._tail.keep_alive or self.state is not ANSWER:
+        close_delimited = response.size is None and http_1_0
+        self._chunked = response.size is None and not http_1_0
+        if close_delimited or not self._tail.keep_alive or self.state is not RESPOND:
             self.ends = True
         return self._rules.encoder.stream_head(self.request, response, not self.ends, http_1_0)
 
     def piece(self, data: bytes) -> bytes:
-        """One piece of a streamed response. It must not be empty."""
+        """Encodes one chunk of a streamed response. It must not be empty."""
         if self._left is not None:
             self._left -= len(data)
-        return b"%x\r\n%b\r\n" % (len(data), data) if self._chunks else data
+        return b"%x\r\n%b\r\n" % (len(data), data) if self._chunked else data
 
     def end_answer(self) -> bytes:
-        """The end of a streamed response. Raises ValueError if it was shorter than announced."""
+        """The end of a streamed response. Raises ValueError if it was shorter than its Content-Length."""
         if self._left:
             raise ValueError(f"{self._left} bytes are missing in the response")
         if self.ends:
-            self._end()
+            self._close()
         else:
             self.state = HEAD
-        return b"0\r\n\r\n" if self._chunks else b""
+        return b"0\r\n\r\n" if self._chunked else b""
 
-    def _end(self) -> None:
+    def _close(self) -> None:
         self.cut_short = self.state is UPLOAD
         self.state = CLOSED

@@ -34,16 +34,16 @@ class AnswerEncoder:
             and status != 304
             and request.method != b"HEAD"
         ):
-            # The hot path: all that is to be decided is known.
+            # The hot path: no special case applies.
             start = style.starts[status]
             return b"%b%b%bContent-Length: %d\r\n\r\n%b" % (start, response.head, self._date.line(), len(body), body)
-        body = _shown(request, response)
-        own = response.head
+        body = _rendered_body(request, response)
+        headers = response.head
         if len(body) >= GZIP_BODY_MIN and _may_compress(request, response):
             body = gzip.compress(body, GZIP_LEVEL, mtime=0)
-            own += GZIPPED
-        head = self._head(request, status, own, keep_alive, http_1_0)
-        if status == 304:  # a length would be that of the page that the client has (RFC 9110, 8.6)
+            headers += GZIPPED
+        head = self._head(request, status, headers, keep_alive, http_1_0)
+        if status == 304:  # a Content-Length would be that of the client's cached copy (RFC 9110, 8.6)
             return head + b"\r\n"
         return b"%bContent-Length: %d\r\n\r\n%b" % (head, len(body), b"" if request.method == b"HEAD" else body)
 
@@ -56,21 +56,21 @@ class AnswerEncoder:
             length = b"Transfer-Encoding: chunked\r\n"
         return self._head(request, response.status, response.head, keep_alive, http_1_0) + length + b"\r\n"
 
-    def _head(self, request: Request, status: int, own: bytes, keep_alive: bool, http_1_0: bool) -> bytes:
+    def _head(self, request: Request, status: int, headers: bytes, keep_alive: bool, http_1_0: bool) -> bytes:
         """The status line and all headers except the length."""
         start = request.style.starts[status]
         connection = b"" if keep_alive else b"Connection: close\r\n"
         if http_1_0:
             start = start.replace(b"HTTP/1.1", b"HTTP/1.0", 1)
             connection = connection or b"Connection: keep-alive\r\n"
-        return b"".join((start, own, connection, self._date.line()))
+        return b"".join((start, headers, connection, self._date.line()))
 
 
 def as_stream(request: Request, response: Response) -> StreamedResponse:
-    """A large response, in pieces."""
+    """Turns a large response into a streamed one."""
     size: int | None = None
     if not isinstance(response, StreamedResponse):
-        body = _shown(request, response)
+        body = _rendered_body(request, response)
         pieces, size = in_pieces(body), len(body)
     elif response.is_json:
         pieces = one_value(response.pieces, request.style.indents)
@@ -81,17 +81,17 @@ def as_stream(request: Request, response: Response) -> StreamedResponse:
     return StreamedResponse(response.status, head=response.head, pieces=pieces, size=size)
 
 
-def _shown(request: Request, response: Response) -> bytes:
-    """The body, indented if that is wanted."""
+def _rendered_body(request: Request, response: Response) -> bytes:
+    """The body, pretty-printed if the request wants that."""
     return json.pretty(response.body) if response.is_json and request.style.indents else response.body
 
 
 def _may_compress(request: Request, response: Response) -> bool:
-    packed = CODED in response.head or ARCHIVE in response.head
-    return not packed and _takes_gzip(request.headers.get(b"accept-encoding"))
+    is_compressed = CODED in response.head or ARCHIVE in response.head
+    return not is_compressed and _accepts_gzip(request.headers.get(b"accept-encoding"))
 
 
-def _takes_gzip(accept_encoding: bytes | None) -> bool:
+def _accepts_gzip(accept_encoding: bytes | None) -> bool:
     if accept_encoding is None or b"gzip" not in accept_encoding:
         return False
     for part in accept_encoding.split(b","):

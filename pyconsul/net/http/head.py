@@ -1,7 +1,7 @@
 """Parses the request line and headers strictly, as RFC 9112 defines them.
 
-Anything that two programs could read as different requests is refused: bare line feeds, folded headers, a space before
-the colon, more than one statement of the body's length.
+Anything that allows request smuggling is rejected: bare line feeds, folded headers, a space before the colon, more than
+one header for the body's length.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
 FIELD_LINES = rb"(?:%b:[\t -~\x80-\xff]*+\r\n)*+" % TOKEN
 
 read_head = re.compile(rb"(%b) (/[!-~\x80-\xff]*|\*|[A-Za-z]+://[!-~\x80-\xff]+)(.*)" % TOKEN, re.DOTALL).match
-"""Method, target, and all that follows them: a ``Tail``."""
+"""Method, target, and all that follows them: a ``HeaderBlock``."""
 
 _tail_of = re.compile(rb" HTTP/([0-9]\.[0-9])\r\n(%b)\r\n" % FIELD_LINES).fullmatch
 _fields_of = re.compile(rb"(%b):[\t ]*([^\r]*)" % TOKEN).findall
@@ -34,7 +34,7 @@ _LISTS = (b"connection", b"transfer-encoding")
 
 
 class Refused(Exception):
-    """The input is not a valid request. Send ``answer``, then close the connection."""
+    """The input is not a valid request. Send ``response``, then close the connection."""
 
     def __init__(self, status: int, text: bytes = b"") -> None:
         reason = _REASONS[status]
@@ -50,7 +50,7 @@ class Tail:
     """The rest of the request line after the target, and the headers.
 
     ``headers``: values by lower-case name; the first one counts if a header is repeated. ``length``: Content-Length,
-    None for a chunked body. ``continues``: the client expects ``100 Continue``. ``from_page``: it is a browser.
+    None for a chunked body. ``expects_continue``: it has ``Expect: 100-continue``. ``from_page``: a browser sent it.
     """
 
     __slots__ = ("continues", "from_page", "headers", "http_1_0", "keep_alive", "length")

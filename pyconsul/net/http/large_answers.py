@@ -20,11 +20,11 @@ GZIP_LEVEL = 1
 GZIP_WINDOW = 16 + zlib.MAX_WBITS
 
 compressing = WorkThread("compress")
-"""One thread: however many clients ask, the rest of the machine is left to consensus."""
+"""One thread, however many clients there are: the other cores are left to consensus."""
 
 
 def in_parts(rows: Iterable[T], size: Callable[[T], int]) -> Iterator[list[T]]:
-    """Divides rows into lists that are quick to encode."""
+    """Splits rows into batches that are quick to encode."""
     part: list[T] = []
     part_size = 0
     for row in rows:
@@ -38,26 +38,26 @@ def in_parts(rows: Iterable[T], size: Callable[[T], int]) -> Iterator[list[T]]:
 
 
 async def in_pieces(body: bytes) -> AsyncGenerator[bytes, None]:
-    """Splits a body into pieces."""
+    """Splits a body into chunks."""
     for begin in range(0, len(body), PIECE_BYTES):
         yield body[begin : begin + PIECE_BYTES]
 
 
 async def one_value(parts: AsyncGenerator[bytes, None], indented: bool) -> AsyncGenerator[bytes, None]:
-    """Joins JSON lists into one. A value of another kind has one part. b"" instead of a part gives others a turn."""
+    """Joins JSON lists into one. Any other value comes as one part. An empty part yields to the event loop."""
     end_size, end = len(b"\n]\n") if indented else len(b"]"), b""
     async for part in parts:
         if not part:
             yield part
             continue
-        shown = json.pretty(part) if indented else part
-        yield b"," + shown[1:-end_size] if end else shown[:-end_size]
-        end = shown[-end_size:]
+        text = json.pretty(part) if indented else part
+        yield b"," + text[1:-end_size] if end else text[:-end_size]
+        end = text[-end_size:]
     yield end
 
 
 async def compressed(pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
-    """Compresses a stream with gzip. zlib releases Python's global lock while it works."""
+    """Compresses a stream with gzip. zlib releases the GIL while it works."""
     compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, GZIP_WINDOW)
     async for piece in pieces:
         yield await compressing.run(partial(compressor.compress, piece))

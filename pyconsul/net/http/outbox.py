@@ -15,11 +15,11 @@ from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.utf8 import to_text
 from pyconsul.net.http.request import Request, without_token
 
-GATHERED_MAX = 64
-"""Connections whose answers are held back at most: with more of them, the first shall not wait for the last."""
+BATCH_MAX = 64
+"""The most connections in one batch, so that the first response does not wait long for the last."""
 
 Answered = list[tuple[Request, float, str]]
-"""Requests, when each came, and who sent it."""
+"""Requests, each with its start time and client address."""
 
 log = logging.getLogger("agent.http")
 
@@ -34,7 +34,7 @@ class Writer(Protocol):
 class Outbox:
     """The connections that have data to write. One per HTTP server.
 
-    ``answered``: the requests whose answers go out now. ``measure`` gets them when the answers went out, and the time.
+    ``finished``: the requests whose responses are in this batch. ``measure`` gets them after the write, with the time.
     """
 
     __slots__ = ("_due", "_loop", "_measure", "_now", "answered")
@@ -54,7 +54,7 @@ class Outbox:
         due.append(writer)
         if len(due) == 1:
             self._loop.call_soon(self._write)
-        elif len(due) == GATHERED_MAX:
+        elif len(due) == BATCH_MAX:
             self._write()
 
     def _write(self) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 
 from pyconsul.errors import PyconsulError
 from pyconsul.net.direct import DirectWriter
-from pyconsul.net.http.connection import ANSWER, BODY, CLOSED, HEAD, UPLOAD, Connection
+from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, Connection
 from pyconsul.net.http.encoder import as_stream
 from pyconsul.net.http.large_answers import LARGE_BYTES
 from pyconsul.net.http.request import READ_METHODS, without_token
@@ -23,25 +23,24 @@ if TYPE_CHECKING:
 log = logging.getLogger("agent.http")
 
 OUT_MAX = 16
-"""So many answers to one client go out together."""
+"""The most pipelined responses that are written together."""
 READ_AHEAD_BYTES = 65_536
-"""What a client may send behind a request that is being answered; then its socket is not read."""
+"""How much a client may pipeline behind the request in progress; then reading pauses."""
 LINGER_SECONDS = 0.5
-"""How long a closing connection still takes in what the client sends, so that it reads the answer first."""
+"""Lingering close: how long input is still read and discarded, so that the client gets the response, not a reset."""
 
 
 class HttpProtocol(asyncio.Protocol):
     """One client connection.
 
-    ``_answer`` or ``_stream`` is the response that the client waits for. ``_full``: the client does not read what was
-    sent.
+    ``_deferred`` or ``_stream`` is the response in progress. ``_full``: the write buffer is full.
     """
 
     __slots__ = (
-        "_answer", "_app", "_began_s", "_came_s", "_drained", "_ended", "_eof", "_from", "_full", "_holds", "_http",
-        "_is_plain", "_loop", "_must_wait", "_out", "_outbox", "_reads", "_send", "_server", "_serving",
-        "_stream", "_task", "_transport", "_turns", "_upload", "_waits_since_s", "counted", "stuck_bytes",
-        "stuck_since_s",
+        "_app", "_began_s", "_buffers", "_deferred", "_drained", "_ended", "_eof", "_from", "_full", "_http",
+        "_is_plain", "_loop", "_out", "_outbox", "_queued", "_reads", "_received_s", "_send", "_server",
+        "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload", "_waits_since_s", "counted",
+        "stuck_bytes", "stuck_since_s",
     )  # fmt: skip
 
     def __init__(self, server: HttpServer) -> None:
@@ -49,25 +48,25 @@ class HttpProtocol(asyncio.Protocol):
         self._outbox = server.outbox
         self._app = server.app
         self._loop = server.loop
-        self._turns = server.app.turns
+        self._time_slices = server.app.turns
         self._http = Connection(server.app)
         self._transport: asyncio.Transport | None = None
         self._send: Callable[[bytes], None]
         self._is_plain = False
         self._from = ""
-        self._answer: Deferred | None = None
+        self._deferred: Deferred | None = None
         self._stream: StreamedResponse | None = None
         self._task: asyncio.Task[None] | None = None
         self._upload: Upload | None = None
         self._drained: asyncio.Future[None] | None = None
         self._out: list[bytes] = []
         self._began_s = 0.0
-        """When the current request came; 0 between requests."""
-        self._serving = self._must_wait = self._full = self._eof = self._ended = False
-        self._holds = False
+        """When the current request arrived; 0 between requests."""
+        self._serving = self._queued = self._full = self._eof = self._ended = False
+        self._buffers = False
         self._reads = True
-        self._waits_since_s = self._came_s = 0.0
-        """Since when the rest of a request is awaited (0: it is not), and when something of it came last."""
+        self._waits_since_s = self._received_s = 0.0
+        """Since when the rest of a request is awaited (0: it is not), and when its last bytes arrived."""
         self.counted = False
         self.stuck_since_s = 0.0
         self.stuck_bytes = 0
@@ -88,18 +87,18 @@ class HttpProtocol(asyncio.Protocol):
         self._transport = None
         self._http.state = CLOSED
         self._out.clear()
-        self._turns.later(self._leave)  # thousands may end at the same moment
+        self._time_slices.later(self._clean_up)  # thousands may close at the same moment
 
-    def _leave(self) -> None:
+    def _clean_up(self) -> None:
         self._server.closed(self, self._http.peer)
-        answer, self._answer = self._answer, None
+        answer, self._deferred = self._deferred, None
         if answer is not None and (self._http.request.method in READ_METHODS or self._upload is not None):
-            answer.cancel()  # a change that has begun is carried out
+            answer.cancel()  # a write that has begun is completed
         if self._task is not None:
             self._task.cancel()
 
     def data_received(self, data: bytes) -> None:
-        """A single request is handled at once. Several are handled in a row when all sockets have been read: code runs
+        """A single request is handled at once. Several are handled in a row after all sockets have been read: code runs
         much slower just after a system call.
         """
         if self._ended:
@@ -108,35 +107,35 @@ class HttpProtocol(asyncio.Protocol):
         if self._upload is not None:
             self._stop_waiting()  # until the handler wants more
             self._upload.received()
-        if self._must_wait or not self._turns.is_first():
-            self._wait_for_turn()
+        if self._queued or not self._time_slices.is_first():
+            self._wait_for_slice()
         else:
             self._serve_now()
 
     def eof_received(self) -> bool:
-        """The client closed its sending side. Its requests are still answered, except for blocking reads."""
+        """The client half-closed. Its requests still get responses, except for blocking queries."""
         self._eof = True
         if self._is_plain:
             self._serve()
         else:
-            self._serve_now()  # with TLS there is no half of a connection: a later turn would find it closed
+            self._serve_now()  # TLS has no half-close: a later time slice would find it closed
         stays = self._is_plain and not self._ended
         if stays:
             self._server.half_closed.add(self)
         return stays
 
     def close_if_abandoned(self) -> None:
-        """A read may have begun to wait for news only after its client had closed its sending side."""
-        if self._answer is not None and not self._full and self._is_abandoned():
+        """A blocking query may have begun to wait only after its client half-closed."""
+        if self._deferred is not None and not self._full and self._is_abandoned():
             self._close()
 
     def _is_abandoned(self) -> bool:
-        """After the client closed its sending side: whether only a blocking read, or nothing, is left to answer."""
+        """After a half-close: whether only a blocking query, or nothing, is left to respond to."""
         if self._http.state is UPLOAD:
             return self._upload is None or self._upload.waits
-        if self._http.state is not ANSWER:
+        if self._http.state is not RESPOND:
             return True
-        answer, stream = self._answer, self._stream
+        answer, stream = self._deferred, self._stream
         if stream is not None:
             return stream.hurry is not None
         return answer is not None and answer.waits_for_news
@@ -162,30 +161,30 @@ class HttpProtocol(asyncio.Protocol):
     # Requests
 
     def _serve(self) -> None:
-        """Handles the received requests, now or after the clients that wait already."""
+        """Handles the received requests, now or in a later time slice."""
         if self._serving:
             return
-        if self._must_wait or self._turns.is_over():
-            self._wait_for_turn()
+        if self._queued or self._time_slices.is_over():
+            self._wait_for_slice()
         else:
             self._serve_now()
 
-    def _wait_for_turn(self) -> None:
-        if not self._must_wait:
-            self._must_wait = True
-            self._turns.later(self._serve_now)
+    def _wait_for_slice(self) -> None:
+        if not self._queued:
+            self._queued = True
+            self._time_slices.later(self._serve_now)
             if not self._began_s:
-                self._began_s = self._turns.began_s
+                self._began_s = self._time_slices.began_s
         if self._http.unread_bytes > READ_AHEAD_BYTES and self._reads:
-            self._read(False)
+            self._set_reading(False)
 
     def _serve_now(self) -> None:
         """Handles requests one after the other, at least one. This is the only place that calls the application."""
-        self._must_wait = False
+        self._queued = False
         if self._ended:
             return
         self._serving = True
-        http, turns = self._http, self._turns
+        http, slices = self._http, self._time_slices
         while not (http.all_read or self._full):
             event = http.next_event()
             if event is None:
@@ -193,49 +192,49 @@ class HttpProtocol(asyncio.Protocol):
             if isinstance(event, bytes):
                 if event:
                     self._out.append(event)
-                elif turns.is_over():
+                elif slices.is_over():  # PARSE_AGAIN
                     self._serving = False
-                    self._wait_for_turn()
+                    self._wait_for_slice()
                     return
                 continue
             if self._waits_since_s:
                 self._stop_waiting()
             if not self._began_s:
-                self._began_s = turns.began_s
+                self._began_s = slices.began_s
             if http.state is UPLOAD:
                 event.stream = self._upload = Upload(http, self._want_more)
             answer = self._app.handle(event)
             if isinstance(answer, Response):
-                self._answered(answer)
+                self._respond(answer)
             else:
                 if event.body and len(event.body) > LARGE_BYTES:
-                    turns.end()  # the log and the other servers get it at the end of this one
-                self._answer = answer
-                answer.then(self._answered)
-                if self._answer is not None:
-                    if http.ends:  # the server stops
-                        self._answer.hurry()
+                    slices.end()  # it is logged and replicated at the end of this iteration
+                self._deferred = answer
+                answer.then(self._respond)
+                if self._deferred is not None:
+                    if http.ends:  # the server is stopping
+                        self._deferred.hurry()
                     break
             if not http.all_read:
                 if len(self._out) >= OUT_MAX:
-                    self.write_out()  # where the client does not read, this stops the taking of further requests
-                if turns.is_over():
+                    self.write_out()  # backpressure: a full buffer stops this loop
+                if slices.is_over():
                     self._serving = False
-                    self._wait_for_turn()
+                    self._wait_for_slice()
                     return
         self._serving = False
         self._settle()
 
     def _settle(self) -> None:
-        """Updates socket and timers after requests were parsed and answered."""
+        """Updates socket and timers after requests were parsed and handled."""
         if self._out:
             self._outbox.add(self)
         http = self._http
         if http.all_read and self._reads and not (self._eof or http.state is CLOSED or http.large_bytes):
-            if self._holds:
-                self._holds = False
+            if self._buffers:
+                self._buffers = False
                 self._server.unfinished.forget(self)
-            return  # as nearly always
+            return  # the common case
         state = http.state
         if state is CLOSED or (self._eof and not self._full and self._is_abandoned()):
             self._close()
@@ -243,11 +242,11 @@ class HttpProtocol(asyncio.Protocol):
         if state is BODY or http.in_head:
             self._wait_for_client()
         if (http.unread_bytes <= READ_AHEAD_BYTES) is not self._reads:
-            self._read(not self._reads)
-        self._holds = True
+            self._set_reading(not self._reads)
+        self._buffers = True
         self._server.unfinished.update(self, 0, http.held_bytes, self._loop.time())
 
-    def _read(self, reads: bool) -> None:
+    def _set_reading(self, reads: bool) -> None:
         self._reads = reads
         if self._transport is None:
             return
@@ -258,16 +257,16 @@ class HttpProtocol(asyncio.Protocol):
 
     def _want_more(self) -> None:
         """Called when the handler of an upload waits for more of the body."""
-        invitation = self._http.invite()
-        if invitation:
-            self._out.append(invitation)
+        interim = self._http.invite()
+        if interim:
+            self._out.append(interim)
         self._settle()
         self._wait_for_client()
 
     def _wait_for_client(self) -> None:
-        self._came_s = self._loop.time()
+        self._received_s = self._loop.time()
         if not self._waits_since_s:
-            self._waits_since_s = self._came_s
+            self._waits_since_s = self._received_s
             self._server.reading.add(self)
 
     def _stop_waiting(self) -> None:
@@ -283,28 +282,28 @@ class HttpProtocol(asyncio.Protocol):
         waited_s = now - self._waits_since_s
         if self._http.in_head:
             return waited_s > settings.header_timeout_s
-        if now - self._came_s > settings.body_idle_timeout_s:
+        if now - self._received_s > settings.body_idle_timeout_s:
             return True
         return self._http.state is BODY and waited_s > settings.body_timeout_s
 
-    # Answers
+    # Responses
 
-    def _answered(self, response: Response) -> None:
+    def _respond(self, response: Response) -> None:
         """The response to the current request is ready."""
-        self._answer = self._upload = None
+        self._deferred = self._upload = None
         if self._transport is None:
             return
         http = self._http
         if type(response) is not Response or (len(response.body) > LARGE_BYTES and http.request.method != b"HEAD"):
             response = self._stream = as_stream(http.request, response)
             self._out.append(http.begin_answer(response))
-            self._outbox.add(self)  # the first piece may take long
+            self._outbox.add(self)  # the first chunk may take long
             self._task = self._loop.create_task(self._send_pieces(response))
             return
         self._out.append(http.answer(response))
         self._finished()
         if not self._serving:
-            self._go_on()
+            self._serve_next()
 
     async def _send_pieces(self, response: StreamedResponse) -> None:
         http = self._http
@@ -314,22 +313,22 @@ class HttpProtocol(asyncio.Protocol):
                     if piece:
                         self._out.append(http.piece(piece))
                         self.write_out()
-                    await self._turns.next()
+                    await self._time_slices.next()
                     if self._full:
                         self._drained = self._loop.create_future()
                         await self._drained
             self._out.append(http.end_answer())
         except Exception as error:
-            trace = None if isinstance(error, PyconsulError) else error  # a server that went away is no mistake here
+            trace = None if isinstance(error, PyconsulError) else error  # a lost server is not a bug
             log.error("Response aborted: url=%s error=%r", without_token(http.request.target), error, exc_info=trace)
             self.abort()
             return
         self._task = self._stream = None
         self._finished()
-        self._go_on()
+        self._serve_next()
 
-    def _go_on(self) -> None:
-        """Continues with the next request after a response that came later."""
+    def _serve_next(self) -> None:
+        """Continues with the next request after a deferred response."""
         if self._http.all_read:
             self._settle()
         else:
@@ -352,7 +351,7 @@ class HttpProtocol(asyncio.Protocol):
         out.clear()
         self._send(data)
 
-    # The end
+    # Closing
 
     def _close(self) -> None:
         """Closes the connection.
@@ -370,25 +369,25 @@ class HttpProtocol(asyncio.Protocol):
             transport.close()
             return
         if not self._reads:
-            self._read(True)
+            self._set_reading(True)
         if transport.can_write_eof():
             transport.write_eof()
         self._server.close_later(transport, LINGER_SECONDS)
 
     def finish(self) -> None:
-        """Closes the connection after the response to what it has sent. Blocking reads are answered now."""
+        """Drains: closes the connection after the response in progress. Blocking queries return now."""
         http = self._http
         http.ends = True
         if http.state is HEAD:
-            if not (self._must_wait or http.in_head or http.unread_bytes):
+            if not (self._queued or http.in_head or http.unread_bytes):
                 self._close()
-        elif self._answer is not None:
-            self._answer.hurry()
+        elif self._deferred is not None:
+            self._deferred.hurry()
         elif self._stream is not None and self._stream.hurry is not None:
             self._stream.hurry()
 
     def turn_away(self, answer: bytes) -> None:
-        """Sends ``answer`` and closes the connection, without reading a request."""
+        """Sends ``response`` and closes the connection, without reading a request."""
         self._http.cut_short = True
         self._out.append(answer)
         self._close()

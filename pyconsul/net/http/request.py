@@ -1,4 +1,4 @@
-"""An HTTP request, as it came."""
+"""An HTTP request, as received."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ class Request(msgspec.Struct, eq=False):
     """A parsed request.
 
     - ``headers``: values by lower-case name; the first one counts if a header is repeated.
-    - ``body``: None if it was too long to read. ``stream``: the body, if the application reads it piece by piece.
+    - ``body``: None if it was too large to read. ``stream``: the body, if the application streams it.
     - ``announced``: Content-Length, None if there was none.
     - ``from_page``: a browser sent it.
-    - ``style``, ``subject``: what the application says of it: how answers look, and as what the request is measured
-      (None: not at all).
+    - ``style``, ``subject``: set by the application: the format of the response, and the key under which metrics count
+      the request (None: not at all).
     """
 
     method: bytes

@@ -1,4 +1,4 @@
-"""What an application answers: a Response, at once or as a Deferred one."""
+"""What an application returns: a Response, at once or through a Deferred."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ RAW_HEAD = b"Content-Type: text/plain\r\nX-Content-Type-Options: nosniff\r\nCont
 class Response(msgspec.Struct, eq=False):
     """A complete response.
 
-    ``head``: extra header lines, each ending in CR LF. ``is_json``: it may be indented for people.
+    ``head``: extra header lines, each ending in CR LF. ``is_json``: it may be pretty-printed.
     """
 
     status: int = 200
@@ -54,7 +54,7 @@ class Deferred:
             self._answer = answer
 
     def follow(self, answer: Response | Deferred) -> None:
-        """Gives the response of another one."""
+        """Resolves with the result of another response, and forwards ``cancel`` and ``hurry`` to it."""
         if isinstance(answer, Response):
             self.resolve(answer)
         else:
@@ -81,11 +81,11 @@ class Deferred:
 
     @property
     def waits_for_news(self) -> bool:
-        """Whether it is a blocking read, which nobody needs when its client will send no more."""
+        """Whether it is a blocking query, which is abandoned when its client half-closes."""
         return self._followed is not None and self._followed.waits_for_news
 
     def hurry(self) -> None:
-        """The server is stopping: blocking reads answer now, as if their time had run out."""
+        """The server is stopping: blocking queries return now, as if their wait time had run out."""
         self._hurried = True
         if self._followed is not None:
             self._followed.hurry()
@@ -95,7 +95,7 @@ class StreamedResponse(Response, eq=False, kw_only=True):
     """A response whose body is produced as fast as the client reads it.
 
     ``size``: of the whole body, None if unknown. ``is_json``: the pieces are JSON lists, which are joined into one, or
-    a single value. b"" stands for a step that gave none.
+    a single value. b"" stands for a step without output.
     ``hurry``: ends an endless body when the server stops; None for all others.
     """
 
@@ -125,7 +125,7 @@ def text_response(status: int, text: str, head: bytes = b"") -> Response:
 
 
 def reason_head(text: str) -> bytes:
-    """A header that tells programs why."""
+    """The ``X-Consul-Reason`` header line."""
     return b"X-Consul-Reason: %b\r\n" % text.replace("\r", " ").replace("\n", " ").encode("utf-8", "replace")
 
 

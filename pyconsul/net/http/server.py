@@ -45,17 +45,17 @@ class Application(Rules, Protocol):
 
     @property
     def turns(self) -> Turns:
-        """Requests take turns with other work."""
+        """The time slices in which requests are handled."""
 
     def handle(self, request: Request) -> Response | Deferred:
-        """Answers a request. Must not raise."""
+        """Handles a request. Must not raise."""
 
     def measure(self, answered: Answered, now: float) -> None:
-        """Takes note of requests whose answers went out ``now``, in monotonic seconds."""
+        """Records metrics for requests whose responses were sent ``now``, in monotonic seconds."""
 
 
 class HttpServer:
-    """Serves an application to all who connect."""
+    """Serves one application on any number of listeners."""
 
     def __init__(self, app: Application) -> None:
         self.app = app
@@ -63,11 +63,11 @@ class HttpServer:
         self.outbox = Outbox(self.loop, app.clock.monotonic, app.measure)
         self.connections: set[HttpProtocol] = set()
         self.reading: set[HttpProtocol] = set()
-        """Connections whose client shall send the rest of a request: those that take too long are closed."""
+        """Connections with an incomplete request: those that time out are closed."""
         self.stuck: set[HttpProtocol] = set()
         """Connections whose client does not read."""
         self.half_closed: set[HttpProtocol] = set()
-        """Connections whose client sends no more, but may read the answer."""
+        """Connections whose client sends no more, but may read the response."""
         self._clients = ClientLimit(app.settings.http_max_conns_per_client)
         self.unfinished = HeldBytes("unfinished requests", HttpProtocol.refuse)
         self.unread = HeldBytes("responses that are not read", HttpProtocol.refuse)
@@ -117,7 +117,7 @@ class HttpServer:
         return bound
 
     def configured(self) -> None:
-        """The application has other settings."""
+        """Applies the application's changed settings."""
         self._clients.maximum = self.app.settings.http_max_conns_per_client
 
     async def close(self, grace_s: float = 5.0) -> None:
@@ -153,7 +153,7 @@ class HttpServer:
         raw = transport.get_extra_info("socket")
         if not peer:
             if raw is not None and raw.family != socket.AF_UNIX:
-                connection.abort()  # it is gone already: nobody could say who has sent what it left behind
+                connection.abort()  # already reset: its requests would have no client address
             return
         connection.counted = self._clients.enter(peer)
         if raw is not None:
@@ -186,7 +186,8 @@ class HttpServer:
         self.sweep(self.loop.time())
 
     def sweep(self, now: float) -> None:
-        """Called once a second: closes connections that send or read too slowly, or that nobody needs any more.
+        """Called once a second: closes connections that send or read too slowly, or are abandoned.
+
         ``now``: the event loop's time.
         """
         settings = self.app.settings
@@ -209,7 +210,7 @@ def _listen(address: str, port: int) -> socket.socket:
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
-            # Its own socket for each family: "::" must not take the port from "0.0.0.0".
+            # One socket for each family: "::" must not take the port from "0.0.0.0".
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listener.setblocking(False)
         host, _, scope = address.partition("%")

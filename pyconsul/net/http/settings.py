@@ -1,4 +1,4 @@
-"""What an HTTP server takes from its clients, and how long it waits for them."""
+"""The size limits and timeouts of an HTTP server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class ServerSettings(msgspec.Struct, frozen=True, kw_only=True):
     body_idle_timeout_s: float = 30.0
     body_timeout_s: float = 300.0
     write_idle_timeout_s: float = 60.0
-    """How long a client may read nothing of an answer."""
+    """How long a client may read nothing of a response."""
 
     @property
     def head_bytes_max(self) -> int:

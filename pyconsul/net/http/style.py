@@ -1,4 +1,4 @@
-"""How the answers to a request look."""
+"""The format of responses: common headers and pretty-printing."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 
 class Style:
-    """``head``: header lines of every answer. ``indents``: JSON is shown on many lines, for people."""
+    """``head``: header lines of every response. ``indents``: JSON is pretty-printed."""
 
     __slots__ = ("indents", "starts")
 
     def __init__(self, head: bytes = b"", indents: bool = False) -> None:
         self.indents = indents
-        self.starts = _Starts(head)
+        self.starts = _StatusLines(head)
         """The status line and ``head``, by status."""
 
 
-class _Starts(dict[int, bytes]):
-    """Each is made when it is needed for the first time."""
+class _StatusLines(dict[int, bytes]):
+    """A cache that is filled on first use."""
 
     def __init__(self, head: bytes) -> None:
         self._head = head
@@ -35,14 +35,14 @@ PLAIN = Style()
 
 
 def header_lines(headers: Mapping[str, str]) -> bytes:
-    """Header lines as somebody configured them, without what would break an answer."""
+    """Configured headers as lines, without characters that would break a response."""
     return b"".join(b"%b: %b\r\n" % (_name(name), _value(value)) for name, value in headers.items())
 
 
 def _name(name: str) -> bytes:
     """Capitalizes a header name: ``x-lower`` becomes ``X-Lower``."""
-    kept = "".join(letter for letter in name if letter.isascii() and letter.isprintable() and letter not in ' :"')
-    return "-".join(part[:1].upper() + part[1:].lower() for part in kept.split("-")).encode()
+    valid = "".join(letter for letter in name if letter.isascii() and letter.isprintable() and letter not in ' :"')
+    return "-".join(part[:1].upper() + part[1:].lower() for part in valid.split("-")).encode()
 
 
 def _value(value: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Gives a handler the request body piece by piece. While the handler is busy, the client has to wait."""
+"""Streams a request body to its handler, with backpressure: while the handler is busy, the client has to wait."""
 
 from __future__ import annotations
 

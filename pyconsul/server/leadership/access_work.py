@@ -1,4 +1,4 @@
-"""The leader's duties for access control: it makes the built-in records, and deletes expired tokens."""
+"""The leader's ACL duties: it creates the built-in policies and tokens, and reaps expired tokens."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.system.clock import Clock, random_uuid
 from pyconsul.system.log import pairs
 
-LOOK_SECONDS = 60.0
-"""How often it looks for expired tokens."""
-KEPT_SECONDS = 3600.0
-"""For so long they stay, though nobody can use them: the clock may be wrong, and then they have not expired."""
-DELETED_AT_ONCE = 1000
+REAP_SECONDS = 60.0
+"""How often it checks for expired tokens."""
+GRACE_SECONDS = 3600.0
+"""Expired tokens are unusable but not deleted for this long: the clock may be wrong."""
+DELETE_BATCH = 1000
 
 
 class AccessWork:
-    """``initial_secret``: of the management token that the configuration asks for; may be empty.
+    """``initial_secret``: ``acl.tokens.initial_management``; may be empty.
 
-    ``is_secondary``: all but local tokens belongs to another datacenter, which makes and deletes it.
+    ``is_secondary``: everything except local tokens is created and deleted by the primary datacenter.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class AccessWork:
         self._initial_secret = initial_secret
         self._is_secondary = is_secondary
         self._expired: dict[str, float] = {}
-        """Since when, by secret."""
+        """When each token was first seen expired, by secret."""
 
     @property
     def _acl(self) -> AclTables:
@@ -53,22 +53,22 @@ class AccessWork:
 
     async def lead(self) -> None:
         """Runs until it is cancelled."""
-        begun, told = self._is_secondary, False
+        begun, warned = self._is_secondary, False
 
-        async def look() -> None:
-            nonlocal begun, told
+        async def check() -> None:
+            nonlocal begun, warned
             if not begun:
                 await self.begin()
                 begun = True
-            if not told:
+            if not warned:
                 await self.warn_of_capitals()
-                told = True
+                warned = True
             await self.delete_expired()
 
-        await Patience(self._logger, "the duties for access control wait").repeat(look, LOOK_SECONDS)
+        await Patience(self._logger, "the duties for access control wait").repeat(check, REAP_SECONDS)
 
     async def begin(self) -> None:
-        """Makes what is missing. What a former leader did not finish is done here."""
+        """Creates the missing records, including those that a former leader did not finish."""
         for policy in BUILT_IN:
             old = self._acl.policies.get(policy.id)
             if old is None:
@@ -77,7 +77,7 @@ class AccessWork:
             elif old.text != policy.text:  # a later version knows more kinds of resources
                 await self._consensus.write(AclSet(msgspec.structs.replace(old, text=policy.text, rules=policy.rules)))
         if self._initial_secret and self._initial_secret not in self._acl.tokens:
-            await self._make_initial_token()
+            await self._create_initial_token()
         await self.make_anonymous_token()
 
     async def make_anonymous_token(self) -> None:
@@ -86,7 +86,7 @@ class AccessWork:
             self._logger.info("Created ACL anonymous token from configuration")
 
     async def warn_of_capitals(self) -> None:
-        """Names the stored policies whose levels do not mean the same to all versions and to Consul."""
+        """Warns of stored policies with capitals in an access level, which versions and Consul read differently."""
         policies = self._acl.policies.values()
         for policy in await asyncio.to_thread(lambda: list(filter(has_capital_levels, policies))):
             self._logger.warning(
@@ -96,20 +96,19 @@ class AccessWork:
             )
 
     async def delete_expired(self) -> None:
-        """Deletes expired tokens in steps, so that the others' requests are not kept waiting."""
+        """Deletes expired tokens in batches, so that other requests are not delayed."""
         now = self._clock.monotonic()
         over = self._acl.expired(int(self._clock.wall() * 1e9))
         found = [token.secret for token in over if token.local or not self._is_secondary]
         self._expired = {secret: self._expired.get(secret, now) for secret in found}
-        expired = [secret for secret, since in self._expired.items() if now - since >= KEPT_SECONDS]
-        for at in range(0, len(expired), DELETED_AT_ONCE):
-            await self._consensus.write(AclDelete(TOKENS, expired[at : at + DELETED_AT_ONCE]))
+        expired = [secret for secret, since in self._expired.items() if now - since >= GRACE_SECONDS]
+        for at in range(0, len(expired), DELETE_BATCH):
+            await self._consensus.write(AclDelete(TOKENS, expired[at : at + DELETE_BATCH]))
         if expired:
             self._logger.info("deleted expired ACL tokens", extra=pairs(amount=len(expired)))
 
-    async def _make_initial_token(self) -> None:
-        """Counts as the cluster's bootstrap. Another secret is how operators get back in; one that they have deleted
-        stays so."""
+    async def _create_initial_token(self) -> None:
+        """Counts as the ACL bootstrap. A new secret lets operators regain access; a deleted one is not recreated."""
         if self._acl.has_bootstrapped(self._initial_secret):
             self._logger.warning(
                 "The token of acl.tokens.initial_management was deleted and is not made again. Remove the setting, or "

@@ -1,8 +1,8 @@
-"""Autopilot's decisions: which servers are healthy, which get a vote, which are removed. No IO.
+"""Autopilot's decisions: which servers are healthy, which are promoted to voters, which are removed. No IO.
 
-A server is healthy if gossip calls it alive, the leader heard from it recently, its last entry is from the leader's
-term, and its log is at most ``max_trailing_logs`` entries behind. A new server gets its vote after it was healthy for
-the stabilization time (docs/reference/operator.md, "Autopilot").
+A server is healthy if it is alive in gossip, its last contact with the leader is recent, its last entry is from the
+leader's term, and its log is at most ``max_trailing_logs`` entries behind. A new server is promoted after it was
+healthy for the stabilization time (docs/reference/operator.md, "Autopilot").
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _STATUS_NAMES = {member.ALIVE: ALIVE, member.LEAVING: LEFT, member.LEFT: LEFT, m
 
 
 def status_name(status: int) -> str:
-    """The name of a gossip status. A leaving server counts as left, so that it gets no vote any more."""
+    """The name of a gossip status. A leaving server counts as left, so that it is not promoted."""
     return _STATUS_NAMES.get(status, NONE)
 
 
@@ -64,7 +64,7 @@ class Autopilot:
         self._dead: set[str] = set()
 
     def update(self, now_ns: int, wall_ns: int, samples: Sequence[AutopilotServer], policy: Policy) -> AutopilotState:
-        """Judges the health of all servers by the leader's current view of them."""
+        """Computes the health of all servers from the leader's current view of them."""
         leader = next((sample for sample in samples if sample.leader), None)
         servers = []
         since = {}
@@ -81,17 +81,17 @@ class Autopilot:
         return self.state
 
     def promotions(self, now_ns: int, policy: Policy) -> list[str]:
-        """IDs of the non-voters that get a vote now."""
+        """IDs of the non-voters to promote now."""
         if self.state is None:
             return []
         ready = [each.id for each in self.state.servers if each.healthy and not each.voter and not each.read_replica]
-        # The wait is skipped until autopilot has itself been at work for 110 % of it: the servers that are there at the
-        # start are the cluster, not newcomers.
+        # The wait is skipped until autopilot itself has run for 110 % of it: the servers that are there at the start
+        # are the cluster, not newcomers.
         if (now_ns - self._leader_since_ns) * 10 <= policy.stabilization_ns * 11:
             return ready
         waited = [id_ for id_ in ready if now_ns - self._since[id_][1] >= policy.stabilization_ns]
         if not waited and sum(1 for server in self.state.servers if server.voter) % 2 == 0:
-            # One more beside an even number: the majority stays as it is, so another vote can only help.
+            # Adding one to an even number of voters leaves the quorum size unchanged, so it can only help.
             return ready[:1]
         return waited
 

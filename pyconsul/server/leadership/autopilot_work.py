@@ -17,19 +17,19 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 FIRST_LOOK_SECONDS = 0.5
-"""A new leader first hears its followers."""
+"""A new leader first needs contact with its followers."""
 
 LOOK_SECONDS = 2.0
 NEWCOMER_LOOK_SECONDS = 0.2
-"""How often the state is renewed; the second one while a server waits for its vote."""
+"""How often the state is updated; the second one while a non-voter waits for promotion."""
 
 CLEANUP_SECONDS = 10.0
 UNKNOWN_GRACE_SECONDS = 120.0
-"""A leader may itself have just started: so long a server that gossip does not know yet is not taken for gone."""
+"""A leader may itself have just started: for this long, a server that gossip does not know is not taken for dead."""
 
 
 class AutopilotWork:
-    """Autopilot during one term of leadership. ``look`` returns when it wants to be called again."""
+    """Autopilot during one term of leadership. ``update`` returns when it wants to be called again."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class AutopilotWork:
         policy = self.policy()
         before = self.state
         state = self._autopilot.update(int(now * SECOND), int(self._clock.wall() * SECOND), self._samples(), policy)
-        self._tell(before, state)
+        self._log_health_changes(before, state)
         self._promote(int(now * SECOND), policy)
         replaced = self._has_replacement(state)
         if replaced or now >= self._cleanup_at:
@@ -92,7 +92,7 @@ class AutopilotWork:
             peer = progress.get(server.id)
             leads = server.id == core.id
             index = core.last_index if leads else peer.match if peer is not None else 0
-            # A heartbeat's interval passes between two contacts of a follower that answers each at once.
+            # Even a follower that replies at once has one heartbeat interval between two contacts.
             ticks = 0 if leads or peer is None else max(0, core.ticks - peer.last_contact - HEARTBEAT_TICKS)
             node = catalog.node(info.name) if info is not None else None
             samples.append(
@@ -115,7 +115,7 @@ class AutopilotWork:
             )
         return samples
 
-    def _tell(self, before: AutopilotState | None, state: AutopilotState) -> None:
+    def _log_health_changes(self, before: AutopilotState | None, state: AutopilotState) -> None:
         old = {server.id: server.healthy for server in before.servers} if before is not None else {}
         for server in state.servers:
             if old.get(server.id, True) != server.healthy:
@@ -137,7 +137,7 @@ class AutopilotWork:
                 return
             try:
                 core.propose_configuration(AddVoter(id_, server.address))
-            except PyconsulError as error:  # one change at a time; the next look comes soon
+            except PyconsulError as error:  # one change at a time; the next update retries
                 self._logger.debug("promotion postponed", extra=pairs(id=id_, error=error))
                 return
             self._logger.info("promoting server to voter", extra=pairs(id=id_, address=server.address))
@@ -145,7 +145,7 @@ class AutopilotWork:
             self._raft.wake()
 
     def _has_replacement(self, state: AutopilotState) -> bool:
-        """Whether the server promoted last has its vote now. True only once per promotion."""
+        """Whether the server promoted last is a voter now. True only once per promotion."""
         done = any(server.id == self._promoted and server.voter for server in state.servers)
         if done:
             self._promoted = ""
@@ -160,6 +160,6 @@ class AutopilotWork:
                 self._logger.debug("removal postponed", extra=pairs(id=server.id, error=error))
             self._raft.wake()
             return
-        # Reconciliation takes it out of Raft and the catalog, as after any leave.
+        # Reconciliation removes it from Raft and the catalog, as after any leave.
         self._logger.info("attempting removal of failed server", extra=pairs(id=server.id, name=server.name))
         await membership.force_leave(server.name)

@@ -1,5 +1,5 @@
-"""What a server does only while it leads: it ends sessions, keeps catalog and Raft configuration up to date, renews
-certificates, and writes what a new cluster needs.
+"""Starts and cancels the leader's routines: session expiry, reconciliation and autopilot, CA rotation, ACL upkeep,
+replication from the primary datacenter, and key history retention.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.first_entries import write_first_entries
 from pyconsul.server.leadership.history_work import HistoryWork
 from pyconsul.server.leadership.leader_loop import LeaderLoop
-from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.leadership.reconcile import MemberView
+from pyconsul.server.leadership.retry import Patience
 from pyconsul.server.membership import Membership
 from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
 from pyconsul.server.secondary.own_data_work import examine_own_data, record_secondary
@@ -33,7 +33,7 @@ from pyconsul.system.tasks import Tasks
 
 
 class LeaderDuties:
-    """The duties of a leader. ``begin`` is called when this server leads and has caught up, ``end`` afterwards."""
+    """``begin`` is called when this server is the leader and has caught up, ``end`` when it loses leadership."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class LeaderDuties:
         self._config = config
         self._consensus = consensus
         self._expiry = expiry
-        self._authority = authority
+        self._ca = authority
         self._bootstrap = bootstrap
         self._membership = membership
         self._clock = clock
@@ -60,7 +60,7 @@ class LeaderDuties:
         self._running: list[asyncio.Task[None]] = []
         self.replication: SecondaryWork | None = None
         """None unless the configuration names another datacenter as the primary."""
-        self._begun_as: SecondaryWork | None = None
+        self._started_as: SecondaryWork | None = None
 
     @property
     def secondary(self) -> SecondaryWork | None:
@@ -74,31 +74,31 @@ class LeaderDuties:
 
     @property
     def sessions_with_ttl(self) -> int:
-        """How many sessions this leader ends when they are not renewed."""
+        """The number of running session TTL timers."""
         return len(self._expiry.timers)
 
     def autopilot_state(self) -> AutopilotState | None:
-        """What autopilot knows of the servers; None if this one is not the leader."""
+        """Autopilot's state; None if this server is not the leader."""
         return self._loop.autopilot.state if self._loop is not None else None
 
     def replication_status(self) -> ReplicationStatus | None:
         return self.secondary.status() if self.secondary is not None else None
 
     def observe(self, effects: Sequence[Effect]) -> None:
-        """Entries were applied. Where the whole state was replaced, all duties begin anew."""
+        """Entries were applied. After a snapshot restore, all duties restart."""
         self._expiry.observe(effects)
         for effect in effects:
             if isinstance(effect, StateReplaced):
                 if effect.before.authority.current is not None:
-                    self._authority.at_once = True  # others hold certificates, and wait for new ones
-                self._begin_anew()
+                    self._ca.at_once = True  # leaves are in use, and their owners wait for new ones
+                self._restart()
 
     def restart_if_primary_changed(self) -> None:
-        """Entries were applied. Where the datacenter has become a secondary one, or its own primary, so do duties."""
-        if self.replication is not None and self._loop is not None and self.secondary is not self._begun_as:
-            self._begin_anew()
+        """Entries were applied. Restarts the duties if the datacenter has become a secondary, or its own primary."""
+        if self.replication is not None and self._loop is not None and self.secondary is not self._started_as:
+            self._restart()
 
-    def _begin_anew(self) -> None:
+    def _restart(self) -> None:
         since = self.since
         self.end()
         if since is not None:
@@ -110,31 +110,31 @@ class LeaderDuties:
         logger.info("cluster leadership acquired")
         logger.info("New leader elected", extra=pairs(payload=config.node_name))
         self._expiry.start()
-        consensus.holding.wake()  # requests for locks waited for this
+        consensus.holding.wake()  # lock requests were held until now
         self._loop = LeaderLoop(
             config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._bootstrap.may_join,
             consensus.readers.format_of, since,
         )  # fmt: skip
-        secondary = self._begun_as = self.secondary
+        secondary = self._started_as = self.secondary
         keeps = keeps_own_data(config, consensus.store)
         work = [self._loop.run()]
         if config.authority is not None:
-            work.append(self._authority.lead())
+            work.append(self._ca.lead())
         if secondary is not None:
             work.append(self._replicate(secondary))
         else:
             work.append(write_first_entries(consensus, config.first_entries, logger))
         if keeps and self.replication is not None:
-            work.append(examine_own_data(consensus, self.replication, self._authority, logger))
+            work.append(examine_own_data(consensus, self.replication, self._ca, logger))
         if config.initial_management is not None:
-            access = AccessWork(
+            acls = AccessWork(
                 consensus, self._clock, logger.getChild("acl"), config.initial_management, secondary is not None
             )
-            work.append(self._lead_own_access(access) if keeps else access.lead())
-        # The history raises the format. From then on, only a root certificate tells that the data is its own.
+            work.append(self._lead_own_acls(acls) if keeps else acls.lead())
+        # The key history raises the format. From then on, only a CA root marks the data as this datacenter's own.
         history = HistoryWork(
             consensus, self._clock, logger, config.key_history, consensus.readers.oldest,
-            self._authority.begin if keeps else None,
+            self._ca.begin if keeps else None,
         )  # fmt: skip
         work.append(history.lead())
         self._running = [self._tasks.start(each) for each in work]
@@ -143,16 +143,16 @@ class LeaderDuties:
         await record_secondary(self._consensus, self._logger)
         self._running += map(self._tasks.start, secondary.duties())
 
-    async def _lead_own_access(self, access: AccessWork) -> None:
+    async def _lead_own_acls(self, acls: AccessWork) -> None:
         """The anonymous token comes first: policies without it look like those of a secondary datacenter."""
-        patience = Patience(self._logger, "the duties for access control wait")
+        retry = Patience(self._logger, "the duties for access control wait")
         while True:
             try:
-                await access.make_anonymous_token()
+                await acls.make_anonymous_token()
                 break
             except PyconsulError as error:
-                await patience.wait(error)
-        await access.lead()
+                await retry.wait(error)
+        await acls.lead()
 
     def end(self) -> None:
         self._expiry.stop()
@@ -162,11 +162,11 @@ class LeaderDuties:
         self._running = []
 
     def members_changed(self, names: Iterable[str] | None) -> None:
-        """Brings the catalog up to date. ``names``: the members of the LAN pool concerned; None: check all."""
+        """Reconciles the catalog. ``names``: the members of the LAN pool concerned; None: check all."""
         if self._loop is not None:
             self._loop.reconcile_soon(names)
 
     def members_reaped(self, members: Sequence[MemberView]) -> None:
-        """Gossip has forgotten these members."""
+        """Serf has reaped these members."""
         if self._loop is not None:
             self._tasks.start(self._loop.members_reaped(members))

@@ -1,6 +1,6 @@
-"""What ends with time: sessions, lock-delays, old tombstones, and restores that nobody goes on with.
+"""Timers of the replicated state: session TTLs, lock-delays, tombstone GC, and abandoned snapshot restores.
 
-Every server keeps track of lock-delays, because the next leader must enforce them. All other times start anew with each
+Every server keeps track of lock-delays, because the next leader must enforce them. All other timers restart with each
 leader (HTTP reference, "TTL", "Lock-delay", "Index of key reads").
 """
 
@@ -23,14 +23,14 @@ from pyconsul.system.log import pairs
 TOMBSTONE_SECONDS = 15 * 60
 TOMBSTONE_GRANULARITY_SECONDS = 30
 REAPED_MAX = 5000
-"""Tombstones that one command removes: the rest is for the next tick."""
+"""Tombstones that one command reaps: the rest is for the next tick."""
 RESTORE_SECONDS_MAX = 60
-"""Without a further piece, after which a snapshot that is being restored is given up: whoever sent it is gone."""
+"""A snapshot restore is aborted after this long without a further piece: its client is gone."""
 
 
 class Expiry:
-    """It is there on every server, and ``active`` while that server leads. ``write`` replicates a command at this
-    server only: what has expired here need not have expired at the next leader.
+    """Exists on every server, and is ``active`` on the leader. ``write`` proposes a command without forwarding: what
+    has expired here need not have expired at the next leader.
 
     Call ``tick`` a few times a second.
     """
@@ -51,35 +51,35 @@ class Expiry:
         self._logger = logger
         self._store = store
         self._write = write
-        self._traces: deque[tuple[float, int]] = deque()  # (due, index), both growing
+        self._tombstones: deque[tuple[float, int]] = deque()  # (due, index), both growing
         self._restoring: tuple[str, int, float] | None = None
-        """ID and pieces of the snapshot that is being restored, and until when the next piece is awaited."""
-        self._ending: set[str] = set()  # sessions whose end was proposed: too late to renew them
+        """The restore in progress: its ID, its number of pieces, and the deadline for the next one."""
+        self._invalidating: set[str] = set()  # sessions being invalidated: too late to renew them
 
     def start(self) -> None:
         """Call this when this server is the leader and has applied the entries committed by earlier leaders."""
         now = self._clock.monotonic()
         self.active = True
-        self._ending.clear()
+        self._invalidating.clear()
         store = self._store()
         self.timers.restart(store.sessions.list(), now)
-        self._traces.clear()
+        self._tombstones.clear()
         if store.kv.tombstones.newest:
-            self._traces.append((self._trace_due(now), store.kv.tombstones.newest))
+            self._tombstones.append((self._tombstone_due(now), store.kv.tombstones.newest))
 
     def stop(self) -> None:
         self.active = False
         self.timers.clear()
-        self._traces.clear()
+        self._tombstones.clear()
 
     def is_delayed(self, key: bytes) -> bool:
-        """Whether the key has a lock-delay, because a session that held it has ended. Only the leader knows."""
+        """Whether the key has a lock-delay, because a session that held it was invalidated."""
         return self.lock_delays.delayed(key, self._clock.monotonic())
 
     def renew(self, session_id: str) -> Session | None:
-        """Restarts the session's TTL. None if the session does not exist or is already being ended."""
+        """Restarts the session's TTL. None if the session does not exist or is already being invalidated."""
         session = self._store().sessions.get(session_id)
-        if session is None or session.id in self._ending:
+        if session is None or session.id in self._invalidating:
             return None
         self.timers.start(session, self._clock.monotonic())
         return session
@@ -94,17 +94,17 @@ class Expiry:
         for effect in effects:
             if isinstance(effect, SessionEnded):
                 self.timers.stop(effect.session.id)
-                self._ending.discard(effect.session.id)
+                self._invalidating.discard(effect.session.id)
                 if effect.keys:
                     self.lock_delays.start(effect.keys, effect.session.lock_delay_ns, now)
             elif self.active:
                 if isinstance(effect, SessionCreated):
                     self.timers.start(effect.session, now)
                 elif isinstance(effect, TombstonesLeft):
-                    due = self._trace_due(now)
-                    if self._traces and self._traces[-1][0] == due:
-                        self._traces.pop()
-                    self._traces.append((due, effect.index))
+                    due = self._tombstone_due(now)
+                    if self._tombstones and self._tombstones[-1][0] == due:
+                        self._tombstones.pop()
+                    self._tombstones.append((due, effect.index))
 
     def tick(self) -> None:
         """Proposes the commands that are due."""
@@ -113,21 +113,21 @@ class Expiry:
         now = self._clock.monotonic()
         for session_id in self.timers.expired(now):
             self._logger.debug("Session TTL expired", extra=pairs(session=session_id))
-            self._ending.add(session_id)
+            self._invalidating.add(session_id)
             self._write(SessionDestroy(session_id), self._retry_later(session_id))
-        if self._traces and self._traces[0][0] <= now:
+        if self._tombstones and self._tombstones[0][0] <= now:
             index = 0
-            while self._traces and self._traces[0][0] <= now:
-                index = self._traces.popleft()[1]
+            while self._tombstones and self._tombstones[0][0] <= now:
+                index = self._tombstones.popleft()[1]
             enough = self._store().kv.tombstones.index_at(REAPED_MAX)
             if 0 < enough < index:
-                self._traces.appendleft((now, index))
+                self._tombstones.appendleft((now, index))
                 index = enough
             self._write(TombstoneReap(index), self._reaped)
 
-        self._give_up_restore(now)
+        self._abort_stalled_restore(now)
 
-    def _give_up_restore(self, now: float) -> None:
+    def _abort_stalled_restore(self, now: float) -> None:
         new, known = self._store().restoring, self._restoring
         if new is None:
             self._restoring = None
@@ -140,10 +140,10 @@ class Expiry:
 
     def _retry_later(self, session_id: str) -> Callable[[bool | PyconsulError], None]:
         def done(result: bool | PyconsulError) -> None:
-            if not isinstance(result, LeadershipLostError):  # else it may still come out of the log
-                self._ending.discard(session_id)
+            if not isinstance(result, LeadershipLostError):  # else it may still be committed
+                self._invalidating.discard(session_id)
             if not isinstance(result, PyconsulError) or not self.active:
-                return  # destroyed; or the next leader gives it its full time again
+                return  # destroyed; or the next leader restarts its TTL
             self._logger.error("Failed to invalidate session", extra=pairs(session=session_id, error=result))
             session = self._store().sessions.get(session_id)
             if session is not None:
@@ -156,9 +156,9 @@ class Expiry:
             self._logger.error("Failed to reap tombstones", extra=pairs(error=result))
             newest = self._store().kv.tombstones.newest
             if newest:
-                self._traces.append((self._trace_due(self._clock.monotonic()), newest))
+                self._tombstones.append((self._tombstone_due(self._clock.monotonic()), newest))
 
     @staticmethod
-    def _trace_due(now: float) -> float:
+    def _tombstone_due(now: float) -> float:
         steps = -(-(now + TOMBSTONE_SECONDS) // TOMBSTONE_GRANULARITY_SECONDS)
         return steps * TOMBSTONE_GRANULARITY_SECONDS

@@ -1,4 +1,4 @@
-"""A new leader writes the config entries that the configuration asks for, unless they are there."""
+"""A new leader writes the config entries of ``config_entries.bootstrap``, unless they exist."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from collections.abc import Sequence
 from pyconsul.errors import PyconsulError
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.patience import Patience
+from pyconsul.server.leadership.retry import Patience
 from pyconsul.state.fsm.commands import ConfigEntrySet
 
 
 async def write_first_entries(consensus: ConsensusApi, entries: Sequence[ConfigEntry], logger: logging.Logger) -> None:
-    """Tries again until each is there."""
-    patience = Patience(logger, "config entries of the configuration are not written yet")
+    """Retries until each exists."""
+    retry = Patience(logger, "config entries of the configuration are not written yet")
     for entry in entries:
         while consensus.store.config_entries.get(entry.kind, entry.name) is None:
             try:
                 await consensus.write(ConfigEntrySet(entry, cas_index=0))
             except PyconsulError as error:
-                await patience.wait(error)
+                await retry.wait(error)

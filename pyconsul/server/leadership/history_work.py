@@ -1,4 +1,4 @@
-"""The leader's duties for the history of keys: it begins, keeps to its limits, and ends when it is switched off."""
+"""The leader's duties for the key history: enables it, enforces its retention limits, and drops it when disabled."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
-LOOK_SECONDS = 10.0
-"""Between two looks, it may take more space than it should."""
+CHECK_SECONDS = 10.0
+"""Between two checks, the history may exceed its size limit."""
 STEP_SECONDS = 3600
-"""So much at a time grows too old."""
+"""The granularity of the age limit."""
 
 
-def _holds_nothing(store: Store) -> bool:
+def _is_empty(store: Store) -> bool:
     """Whether neither keys nor services were ever stored, but those of the servers themselves."""
     return not store.kv.stored_index and set(store.catalog.service_names()) <= {CONSUL_SERVICE}
 
 
 class HistoryWork:
-    """``oldest_reader``: the data format that all servers read. ``before``: what has to be written before it begins."""
+    """``oldest_reader``: the data format that all servers read. ``before``: writes what must precede the history."""
 
     def __init__(
         self,
@@ -45,12 +45,12 @@ class HistoryWork:
         self._oldest_reader = oldest_reader
         self._before = before
         self._upgraded_at: float | None = None
-        self._is_new = _holds_nothing(consensus.store)
-        """Once it led, servers and their services register, and it is still new."""
+        self._is_new = _is_empty(consensus.store)
+        """Evaluated once: servers and their services register soon after the election, and the cluster is still new."""
 
     async def lead(self) -> None:
         """Runs until it is cancelled."""
-        await Patience(self._logger, "the history of keys waits").repeat(self.look, LOOK_SECONDS)
+        await Patience(self._logger, "the history of keys waits").repeat(self.look, CHECK_SECONDS)
 
     async def look(self) -> None:
         history, now = self._consensus.store.history, self._clock.wall()
@@ -73,7 +73,7 @@ class HistoryWork:
                 self._logger.debug("the oldest changes of keys are dropped", extra=pairs(index=up_to))
 
     def _may_begin(self) -> bool:
-        """Whether no older version can have written the data, or need it again."""
+        """Whether no older version can have written the data, or need it for a rollback."""
         if self._is_new or self._consensus.store.format >= THIRD:
             return True
         now, delay_s = self._clock.monotonic(), self._settings.upgrade_delay_seconds

@@ -1,4 +1,4 @@
-"""The leader's regular duties: copying gossip members to the catalog and the Raft configuration, and autopilot."""
+"""The leader loop: reconciles gossip members with the catalog and the Raft configuration, and runs autopilot."""
 
 from __future__ import annotations
 
@@ -33,20 +33,21 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 RECONCILE_SECONDS = 60.0
-ONE_NODE = (
+NODE_CONFLICT = (
     "two living members are one node for the catalog, which keeps the first: give the other one another name, and "
     "delete the file node-id in its data directory if that was copied"
 )
-MEMBERS_AT_ONCE = 64
-"""Looked at before others may work."""
-AGAIN_SECONDS = 0.2
-"""Pause before what could not be done now is tried again."""
+MEMBERS_BATCH = 64
+"""Members reconciled before yielding to the event loop."""
+RETRY_SECONDS = 0.2
+"""The delay before a postponed action is retried."""
 
-# A new leader may itself have just started: so long a member that gossip does not know yet is not taken for gone.
+# A leader may itself have just started: for this long, a member that gossip does not know is not taken for reaped.
 GONE_GRACE_SECONDS = 120.0
 FAILED_GRACE_SECONDS = 10.0
-"""So long a new leader spares members that had failed before its election. After a time without a leader, they are
-often back and gossip is about to hear of it; as critical ones, healthy hosts would lose their sessions and locks."""
+"""For this long a new leader spares members that had failed before its election. After an outage, they are often back
+and gossip is about to hear of it; marked critical, healthy hosts would lose their sessions and locks.
+"""
 
 
 class LeaderLoop:
@@ -78,7 +79,7 @@ class LeaderLoop:
         self._may_join = may_join
         self._wanted = asyncio.Event()
         self._changed: dict[str, None] = {}
-        self._everybody_at = 0.0
+        self._full_reconcile_at = 0.0
         self.since = clock.monotonic() if since is None else since
         self._gone_from = self.since + GONE_GRACE_SECONDS
         self._failed_from = self.since + FAILED_GRACE_SECONDS
@@ -86,38 +87,38 @@ class LeaderLoop:
     def reconcile_soon(self, names: Iterable[str] | None = None) -> None:
         """These members changed or disappeared; None: check all members."""
         if names is None:
-            self._everybody_at = 0.0
+            self._full_reconcile_at = 0.0
         else:
             self._changed.update(dict.fromkeys(names))
         self._wanted.set()
 
     async def run(self) -> None:
-        await self._begin_autopilot()
+        await self._init_autopilot()
         membership = self._membership()
         if membership is not None:
             membership.leader_elected(self._config.node_name)
-        look_at = self._clock.monotonic() + FIRST_LOOK_SECONDS
+        update_at = self._clock.monotonic() + FIRST_LOOK_SECONDS
         while True:
             now = self._clock.monotonic()
-            if self._wanted.is_set() or now >= self._everybody_at:
+            if self._wanted.is_set() or now >= self._full_reconcile_at:
                 self._wanted.clear()
-                await self._begin_autopilot()
+                await self._init_autopilot()
                 await self._reconcile()
-                look_at = min(look_at, now + NEWCOMER_LOOK_SECONDS)
-            if now >= look_at:
-                look_at = now + await self.autopilot.look()
-            pause = max(0.0, min(look_at, self._everybody_at) - self._clock.monotonic())
+                update_at = min(update_at, now + NEWCOMER_LOOK_SECONDS)
+            if now >= update_at:
+                update_at = now + await self.autopilot.look()
+            pause = max(0.0, min(update_at, self._full_reconcile_at) - self._clock.monotonic())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._wanted.wait()
 
-    async def _begin_autopilot(self) -> None:
-        """Writes autopilot's first configuration, as soon as the disk has room for it."""
+    async def _init_autopilot(self) -> None:
+        """Writes autopilot's initial configuration, unless there is one. A failure is retried."""
         if self._raft.machine.store.autopilot.config is None:
             await self._act(AutopilotConfigSet({**DEFAULTS, **self._config.autopilot}, 0), "")
 
     async def members_reaped(self, members: Sequence[MemberView]) -> None:
-        """Gossip has forgotten these members."""
+        """Serf has reaped these members."""
         core, store, membership = self._raft.core, self._raft.machine.store, self._membership()
         for member in members:
             holder = None if membership is None else holder_of(member, store, membership.view)
@@ -131,20 +132,20 @@ class LeaderLoop:
     async def _reconcile(self) -> None:
         """Updates changed members; once a minute all members, including those that disappeared."""
         now = self._clock.monotonic()
-        everybody = now >= self._everybody_at
+        is_full = now >= self._full_reconcile_at
         settled = now >= self._failed_from
-        if everybody:
-            self._everybody_at = now + RECONCILE_SECONDS if settled else self._failed_from
+        if is_full:
+            self._full_reconcile_at = now + RECONCILE_SECONDS if settled else self._failed_from
         changed, self._changed = self._changed, {}
         membership = self._membership()
         if membership is None:
             return
-        if not everybody:
-            await self._bring_in_line(
+        if not is_full:
+            await self._reconcile_members(
                 (view for view in map(membership.view, changed) if view is not None), membership.view
             )
             return
-        known = await self._bring_in_line(
+        known = await self._reconcile_members(
             (view for view in membership.views() if settled or view.status != FAILED or view.name in changed),
             membership.view,
         )
@@ -153,19 +154,21 @@ class LeaderLoop:
             for action in gone_actions(known, self._raft.machine.store, core.configuration, core.id):
                 await self._act(action, "")
 
-    async def _bring_in_line(self, members: Iterable[MemberView], view: Callable[[str], MemberView | None]) -> set[str]:
+    async def _reconcile_members(
+        self, members: Iterable[MemberView], view: Callable[[str], MemberView | None]
+    ) -> set[str]:
         """Updates catalog and Raft configuration for these members. Returns their names."""
         core = self._raft.core
         names: set[str] = set()
         for member in members:
             names.add(member.name)
-            if not len(names) % MEMBERS_AT_ONCE:
+            if not len(names) % MEMBERS_BATCH:
                 await asyncio.sleep(0)
             store = self._raft.machine.store
             holder = holder_of(member, store, view)
             if holder is not None:
                 if member.status == ALIVE:
-                    self._logger.error(ONE_NODE, extra=pairs(member=member.name, other=holder.name, id=holder.id))
+                    self._logger.error(NODE_CONFLICT, extra=pairs(member=member.name, other=holder.name, id=holder.id))
                     if member.host == holder.host:  # renamed: the other will be gone in a moment
                         self._changed[member.name] = None
                 elif member.status == LEFT:
@@ -176,7 +179,7 @@ class LeaderLoop:
             known = {server.id for server in core.configuration.servers}
             is_new = any(isinstance(action, AddServer) and action.server.id not in known for action in actions)
             if is_new and member.server is not None and not await self._may_join(member.server):
-                # Nor does it take the place of a former one.
+                # Nor does it replace a former server.
                 actions = [action for action in actions if not isinstance(action, AddServer | RemoveServer)]
             for action in actions:
                 await self._act(action, member.name)
@@ -200,10 +203,10 @@ class LeaderLoop:
                     self._logger.info("member changed, updating catalog", extra=pairs(member=member))
                 await self._write(action)
         except RetryError as error:
-            # One change of the configuration at a time, and a leader may be deposed at any moment: the next round of
+            # One configuration change at a time, and a leader may be deposed at any moment: the next round of
             # reconciliation finds what is still to be done.
             self._logger.debug("reconciliation postponed", extra=pairs(action=type(action).__name__, error=error))
             names = [member] if member else None
-            asyncio.get_running_loop().call_later(AGAIN_SECONDS, self.reconcile_soon, names)
-        except PyconsulError as error:  # refused: it would be again until something else changes
+            asyncio.get_running_loop().call_later(RETRY_SECONDS, self.reconcile_soon, names)
+        except PyconsulError as error:  # rejected: a retry would fail the same way
             self._logger.error("failed to reconcile member", extra=pairs(member=member, error=error))

@@ -1,7 +1,7 @@
-"""Keys that cannot be locked for a while, because the session that held them has ended. No IO, no clock.
+"""Lock-delays: keys that cannot be locked for a while, because their session was invalidated. No IO, no clock.
 
-Every server records them when it applies the end of a session. The leader checks them before it proposes a lock
-(HTTP reference, "Lock-delay").
+Every server records them when it applies the invalidation. The leader checks them before it proposes a lock (HTTP
+reference, "Lock-delay").
 """
 
 from __future__ import annotations
@@ -34,20 +34,20 @@ class LockDelays:
         if later:
             ends.update(dict.fromkeys(later, end))
             heapq.heappush(self._heap, (end, later))
-        self._forget(now_s)
+        self._expire(now_s)
 
     def delayed(self, key: bytes, now_s: float) -> bool:
         """Whether the key cannot be locked now."""
         if not self._ends:
             return False
-        self._forget(now_s)
+        self._expire(now_s)
         return key in self._ends
 
     def clear(self) -> None:
         self._heap.clear()
         self._ends.clear()
 
-    def _forget(self, now_s: float) -> None:
+    def _expire(self, now_s: float) -> None:
         heap, ends = self._heap, self._ends
         while heap and heap[0][0] <= now_s:
             end, keys = heapq.heappop(heap)

@@ -1,4 +1,4 @@
-"""How a leader's duties wait for what cannot be done now."""
+"""The retry loop of the leader's duties."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from pyconsul.system.log import pairs
 
 AGAIN_SECONDS = 0.5
 UPGRADE_SECONDS = 5.0
-"""While a server is too old for it. That may last for days, so it is told once."""
+"""The delay while a server is too old for a write. That may last for days, so it is logged once."""
 
 
 class Patience:
-    """Lets one duty go on after it has failed. ``text``: for the log."""
+    """Retries one duty after failures. ``text``: the log message."""
 
     def __init__(self, logger: logging.Logger, text: str) -> None:
         self._logger = logger
         self._text = text
-        self._told = ""
+        self._logged = ""
 
     async def repeat(self, work: Callable[[], Awaitable[None]], pause_seconds: float) -> None:
-        """Does the work again and again, until it is cancelled."""
+        """Runs ``work`` periodically, until it is cancelled."""
         while True:
             try:
                 await work()
@@ -33,12 +33,12 @@ class Patience:
                 await asyncio.sleep(pause_seconds)
 
     async def wait(self, error: PyconsulError) -> None:
-        """Call this before the next attempt."""
+        """Logs the error and sleeps. Call this before the next attempt."""
         if isinstance(error, NotYetError):
-            if str(error) != self._told:
-                self._told = str(error)
+            if str(error) != self._logged:
+                self._logged = str(error)
                 self._logger.info(self._text, extra=pairs(until=error))
             await asyncio.sleep(UPGRADE_SECONDS)
-        else:  # no majority, a full disk: both pass
+        else:  # no quorum, a full disk: both are temporary
             self._logger.warning(self._text, extra=pairs(error=error))
             await asyncio.sleep(AGAIN_SECONDS)

@@ -70,8 +70,8 @@ def member_actions(
 
 
 def holder_of(member: MemberView, store: Store, view: Callable[[str], MemberView | None]) -> MemberView | None:
-    """The living member that has this one's place in the catalog, where names in other letters are the same, and IDs
-    are unique. Who lives with the ID of another is a copy of its machine.
+    """The alive member that owns the catalog node which this member would get. Node names are case-insensitive there,
+    and IDs are unique. An alive member with the ID of another is a clone of its machine.
     """
     catalog = store.catalog
     same_name = catalog.node(member.name)
@@ -87,14 +87,14 @@ def holder_of(member: MemberView, store: Store, view: Callable[[str], MemberView
 def beside_actions(
     member: MemberView, holder: MemberView, store: Store, configuration: Configuration, own_id: str
 ) -> list[Action]:
-    """The changes for a member that has left while ``holder`` has its place in the catalog: only Raft's."""
+    """The changes for a member that has left while ``holder`` owns its catalog node: only Raft's."""
     if member.id == holder.id:
         return []
     return [each for each in reaped_actions(member, store, configuration, own_id) if isinstance(each, RemoveServer)]
 
 
 def gone_actions(members: Collection[str], store: Store, configuration: Configuration, own_id: str) -> list[Action]:
-    """The changes for nodes whose member is gone, because gossip forgot it while another server was the leader."""
+    """The changes for nodes without a member, because it was reaped while another server was the leader."""
     actions: list[Action] = []
     known = {name.lower() for name in members}  # the catalog may have another spelling
     for node in store.catalog.nodes():
@@ -113,7 +113,7 @@ def _alive(member: MemberView, store: Store, configuration: Configuration, own_i
         actions += _join_raft(server, configuration)
     known = store.catalog.node(member.name)
     if known is not None and known.id and known.id.lower() != member.id.lower():
-        # Gossip knows only one of each name: the former one is gone. Its passing check would still reserve the name.
+        # Gossip knows one member per name, so the former one is gone. Its passing check would still reserve the name.
         actions += _failed(member, store)
     register = _registration(member, known)
     if not _is_registered(register, store):
@@ -130,7 +130,7 @@ def _join_raft(server: ServerInfo, configuration: Configuration) -> list[Action]
                 return []
             return [AddServer(Server(each.id, wanted, each.voter))]
         if each.address == wanted:
-            # The host was set up anew: its old identity will never answer again.
+            # The host was reinstalled: its old ID will never come back.
             actions.append(RemoveServer(each.id))
     actions.append(AddServer(Server(server.id, wanted, False)))
     return actions
@@ -139,8 +139,8 @@ def _join_raft(server: ServerInfo, configuration: Configuration) -> list[Action]
 def _registration(member: MemberView, known: Node | None) -> Register:
     """The registration of a member's node.
 
-    A ``known`` node keeps its tagged addresses, metadata and locality, which its agent maintains, if its token may.
-    Where they name the address of a host that has moved, they follow it. A new node gets the first two from gossip.
+    A ``known`` node keeps its tagged addresses, metadata and locality, which its agent maintains, if its token allows.
+    Tagged addresses follow a host whose address has changed. A new node gets the first two from gossip.
     """
     host = member.host
     family = "ipv6" if ":" in host else "ipv4"
@@ -212,7 +212,7 @@ def _failed(member: MemberView, store: Store) -> list[Action]:
 
 
 def reaped_actions(member: MemberView, store: Store, configuration: Configuration, own_id: str) -> list[Action]:
-    """The remaining changes for a member that has left, or that gossip has just forgotten."""
+    """The remaining changes for a member that has left, or was just reaped."""
     if member.id == own_id:
         return []
     actions: list[Action] = []

@@ -18,7 +18,7 @@ TTL_MULTIPLIER = 2
 
 
 EXPIRED_AT_ONCE = 500
-"""All sessions of clients that were lost together may expire at the same moment."""
+"""Sessions per tick: after an outage of many clients, all of theirs may expire at the same moment."""
 
 
 @lru_cache
@@ -58,7 +58,7 @@ class SessionTimers:
         self._rebuild()
 
     def stop(self, session_id: str) -> None:
-        """The session was ended in another way."""
+        """The session was destroyed."""
         self._deadlines.pop(session_id, None)
 
     def clear(self) -> None:
@@ -93,6 +93,6 @@ class SessionTimers:
             heapq.heappop(heap)
 
     def _rebuild(self) -> None:
-        """Makes the heap anew, without the outdated items that renewals leave in it."""
+        """Rebuilds the heap without the stale items that renewals leave in it."""
         self._heap = [(deadline, session_id) for session_id, deadline in self._deadlines.items()]
         heapq.heapify(self._heap)

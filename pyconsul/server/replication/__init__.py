@@ -1,1 +1,5 @@
-"""The consensus core at work: disk, network and snapshots around raft/."""
+"""The driver of the Raft core (``raft/``): timers, network, disk and snapshots.
+
+The interface: ``startup.open_stored`` loads core and state; ``raft_loop.RaftLoop`` runs them, with a
+``disk_writer.DiskWriter`` and a ``snapshotter.Snapshotter``.
+"""

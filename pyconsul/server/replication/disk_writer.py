@@ -18,7 +18,7 @@ from pyconsul.storage.raft_storage import RaftStorage
 
 
 class Batch:
-    """What one Ready wants on disk, and what to do afterwards, on the event loop."""
+    """What one Ready must persist, and the callback to run afterwards on the event loop."""
 
     __slots__ = ("done", "entries", "hard_state")
 
@@ -37,7 +37,7 @@ def merge(batches: Sequence[Batch]) -> tuple[HardState | None, list[Entry]]:
             hard_state = batch.hard_state
         if batch.entries:
             if entries and batch.entries[0].index > entries[-1].index + 1:
-                entries = []  # a snapshot has come between, and stands for them
+                entries = []  # a snapshot came in between and covers them
             if entries and batch.entries[0].index <= entries[-1].index:
                 first = batch.entries[0].index
                 if first < entries[0].index:
@@ -49,18 +49,18 @@ def merge(batches: Sequence[Batch]) -> tuple[HardState | None, list[Entry]]:
 
 
 class Freeing(partial[None]):
-    """A job that makes room on the disk."""
+    """A job that frees disk space."""
 
 
 Item = Batch | Callable[[], None] | None
-"""None ends the thread."""
+"""None stops the thread."""
 
 
 class DiskWriter:
     """Saves batches in order, and runs other jobs on the storage between them, in the same thread.
 
     ``on_failure(error)`` is called once on the event loop if the disk fails for good; after that, nothing is reported
-    as done. ``on_full(full)`` is called when the disk becomes full, and when it has room again. Meanwhile, the current
+    as done. ``on_full(full)`` is called when the disk becomes full, and when it has space again. Meanwhile, the current
     batch is retried and later ones wait. ``on_large`` gets the large entries of a save, whose data are on disk only.
     """
 
@@ -96,11 +96,11 @@ class DiskWriter:
         self._queue.put(job)
 
     def free(self, job: Callable[[], None]) -> None:
-        """As ``run``. It does not wait for batches for which there is no room."""
+        """As ``run``, for a job that frees space: it overtakes batches that wait on a full disk."""
         self._queue.put(Freeing(job))
 
     async def finish(self, job: Callable[[], None]) -> None:
-        """Runs ``job`` and waits for its end. Raises DiskFullError and DecodeError. Other errors end the process."""
+        """Runs ``job`` and waits for it. Raises DiskFullError and DecodeError. Other errors are fatal."""
         finished: asyncio.Future[None] = self._loop.create_future()
 
         def report(error: DiskFullError | DecodeError | None) -> None:
@@ -123,7 +123,7 @@ class DiskWriter:
         await finished
 
     async def stop(self) -> None:
-        """Saves the queued batches and ends the thread. Gives up after 5 s if the disk hangs."""
+        """Saves the queued batches and stops the thread. Gives up after 5 s if the disk hangs."""
         self._stopping.set()
         self._queue.put(None)
         await self._loop.run_in_executor(None, self._thread.join, 5.0)
@@ -168,7 +168,7 @@ class DiskWriter:
                     self._take_all(queued)
                     pause = self.work(queued)
             except Exception as error:
-                # Reported, not swallowed: the process ends, since nothing is known of the disk any more.
+                # Fatal: the state of the disk is unknown now.
                 self._call(self.on_failure, error)
                 return
 
@@ -202,7 +202,7 @@ class DiskWriter:
         try:
             self._loop.call_soon_threadsafe(function, *arguments)
         except RuntimeError:
-            # The loop is closed: the process is ending and nobody waits for the answer.
+            # The loop is closed: the process is exiting.
             self._stopping.set()
 
 

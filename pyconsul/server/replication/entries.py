@@ -1,4 +1,4 @@
-"""How an entry of the log changes the state."""
+"""Applies a log entry to the state machine."""
 
 from __future__ import annotations
 

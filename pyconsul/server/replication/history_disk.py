@@ -1,4 +1,4 @@
-"""Moves pages of the history of keys from memory to disk, and removes the files of those that nobody needs any more."""
+"""Pages the key history out from memory to disk, and removes the files of unreferenced pages."""
 
 from __future__ import annotations
 
@@ -14,37 +14,36 @@ from pyconsul.state.history import History
 from pyconsul.state.history_pages import Page
 from pyconsul.storage.history_files import HistoryFiles
 
-AT_ONCE = 16
-"""Pages that are written together: the log waits meanwhile."""
+PAGES_BATCH = 16
+"""Pages written in one job: log writes wait meanwhile."""
 SHARE = 16
-"""If many pages wait, this part of them is written at once: else large changes could come faster than they leave the
-memory."""
+"""With a backlog, one in so many pages is written per job: else large changes could outpace the paging."""
 
 
 class HistoryDisk:
-    """``history``: the one in use, which a snapshot may replace."""
+    """``history``: returns the current history, which a snapshot may replace."""
 
     def __init__(self, files: HistoryFiles, writer: DiskWriter, history: Callable[[], History]) -> None:
         self._files = files
         self._writer = writer
         self._history = history
         self._refused: deque[Page] = deque()
-        """There was no room for them."""
+        """Pages that did not fit on the disk."""
         self._unused: deque[Path] = deque()
 
     def look(self) -> None:
-        """Call it regularly."""
+        """Call it periodically."""
         history = self._history()
-        waiting = [*_taken(self._refused), *history.in_memory]
+        waiting = [*_drain(self._refused), *history.in_memory]
         if waiting:
-            count = max(AT_ONCE, len(waiting) // SHARE)
+            count = max(PAGES_BATCH, len(waiting) // SHARE)
             pages, history.in_memory = waiting[:count], waiting[count:]
             self._writer.run(partial(self._store, pages))
         if self._unused:
-            self._writer.free(partial(self._remove, _taken(self._unused)))
+            self._writer.free(partial(self._remove, _drain(self._unused)))
 
     def _store(self, pages: Sequence[Page]) -> None:
-        """Stores pages. Called in the thread that writes."""
+        """Writes pages. Runs in the disk writer's thread."""
         for number, page in enumerate(pages):
             data = page.data
             if data is None:
@@ -63,6 +62,6 @@ class HistoryDisk:
             self._files.remove(path)
 
 
-def _taken(items: deque) -> list:  # type: ignore[type-arg]
-    """All of them; others may be added meanwhile."""
+def _drain(items: deque) -> list:  # type: ignore[type-arg]
+    """Drains a deque, to which another thread may append meanwhile."""
     return [items.popleft() for _ in range(len(items))]

@@ -1,4 +1,4 @@
-"""Opens what a server has stored, and makes of it the consensus core and the state that they had."""
+"""Opens a server's storage at startup, and rebuilds the Raft core and the state machine from it."""
 
 from __future__ import annotations
 

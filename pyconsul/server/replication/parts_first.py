@@ -1,6 +1,6 @@
-"""What a command would end together with what it names is ended before it, in entries of its own, if it is much.
+"""Splits a large cascading delete: the dependent records are deleted first, in log entries of their own.
 
-One entry must not keep the event loop busy for long, and applying it cannot be interrupted. No IO.
+One entry must not block the event loop for long, and applying it cannot be interrupted. No IO.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register
 from pyconsul.state.store import Store
 
 ENDING = frozenset({AclDelete, Deregister, Register})
-"""The commands that this is about."""
+"""The commands that can cascade."""
 KEYS_AT_ONCE = 4000
-"""Locked keys, and sessions, that one entry may end. Each key takes up to 5 µs."""
+"""Locked keys, and sessions, that one entry may release. Each key takes up to 5 µs."""
 ROWS_AT_ONCE = 250
 """Services with their checks, 30 µs each."""
 TOKENS_AT_ONCE = 2000
-"""Tokens of logins that one entry may delete, 4 µs each."""
+"""Login tokens that one entry may delete, 4 µs each."""
 
 
 def parts_first(command: Command[Any], store: Store) -> Iterator[Command[Any]]:
-    """What to replicate before the command; most often nothing."""
+    """The commands to replicate before this one; usually none."""
     if isinstance(command, Register):
         failing = [check for check in command.checks if check.status in ("", CRITICAL)]
         yield from _sessions(store, _of_checks(store, command.node.node, failing))

@@ -1,4 +1,4 @@
-"""The other servers that the Raft core exchanges messages with: where they are, and which connections are needed."""
+"""The Raft peers: their addresses, and which connections are needed."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage
 
-_encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # data that must be read from the disk
+_encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # the hook reads large entries from disk
 
 
 class Peers:
-    """``known_addresses``: of all servers that gossip knows. By these a new server, whose configuration is empty, can
-    answer the leader.
+    """``known_addresses``: of all servers that gossip knows. With these a new server, whose configuration is empty, can
+    reply to the leader.
     """
 
     def __init__(self, core: Raft, transport: RaftTransport) -> None:
@@ -21,7 +21,7 @@ class Peers:
         self._core = core
         self._transport = transport
         self._configured: dict[str, str] = {}
-        self._leaving: dict[str, str] = {}  # removed, but not told so yet
+        self._leaving: dict[str, str] = {}  # removed, but not notified yet
 
     def send(self, message: AnyMessage) -> None:
         """Messages to a peer without a known address are lost. Raises StorageError for entries that cannot be read."""
@@ -30,7 +30,7 @@ class Peers:
             self._transport.send(address, _encode(message))
 
     def may_send(self, server_id: str) -> bool:
-        """Whether messages of this server count: it is configured, or gossip knows it. New servers listen to all."""
+        """Whether this server's messages are accepted: it is a peer, or gossip knows it. New servers accept all."""
         if server_id == self._core.id:
             return False
         configured = self._configured

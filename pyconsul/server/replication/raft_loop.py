@@ -1,4 +1,4 @@
-"""Runs the Raft core on the event loop: sends messages, syncs the log, applies entries and answers requests.
+"""Runs the Raft core on the event loop: sends messages, syncs the log, applies entries and completes requests.
 
 All work of one event loop iteration is done as one batch. DiskWriter does the disk IO. The required order is described
 at ``Ready`` (raft/messages.py): whatever must wait for the disk is stored with the batch that is being saved.
@@ -50,27 +50,27 @@ from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 
 FULL_DISK_SECONDS = 1.0
-"""How long writes that were accepted wait for room on a full disk before their callers are told."""
+"""How long accepted writes wait on a full disk before they fail with an unknown outcome."""
 
 FULL_DISK = "no space left on device: writes are refused until there is space"
 FULL_DISK_UNKNOWN = "no space left on device: this write waits for room and may still be carried out"
 
 STALLED_SECONDS = 30.0
 STALLED = "no majority of the servers has stored this write yet: it may still be carried out"
-"""What callers are told when nothing was committed for so long: the disks of the others may be full."""
+"""The error when nothing was committed for this long: the followers' disks may be full."""
 
 PROPOSALS_MAX = 16384
-"""Writes that may wait for their result; further ones are refused."""
+"""The most pending writes; further ones are rejected."""
 
 PROGRESS_FROM = 50_000
-"""Entries still to be applied from which on the log tells how it goes on."""
+"""Progress is logged while at least this many entries are left to apply."""
 
 APPLY_SECONDS_MAX = 0.02
-"""Longest stretch of applying before the event loop gets a turn."""
+"""The longest time spent applying before yielding to the event loop."""
 
 
-def _nobody_waits(result: object) -> None:
-    """Takes the result of a command that is proposed in addition to that of a caller."""
+def _discard_result(result: object) -> None:
+    """Discards the result of a command that is proposed in addition to a caller's."""
 
 
 _decode = msgspec.msgpack.Decoder(AnyMessage).decode
@@ -112,7 +112,7 @@ class RaftLoop:
         self.disk_full = False
         self._full_since = 0.0
         self._committed_index, self._committed_since = 0, 0.0
-        """The last commit, and since when writes wait for the next one."""
+        """The commit index last seen, and since when writes have waited for it to advance."""
         self.heard_from_leader = False
         self.last_contact = clock.monotonic()
         self.peers = Peers(core, transport)
@@ -133,14 +133,14 @@ class RaftLoop:
         self.reads = ReadRounds(core, clock.monotonic, tick_seconds, tick_seconds * election_ticks)
         self._tick_handle: asyncio.TimerHandle | None = None
         self._ticks = Ticks(clock.monotonic, tick_seconds)
-        self._progress_told = 0.0
+        self._progress_logged = 0.0
         self._stopped = False
         self._leader_term_applied = 0
         self._configuration_index = -1
         transport.on_lost = self._lost
         snapshots.attach(self)
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
         self._ticks.start()
@@ -156,14 +156,14 @@ class RaftLoop:
         self.reads.fail()
 
     def resign(self) -> None:
-        """Leads no more, and stands for no election. For the last voter of a cluster, which has left."""
+        """Steps down and stops campaigning. For the last voter of a cluster, after it has left."""
         if self._tick_handle is not None:
             self._tick_handle.cancel()
         self.core.become_follower(self.core.term, "")
         self.reads.fail()
         self.wake()
 
-    # Doors for the server
+    # The interface for the server
 
     @property
     def is_leader(self) -> bool:
@@ -171,7 +171,7 @@ class RaftLoop:
 
     @property
     def is_writing(self) -> bool:
-        """Whether somebody waits for a write."""
+        """Whether a write is pending."""
         return bool(self._pending or self._proposals)
 
     @property
@@ -180,13 +180,15 @@ class RaftLoop:
         return self.is_leader and self._leader_term_applied == self.core.term
 
     def check_leads(self, caught_up: bool = False) -> None:
-        """Raises NotLeaderError; with ``caught_up`` also while a new leader does not know yet what there is."""
+        """Raises NotLeaderError; with ``caught_up`` also until a new leader has applied the entries of earlier
+        terms.
+        """
         if not (self.leads_and_caught_up if caught_up else self.is_leader):
             raise NotLeaderError
 
     @property
     def lease_is_valid(self) -> bool:
-        """Whether default reads may be answered from the store now.
+        """Whether default reads may be served from the store now.
 
         The lease must be valid and the next tick must not be overdue, because a paused process cannot trust its lease.
         All committed entries must be applied, because clients may have seen them already at a follower.
@@ -214,17 +216,17 @@ class RaftLoop:
             return
         if type(command) in parts_first.ENDING:
             for part in parts_first.parts_first(command, self.machine.store):
-                self._proposals.append(_Proposal(part, self.encode(part), _nobody_waits))
+                self._proposals.append(_Proposal(part, self.encode(part), _discard_result))
         self._proposals.append(_Proposal(command, data, done))
         if not self._pump_scheduled:
             self._pump_scheduled = True
             self._loop.call_soon(self._pump)
 
     def set_disk_full(self, full: bool) -> None:
-        """While the disk is full, writes are refused.
+        """While the disk is full, writes are rejected.
 
-        Other servers may still commit entries that are in the log already. If that takes too long, clients are told
-        that the outcome is unknown.
+        Other servers may still commit entries that are in the log already. If that takes too long, those writes fail
+        with an unknown outcome.
         """
         self.disk_full = full
         self._full_since = self._clock.monotonic()
@@ -232,18 +234,18 @@ class RaftLoop:
     def read_index(self, done: ReadDone, lease: bool) -> None:
         """Waits until the store contains everything that was committed before this call.
 
-        Then calls ``done(True)``, or ``done(False)`` if that could not be confirmed; try again then. With ``lease``,
-        the leader's lease is enough; otherwise a majority must confirm it.
+        Then calls ``done(True)``, or ``done(False)`` if that could not be confirmed; retry then. With ``lease``, the
+        leader's lease is enough; otherwise a quorum must confirm it.
         """
         self.reads.add(done, lease)
         self.wake()
 
     def confirm_leadership(self, done: ReadDone) -> None:
-        """Calls ``done(True)`` if no other server can have led before this call: the lease says so, or a majority."""
+        """Calls ``done(True)`` if the lease or a quorum confirms that this server was still the leader at this call."""
         if self.lease_is_valid or not self.is_leader:
             done(self.is_leader)
         else:
-            self.read_index(lambda good: done(good and self.leads_and_caught_up), lease=True)
+            self.read_index(lambda confirmed: done(confirmed and self.leads_and_caught_up), lease=True)
 
     def receive(self, payloads: list[bytes]) -> None:
         """Handles messages from peers. Raises DecodeError."""
@@ -274,7 +276,7 @@ class RaftLoop:
             self._pump_scheduled = True
             self._loop.call_soon(self._pump)
 
-    # Inside
+    # Internals
 
     def _tick(self) -> None:
         now = self._clock.monotonic()
@@ -282,8 +284,8 @@ class RaftLoop:
         self._tick_handle = self._loop.call_later(self._tick_seconds, self._tick)
         core = self.core
         if ticks > 1 and self.is_leader:
-            # A busy loop is late a little each time, a stopped process a lot at once. The lease is time, so it counts
-            # all of it: the followers' clocks have gone on. (A follower waits longer instead: it has not listened.)
+            # A busy loop is a little late each time, a paused process a lot at once. The lease counts all of it: the
+            # followers' clocks have gone on. (A follower waits longer instead: it has not been receiving.)
             core.stood_still(ticks - 1)
         core.tick()
         if self.is_leader and len(core.voters) > 1:
@@ -311,7 +313,7 @@ class RaftLoop:
         if core.reads.leased and self._clock.monotonic() < self._ticks.late_from:
             core.answer_leased_reads()
         if core.configuration_index != self._configuration_index:
-            # Before anything is sent: those who are no members any more still have to be reached with the news.
+            # Before anything is sent: removed servers must stay reachable until they learn of their removal.
             self._configuration_index = core.configuration_index
             self.peers.configuration_changed()
             self.on_configuration()
@@ -331,7 +333,7 @@ class RaftLoop:
         try:
             index = core.propose([proposal.data for proposal in proposals])
         except (NotLeaderError, OverloadedError) as error:
-            # While leadership is handed over a write waits for the next leader, as during an election.
+            # During a leadership transfer a write waits for the next leader, as during an election.
             refusal = NotLeaderError() if core.transferring else error
             for proposal in proposals:
                 proposal.done(refusal)
@@ -352,7 +354,7 @@ class RaftLoop:
         for request in ready.chunk_requests:
             self._snapshots.send_chunk(request)
         if ready.snapshot_chunk is not None:
-            # Stored before what is saved below, so that the answer to it does not go out earlier.
+            # Stored before what is saved below, so that its acknowledgement does not go out earlier.
             self._snapshots.receive(ready.snapshot_chunk)
         behind = self._saves_in_flight or ready.snapshot_chunk is not None
         if ready.hard_state is not None or ready.entries or (ready.messages_after_sync and behind):
@@ -363,7 +365,7 @@ class RaftLoop:
         if ready.committed:
             self.times.committed(ready.committed[-1].index, len(ready.committed))
             self._committed.extend(ready.committed)
-            if not self._apply_scheduled:  # else a turn of the event loop could have several stretches
+            if not self._apply_scheduled:  # else one loop iteration could apply for several time limits
                 self._apply()
         for state in ready.read_states:
             if self.reads.answered(state):
@@ -382,13 +384,13 @@ class RaftLoop:
                 self.peers.send(message)
             if last is not None and not self._stopped:
                 self.core.persisted(last.index, last.term)
-                # Not at the end of the turn: what is committed by this is answered now.
+                # Now, not at the end of the iteration: the writes that this commits complete at once.
                 self._pump()
 
         self.writer.save(Batch(ready.hard_state, ready.entries, saved))
 
     def _lost(self, address: str) -> None:
-        """The connection to a peer broke: the core first checks what the peer has before it sends more."""
+        """The connection to a peer broke: the core probes the peer's log before it sends more."""
         for peer in self.peers.at(address):
             self.core.unreachable(peer)
             self.wake()
@@ -403,7 +405,7 @@ class RaftLoop:
         self.on_soft_state(soft)
 
     def _fail(self, error: StorageError) -> None:
-        """An entry cannot be read. Nothing may happen here any more; the owner ends the process."""
+        """An entry cannot be read. Stops for good; the owner exits the process."""
         self.stop()
         self.writer.on_failure(error)
 
@@ -423,7 +425,7 @@ class RaftLoop:
         machine = self.machine
         committed = self._committed
         pending = self._pending
-        answers: list[_Proposal[Any]] = []
+        finished: list[_Proposal[Any]] = []
         began = self._clock.monotonic()
         deadline = began + APPLY_SECONDS_MAX
         applied = core.applied_index
@@ -434,7 +436,7 @@ class RaftLoop:
                 continue  # covered by a snapshot that was installed meanwhile
             proposal = pending.pop(entry.index, None)
             if proposal is not None:
-                answers.append(proposal)
+                finished.append(proposal)
                 if proposal.term != entry.term:
                     proposal.outcome = LeadershipLostError()
             try:
@@ -446,7 +448,7 @@ class RaftLoop:
                 self._fail(error)
                 return
             if self._clock.monotonic() > deadline:
-                self._tell_progress(entry.index)
+                self._log_progress(entry.index)
                 break
         if entry.index > applied:
             core.applied(entry.index)
@@ -454,7 +456,7 @@ class RaftLoop:
             self._leader_term_applied = core.term
         self.times.applied(began, machine.applied)
         self.on_applied()
-        for proposal in answers:
+        for proposal in finished:
             proposal.done(proposal.outcome)
         self.reads.applied()
         if committed and not self._apply_scheduled:
@@ -462,12 +464,12 @@ class RaftLoop:
             self._loop.call_soon(self._apply)
         self.wake()
 
-    def _tell_progress(self, index: int) -> None:
+    def _log_progress(self, index: int) -> None:
         """Logs the progress once a second while many entries are being applied, for example after a restart."""
         behind = self.core.commit_index - index
         now = self._clock.monotonic()
-        if behind >= PROGRESS_FROM and now - self._progress_told >= 1.0:
-            self._progress_told = now
+        if behind >= PROGRESS_FROM and now - self._progress_logged >= 1.0:
+            self._progress_logged = now
             self._logger.info("applying the log", extra=pairs(index=index, of=self.core.commit_index))
 
     def snapshot_restored(self, machine: StateMachine) -> None:

@@ -1,6 +1,6 @@
-"""Measures what happens to writes: in the leader's log, on the disks, in the state machine.
+"""Raft metrics: the latency of writes in the leader's log, on the disk, and in the state machine.
 
-One measurement for each batch, so that a write costs next to nothing: all writes of a batch share its times.
+One sample for each batch, so that a write costs next to nothing: all writes of a batch share its times.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ MEASURED: Mapping[type[c.Command[Any]], tuple[names.Metric, str, names.Metric | 
     c.AutopilotConfigSet: (names.FSM_AUTOPILOT, "", None),
     c.CoordinateBatch: (names.FSM_COORDINATES, "", None),
 }
-"""For each command: the time that it takes in the state machine, its ``op``, and the time until it is answered."""
+"""For each command: the metric of its time in the state machine, its ``op`` label, and that of its total latency."""
 
 
 class RaftTimes:
@@ -49,7 +49,7 @@ class RaftTimes:
         self.now = now
         self._metrics = metrics
         self._proposed: deque[tuple[int, float]] = deque()
-        """The last index of each batch that this leader wrote and that is not committed, and when it was written."""
+        """For each uncommitted batch of this leader: its last index, and when it was proposed."""
         self._commit_ms = 0.0
         self._role = Role.FOLLOWER
         self._entries = metrics.count(names.RAFT_APPLY)
@@ -59,7 +59,7 @@ class RaftTimes:
         self._apply = metrics.sample(names.RAFT_FSM_APPLY)
         self._samples: dict[type[c.Command[Any]], tuple[Sample | None, Sample | None]] = {}
         self._followed = metrics.count(names.RAFT_FOLLOWER)
-        self._followed.total += 1  # as every server begins
+        self._followed.total += 1  # every server starts as a follower
 
     def proposed(self, last_index: int, count: int) -> None:
         """The leader added entries to its log."""
@@ -67,7 +67,7 @@ class RaftTimes:
         self._proposed.append((last_index, self.now()))
 
     def committed(self, index: int, count: int) -> None:
-        """A majority has all entries up to ``index``; ``count`` of them are news."""
+        """A quorum has all entries up to ``index``; ``count`` of them are newly committed."""
         self.committed_together = count
         proposed = self._proposed
         if proposed and proposed[0][0] <= index:
@@ -83,33 +83,33 @@ class RaftTimes:
             self._disk.add((self.now() - began) * 1000)
 
     def applied(self, began: float, kinds: dict[type[c.Command[Any]], int]) -> None:
-        """The state machine went through entries: how many of each kind. Empties ``kinds``."""
+        """The state machine applied entries: how many of each kind. Empties ``kinds``."""
         count = sum(kinds.values())
         if not count:
             return
         took_ms = (self.now() - began) * 1000
         self._apply.add(took_ms)
         for kind, times in kinds.items():
-            in_state, answered = self._samples.get(kind) or self._samples_of(kind)
+            in_state, total_latency = self._samples.get(kind) or self._samples_of(kind)
             if in_state is not None:
                 in_state.add(took_ms / count, times)
-            if answered is not None and self._role is LEADER:
-                answered.add(self._commit_ms + took_ms, times)
+            if total_latency is not None and self._role is LEADER:
+                total_latency.add(self._commit_ms + took_ms, times)
         kinds.clear()
 
     def _samples_of(self, kind: type[c.Command[Any]]) -> tuple[Sample | None, Sample | None]:
-        """The two times of a command that came for the first time."""
+        """Creates the two samples of a command type on its first use."""
         samples: tuple[Sample | None, Sample | None] = (None, None)
         if kind in MEASURED:
-            metric, operation, answered = MEASURED[kind]
+            metric, operation, total_latency = MEASURED[kind]
             labels = (operation,) if operation else ()
             sample = self._metrics.sample
-            samples = (sample(metric, *labels), None if answered is None else sample(answered))
+            samples = (sample(metric, *labels), None if total_latency is None else sample(total_latency))
         self._samples[kind] = samples
         return samples
 
     def contact(self, seconds: float) -> None:
-        """``seconds`` ago a majority answered this leader."""
+        """The leader's last contact with a quorum was ``seconds`` ago."""
         self._contact.add(seconds * 1000)
 
     def role_changed(self, role: Role) -> None:

@@ -1,4 +1,4 @@
-"""Opens the stored log, and recovers from a permanently lost majority if the operator asks for it
+"""Opens the stored log, and recovers from a permanent loss of quorum if there is a ``peers.json``
 (storage/peers_file.py).
 
 Recovery treats all log entries as committed and writes a snapshot with the new configuration. A new log entry would not
@@ -32,7 +32,7 @@ def open_storage(open_: Callable[[], RaftStorage], logger: logging.Logger, node_
     try:
         try:
             peers.explain()
-        except DiskFullError as error:  # a text for people is no reason not to start
+        except DiskFullError as error:  # the instructions are not needed to start
             logger.warning("no disk space for the recovery instructions", extra=pairs(error=error))
         configuration = peers.read()
         if configuration is None:
@@ -90,7 +90,7 @@ def _recover(storage: RaftStorage, configuration: Configuration, peers: PeersFil
     meta = SnapshotMeta(last_index, last_term, configuration, last_index)
     _write(storage, machine, meta)
     if snapshot is not None and snapshot.index == last_index:
-        # The one with the old configuration has the same rank. Only the newest two are kept: now it is none of them.
+        # The snapshot with the old configuration has the same index. Only the newest two are kept: this pushes it out.
         _write(storage, machine, meta)
     storage.void_log()  # a server that lags behind would find the old configuration in it
 

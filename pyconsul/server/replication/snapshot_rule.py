@@ -3,37 +3,40 @@
 from __future__ import annotations
 
 KEYS_PER_ENTRY = 6
-"""A snapshot of so many keys is worth it for each entry that it saves replaying: writing the state costs time and disk
-by its size, so a large state is written more rarely, and the cost of a write stays the same however many keys exist.
-Not fewer: an entry takes some 300 bytes of memory until then, and the log shall not add more than 30 % to a state."""
+"""Keys in the state per log entry that a snapshot must save replaying. A snapshot's cost grows with the state, so a
+large state is written less often, and the amortized cost of a write stays the same however many keys exist. Not fewer:
+an entry takes some 300 bytes of memory until then, and the log should not add more than 30 % to a state.
+"""
 
 LOG_BYTES = 32 << 20
-"""So many bytes in the log are worth a snapshot at any time, however few entries they are."""
+"""This many bytes in the log trigger a snapshot at any time, however few entries they are."""
 
 
-def is_due_by_entries(before: int, now: int, last: int, keys: int, threshold: int, rested: bool, turn: float) -> bool:
+def is_due_by_entries(
+    before: int, now: int, last: int, keys: int, threshold: int, rested: bool, stagger: float
+) -> bool:
     """Whether enough entries were applied to take a snapshot.
 
-    ``now``: applied entries; ``before``: at the last check; ``last``: in the last snapshot. ``rested``: the minimum
+    ``now``: the applied index; ``before``: at the last check; ``last``: in the last snapshot. ``rested``: the minimum
     interval since the last snapshot has passed.
 
     A snapshot is due after ``threshold`` entries (or a sixth of the keys, if that is more) and the interval. After four
     times the threshold (or a third of the keys) it is due at once, because a busy log would grow without limit.
 
-    ``turn``, from 0 to 1, differs between the servers. They apply the same entries at the same time, and without it all
-    of them would take their snapshots together and slow down all writes.
+    ``stagger``, from 0 to 1, differs between the servers. They apply the same entries at the same time, and without it
+    all of them would take their snapshots together and slow down all writes.
     """
     wanted = max(threshold, keys // KEYS_PER_ENTRY)
     most = max(4 * threshold, 2 * keys // KEYS_PER_ENTRY)
     if now - last < (wanted if rested else most):
         return False
     round_ = threshold
-    while 2 * round_ <= wanted:  # by doubling, so that the borders stay where they are while keys are added
+    while 2 * round_ <= wanted:  # by doubling, so that the boundaries stay put while keys are added
         round_ *= 2
-    shift = int(turn * round_)
+    shift = int(stagger * round_)
     return (now + shift) // round_ > (before + shift) // round_
 
 
-def is_due_by_bytes(log_bytes: int, state_bytes: int, turn: float) -> bool:
+def is_due_by_bytes(log_bytes: int, state_bytes: int, stagger: float) -> bool:
     """The same for the bytes added to the log since the last snapshot, whose size was ``state_bytes``."""
-    return log_bytes >= max(LOG_BYTES, state_bytes) * (1 + turn / 2)
+    return log_bytes >= max(LOG_BYTES, state_bytes) * (1 + stagger / 2)

@@ -27,15 +27,14 @@ if TYPE_CHECKING:
     from pyconsul.server.replication.raft_loop import RaftLoop
 
 CHUNK_BYTES = 256 * 1024
-"""Size of a chunk on the network: small beside what a heartbeat may wait."""
+"""The size of a chunk on the network: small enough not to delay heartbeats."""
 
 REST_SHARE = 3
 REST_SECONDS_MAX = 0.05
-"""A snapshot has time, and requests have not: after each piece of work on it they have processor and disk to themselves
-for so many times as long."""
+"""Throttling in favour of requests: after each step, a snapshot pauses for this many times as long as the step took."""
 
-HOLD_SECONDS = 30.0
-"""So long after the last request for it a snapshot, and the log after it, is kept for its receiver."""
+RETAIN_SECONDS = 30.0
+"""For this long after a follower's last request, its snapshot and the log after it are retained."""
 
 
 class SnapshotWork:
@@ -55,14 +54,14 @@ class SnapshotWork:
         self._logger = logger
         self._on_failure = on_failure
         self._clock = clock
-        self._sending: dict[str, tuple[int, float]] = {}  # receiver -> index, and when it last asked
-        self._sent: dict[str, int] = {}  # receiver -> index of the snapshot that it got to its end
+        self._sending: dict[str, tuple[int, float]] = {}  # receiver -> index, and the time of its last request
+        self._sent: dict[str, int] = {}  # receiver -> index of the snapshot that it got completely
         self._raft: RaftLoop | None = None
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
         self._taking: asyncio.Task[None] | None = None
         self._tasks = Tasks()
         self._last_taken = 0.0
-        self._looked_at = 0  # the applied index then
+        self._checked_index = 0  # the applied index at the last tick
         self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
         newest = storage.recovered.snapshot
         self.last_index = newest.index if newest is not None else 0
@@ -81,7 +80,7 @@ class SnapshotWork:
 
     def tick(self, now: float) -> None:
         """Starts a snapshot if one is due (snapshot_rule.py)."""
-        before, self._looked_at = self._looked_at, self.raft.core.applied_index
+        before, self._checked_index = self._checked_index, self.raft.core.applied_index
         if self._taking is None and not self.installing and self._is_due(now, before):
             self._last_taken = now
             self._log_bytes_then = self.raft.core.log.bytes_added
@@ -92,16 +91,18 @@ class SnapshotWork:
         if self.raft.machine.store.restoring is not None:
             return False  # the new state is in the log only
         ids = [server.id for server in core.configuration.servers]
-        turn = ids.index(core.id) / len(ids) if core.id in ids else 0.0
+        stagger = ids.index(core.id) / len(ids) if core.id in ids else 0.0
         newest = self._storage.snapshots.newest()
         if (newest[0].index if newest is not None else 0) < self.last_index:
             return True  # the last one turned out to be damaged
-        if is_due_by_bytes(core.log.bytes_added - self._log_bytes_then, newest[1] if newest is not None else 0, turn):
+        if is_due_by_bytes(
+            core.log.bytes_added - self._log_bytes_then, newest[1] if newest is not None else 0, stagger
+        ):
             return True
         keys = len(self.raft.machine.store.kv)
         rested = now - self._last_taken >= self.timing.snapshot_interval_seconds
         threshold = self.timing.snapshot_threshold
-        return is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, turn)
+        return is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, stagger)
 
     async def _take(self) -> None:
         try:
@@ -124,18 +125,18 @@ class SnapshotWork:
             begun = self._clock.monotonic()
             for group in _grouped(chunks, CHUNK_BYTES):
                 await loop.run_in_executor(self._executor, writer.write, group)
-                begun = await self._rest(begun)
+                begun = await self._throttle(begun)
             steps = writer.commit_in_steps()
             while await loop.run_in_executor(self._executor, next, steps, None) is not None:
-                begun = await self._rest(begun)
+                begun = await self._throttle(begun)
         except BaseException:
             await loop.run_in_executor(self._executor, writer.abort)
             raise
         self._saved(meta)
         self._logger.info("snapshot complete up to", extra=pairs(index=meta.index))
 
-    async def _rest(self, begun: float) -> float:
-        """Pauses after work that began at this time. Returns the start time of the next piece of work."""
+    async def _throttle(self, begun: float) -> float:
+        """Throttles after work that began at this time. Returns the start time of the next step."""
         worked = self._clock.monotonic() - begun
         await asyncio.sleep(min(REST_SHARE * worked, REST_SECONDS_MAX))
         return self._clock.monotonic()
@@ -144,17 +145,17 @@ class SnapshotWork:
         raft = self.raft
         self.last_index, self.last_term = meta.index, meta.term
         up_to = raft.core.snapshot_saved(meta)
-        held = self._hold()
-        if held is not None:
-            # Who gets that snapshot goes on with the log after it.
-            up_to = min(up_to, held)
+        retained = self._retain()
+        if retained is not None:
+            # The follower that receives that snapshot needs the log after it.
+            up_to = min(up_to, retained)
         if up_to >= raft.core.first_index:
             raft.core.compact(up_to)
             self._compact(self._storage.compact_in_steps(up_to))
         raft.wake()
 
     def _compact(self, steps: Iterator[int]) -> None:
-        """Queues each step behind the writes that came meanwhile: to delete a large file takes long."""
+        """Compacts the log. Each step queues behind the writes that came meanwhile: deleting a large file is slow."""
         writer = self.raft.writer
 
         def step() -> None:
@@ -172,7 +173,7 @@ class SnapshotWork:
         raft = self.raft
         loop = asyncio.get_running_loop()
         snapshots = self._storage.snapshots
-        # A newer snapshot does not end the transfer of an older one: under steady writes no transfer would end.
+        # A newer snapshot does not abort the transfer of an older one: under steady writes none would finish.
         found = snapshots.info(request.index)
         offset = request.offset
         if found is None:
@@ -182,10 +183,10 @@ class SnapshotWork:
             return
         meta, size, _ = found
         self._sending[request.to] = (meta.index, self._clock.monotonic())
-        self._hold()
+        self._retain()
         try:
             if offset == 0 and self._sent.pop(request.to, None) == meta.index:
-                # It had no room for the snapshot, or it is damaged.
+                # The follower starts over: its disk was full, or the snapshot is corrupt.
                 await loop.run_in_executor(self._executor, snapshots.verify, meta.index)
             data = await loop.run_in_executor(self._executor, snapshots.read, meta.index, offset, CHUNK_BYTES)
         except PyconsulError as error:
@@ -198,12 +199,12 @@ class SnapshotWork:
             self._sent[request.to] = meta.index
         raft.peers.send(SnapshotChunk(raft.core.id, request.to, request.term, meta, offset, data, size, done))
 
-    def _hold(self) -> int | None:
+    def _retain(self) -> int | None:
         """Protects snapshots that are being sent from deletion. Returns the index of the oldest.
 
-        A snapshot is released when its receiver has not asked for more for a while.
+        A snapshot is released when its receiver has not requested a chunk for a while.
         """
-        oldest_request = self._clock.monotonic() - HOLD_SECONDS
+        oldest_request = self._clock.monotonic() - RETAIN_SECONDS
         self._sending = {to: (index, at) for to, (index, at) in self._sending.items() if at >= oldest_request}
         indexes = {index for index, _ in self._sending.values()}
         self._storage.snapshots.hold(indexes)
@@ -212,9 +213,9 @@ class SnapshotWork:
     # Receiving
 
     def receive(self, chunk: SnapshotChunk) -> None:
-        """Stores a part of a snapshot before any later log entries. Restores the snapshot after the last part.
+        """Stores a chunk of a snapshot before any later log entries. Restores the snapshot after the last chunk.
 
-        If a part cannot be stored, the core must be told that the snapshot failed.
+        If a chunk cannot be stored, the core must learn that the snapshot failed.
         """
         loop = asyncio.get_running_loop()
         snapshots = self._storage.snapshots
@@ -241,7 +242,7 @@ class SnapshotWork:
 
     def _stored(self, chunk: SnapshotChunk, fits: bool) -> None:
         if not fits:
-            # An earlier part was given up meanwhile.
+            # An earlier chunk was dropped meanwhile.
             self._failed(chunk.meta)
         elif chunk.done and not self.installing:
             self.installing = True
@@ -277,8 +278,8 @@ class SnapshotWork:
         await self.dismantle(old.store)
 
     async def dismantle(self, store: Store) -> None:
-        """Frees the memory of a state that nobody needs any more, in small steps."""
-        if self._taking is not None:  # it may be of this state
+        """Frees the memory of a replaced state, in small steps."""
+        if self._taking is not None:  # it may be reading this state
             await asyncio.gather(self._taking, return_exceptions=True)
         store.history.clear()
         for _ in store.kv.dismantle():

@@ -9,7 +9,7 @@ LATE_TICKS_MAX = 1.5
 
 
 class Ticks:
-    """Counts the ticks that have passed, also when the event loop was late or the process stood still."""
+    """Counts the ticks that have passed, also when the event loop was late or the process was paused."""
 
     __slots__ = ("_last", "_now", "_rest", "_seconds", "late_from")
 
@@ -18,8 +18,8 @@ class Ticks:
         self._seconds = seconds
         self._last = now()
         self.late_from = 0.0
-        """From when on the next tick is overdue: the process may have been paused. Before the start, it always is."""
-        self._rest = 0.0  # of a tick: time that has passed and was not counted yet
+        """When the next tick becomes overdue: the process may have been paused. Before ``start``, it always is."""
+        self._rest = 0.0  # the fraction of a tick that was not counted yet
 
     def start(self) -> None:
         self._set(self._now())

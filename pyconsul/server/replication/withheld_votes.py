@@ -1,4 +1,4 @@
-"""Tells the operator when a cluster finds no leader because this server has lost its disk and cannot vote yet."""
+"""Warns the operator when a cluster elects no leader because this server has lost its disk and cannot vote yet."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.system.log import pairs
 
 AFTER_SECONDS = 5.0
 """An ordinary election is over by then."""
-AGAIN_SECONDS = 60.0
+REPEAT_SECONDS = 60.0
 MESSAGE = (
     "This server cannot vote: it started without a log, so it does not know what it had confirmed. It can when a "
     "leader has sent it everything. If no leader is found without its vote, most servers have lost their data: start "
@@ -23,18 +23,18 @@ class WithheldVotes:
         self._raft = raft
         self._clock = clock
         self._logger = logger
-        self._tell_at: float | None = None
+        self._warn_at: float | None = None
 
     def look(self) -> None:
-        """Call this now and then."""
+        """Call it periodically."""
         core = self._raft.core
         if core.leader_id or not core.withheld_from or not core.is_incomplete:
             core.withheld_from = ""
-            self._tell_at = None
+            self._warn_at = None
             return
         now = self._clock.monotonic()
-        if self._tell_at is None:
-            self._tell_at = now + AFTER_SECONDS
-        elif now >= self._tell_at:
-            self._tell_at = now + AGAIN_SECONDS
+        if self._warn_at is None:
+            self._warn_at = now + AFTER_SECONDS
+        elif now >= self._warn_at:
+            self._warn_at = now + REPEAT_SECONDS
             self._logger.warning(MESSAGE, extra=pairs(asked_by=core.withheld_from))

@@ -1,1 +1,5 @@
-"""What a secondary datacenter takes from the primary one: access control, config entries, certificates."""
+"""Replication from the primary datacenter to a secondary one: ACLs, config entries, CA roots.
+
+The interface: ``replication.SecondaryReplication`` and ``ca.SecondaryCa``, which call a ``primary.Primary``.
+``own_data`` decides whether this datacenter is a secondary at all.
+"""

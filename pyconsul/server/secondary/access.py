@@ -1,4 +1,4 @@
-"""Tokens, policies and roles of the primary datacenter, compared with those here by their hashes."""
+"""ACL replication: diffs the primary datacenter's tokens, policies and roles against the local ones by their hashes."""
 
 from __future__ import annotations
 
@@ -20,19 +20,20 @@ from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 
-READ_AT_ONCE = 250
-WRITTEN_AT_ONCE = 32
-"""Others write, too."""
-DELETED_AT_ONCE = 1000
+READ_BATCH = 250
+WRITE_BATCH = 32
+"""Leaves room for other writes."""
+DELETE_BATCH = 1000
 
 HIDDEN = "<hidden>"
-"""In place of a secret, for tokens that may only read."""
+"""The redacted secret that tokens without ``acl:write`` get."""
 
 
 class Kind(NamedTuple):
-    """``list_method`` tells of all records, ``batch_method`` gives some whole; empty: the list has them whole.
+    """How one kind of ACL record is replicated.
 
-    ``field``: of the results, with the records. ``here``: those of this datacenter that come from the primary.
+    ``list_method`` lists stubs of all records, ``batch_method`` reads full ones; empty: the list has full records.
+    ``field``: the reply's field with the records. ``local``: the local records that come from the primary.
     """
 
     noun: str
@@ -43,7 +44,7 @@ class Kind(NamedTuple):
     ids_field: str
     field: str
     id_field: str
-    here: Callable[[AclTables], Iterable[Any]]
+    local: Callable[[AclTables], Iterable[Any]]
     id_of: Callable[[Any], str]
     read: Callable[[Any], Policy | Role | Token]
 
@@ -65,7 +66,7 @@ TOKEN = Kind(
 
 
 class AccessRound:
-    """A ``Round`` of one kind of records."""
+    """A ``Round`` of one kind of ACL record."""
 
     def __init__(self, kind: Kind, primary: Primary, consensus: ConsensusApi, logger: logging.Logger) -> None:
         self._kind = kind
@@ -82,51 +83,51 @@ class AccessRound:
                 "ACL replication remote index moved backwards, forcing a full ACL sync",
                 extra=pairs(**{"from": last, "to": index}),
             )
-            return 0  # that server may only have been behind: the next round asks the leader
-        wanted, gone = await self._compare(listed)
+            return 0  # that server may only have been stale: the next round queries the leader
+        wanted, gone = await self._diff(listed)
         await self._delete(gone)
-        for at in range(0, len(wanted), READ_AT_ONCE):
-            await self._take(wanted[at : at + READ_AT_ONCE])
+        for at in range(0, len(wanted), READ_BATCH):
+            await self._fetch_and_write(wanted[at : at + READ_BATCH])
         if wanted or gone:
             changes = pairs(updates=len(wanted), deletions=len(gone), index=index)
             self._logger.debug(f"ACL {kind.noun} replication", extra=changes)
         return int(index)
 
     async def is_copy(self) -> bool:
-        """Whether the primary has each record that is here, and the same."""
+        """Whether every local record exists unchanged in the primary."""
         kind = self._kind
         listed = (await self._primary.follow(kind.list_method, 0, **kind.options))[kind.field] or []
-        wanted, gone = await self._compare(listed)
-        here = {kind.id_of(record) for record in kind.here(self._acl)}
-        return not gone and not any(record[kind.id_field] in here for record in wanted)
+        wanted, gone = await self._diff(listed)
+        local = {kind.id_of(record) for record in kind.local(self._acl)}
+        return not gone and not any(record[kind.id_field] in local for record in wanted)
 
-    async def _compare(self, listed: Sequence[dict[str, Any]]) -> tuple[list[dict[str, Any]], list[AclRecord]]:
-        """Those of the primary that are missing or different here, and those that are only here.
+    async def _diff(self, listed: Sequence[dict[str, Any]]) -> tuple[list[dict[str, Any]], list[AclRecord]]:
+        """The primary's records that are missing or different here, and those that exist only here.
 
-        Indexes do not tell what has changed: a restored snapshot brings back records with old ones.
+        Indexes do not show what has changed: a restored snapshot brings back records with old ones.
         """
         kind = self._kind
-        here = {kind.id_of(record): record for record in kind.here(self._acl)}
+        local = {kind.id_of(record): record for record in kind.local(self._acl)}
         wanted = []
         async for record in in_steps(listed):
-            old = here.pop(record[kind.id_field], None)
+            old = local.pop(record[kind.id_field], None)
             if old is None or not self._is_same(record, old):
                 wanted.append(record)
-        return wanted, list(here.values())
+        return wanted, list(local.values())
 
     def _is_same(self, listed: dict[str, Any], old: Any) -> bool:
         kind = self._kind
         if kind is TOKEN and not _is_same_credential(listed, old):
             return False
-        here: bytes = old.hash
-        # The hash there includes links to what is deleted, but the record is listed, and copied, without them.
-        return binary(listed["Hash"] or b"") == here or (kind is not POLICY and kind.read(listed).hash == here)
+        local: bytes = old.hash
+        # The primary's hash includes links to deleted records, but the record is listed, and copied, without them.
+        return binary(listed["Hash"] or b"") == local or (kind is not POLICY and kind.read(listed).hash == local)
 
     @property
     def _acl(self) -> AclTables:
         return self._consensus.store.acl
 
-    async def _take(self, listed: Sequence[dict[str, Any]]) -> None:
+    async def _fetch_and_write(self, listed: Sequence[dict[str, Any]]) -> None:
         kind = self._kind
         if kind.batch_method:
             ids: dict[str, Any] = {kind.ids_field: [record[kind.id_field] for record in listed]}
@@ -137,15 +138,15 @@ class AccessRound:
         read = asyncio.get_running_loop().run_in_executor
         records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
         while records:
-            free = [record for record in records if self._holder(record) is None][:WRITTEN_AT_ONCE]
+            free = [record for record in records if self._conflicting(record) is None][:WRITE_BATCH]
             if free:
                 await asyncio.gather(*(self._consensus.write(AclSet(record)) for record in free))
                 records = [record for record in records if record not in free]
-            else:  # names went round
-                await self._delete([self._holder(records[0])])
+            else:  # a cycle of renames
+                await self._delete([self._conflicting(records[0])])
 
-    def _holder(self, record: Any) -> Any:
-        """Who still has the name or secret that the primary has given to this one since; None: nobody."""
+    def _conflicting(self, record: Any) -> Any:
+        """The local record that still has this one's name or secret; None if there is no conflict."""
         kind, acl = self._kind, self._acl
         if kind is TOKEN:
             others = [acl.tokens.get(record.secret), acl.token(record.accessor)]
@@ -159,11 +160,11 @@ class AccessRound:
     async def _delete(self, records: Sequence[AclRecord]) -> None:
         table = self._acl.tables[self._kind.table]
         keys = [table.key_of(record) for record in records]
-        for at in range(0, len(keys), DELETED_AT_ONCE):
-            await self._consensus.write(AclDelete(self._kind.table, keys[at : at + DELETED_AT_ONCE]))
+        for at in range(0, len(keys), DELETE_BATCH):
+            await self._consensus.write(AclDelete(self._kind.table, keys[at : at + DELETE_BATCH]))
 
 
 def _is_same_credential(listed: dict[str, Any], token: Token) -> bool:
-    """What the hash leaves out. It differs where a token was deleted and made again with the same accessor."""
+    """Compares what the hash leaves out. It differs if a token was deleted and recreated with the same accessor."""
     expires_ns = time_from_msgpack(listed.get("ExpirationTime"))
     return (listed.get("SecretID") or HIDDEN) in (HIDDEN, token.secret) and expires_ns == token.expires_ns

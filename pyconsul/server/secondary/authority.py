@@ -1,4 +1,4 @@
-"""The certificate authority of a secondary datacenter: it signs with a certificate of the primary's root."""
+"""The CA of a secondary datacenter: it signs with an intermediate certificate from the primary's root."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from pyconsul.server.secondary.replicator import Replicator
 from pyconsul.system.clock import Clock
 
 RENEW_AFTER = 0.5
-"""The part of its lifetime after which the certificate that signs is followed by another."""
+"""The fraction of its lifetime after which the intermediate certificate is renewed."""
 
 
 class SecondaryAuthority(CertificateAuthority):
-    """Its roots and its trust domain are the primary's; lifetimes and the kind of key are its own.
+    """Its roots and its trust domain are the primary's; TTLs and the key type are its own.
 
-    ``follows``: whether ``primary_datacenter`` is in force. While it is not, this is the authority of a primary.
+    ``follows``: whether ``primary_datacenter`` is in force. While it is not, this acts as a primary's CA.
     """
 
     def __init__(
@@ -45,8 +45,7 @@ class SecondaryAuthority(CertificateAuthority):
         return "secondary" if self._follows() else super()._role
 
     async def lead(self) -> None:
-        """Follows the primary's roots. The certificate that signs is looked at each time, at least every few
-        minutes."""
+        """Watches the primary's roots. Each round, at least every few minutes, checks the intermediate for renewal."""
         if self._follows():
             await Replicator("CA root", self._follow, self._clock, self._logger, self._primary.pause).run()
         else:
@@ -56,31 +55,31 @@ class SecondaryAuthority(CertificateAuthority):
         if self.at_once:
             await self.begin()
         elif self._current is None:
-            await self.another_root("")  # until somebody needs it
+            await self.another_root("")  # until the first request initializes it
         index: int = (await self._primary.follow("ConnectCA.Roots", last))["Index"]
         async with self._changing:
             if (current := self._current) is not None:
                 await self._configure(current.config)
         return index
 
-    async def _configure(self, config: Mapping[str, Any], another: bool = False) -> None:
+    async def _configure(self, config: Mapping[str, Any], force_rotation: bool = False) -> None:
         if not self._follows():
-            await super()._configure(config, another)
+            await super()._configure(config, force_rotation)
             return
         settings, old, now = read_settings(config), self._current, self._clock.wall()
         cluster_id, theirs = _read_roots(await self._primary.ask("ConnectCA.Roots"))
         known = {root.id for root in theirs}
         before = [retired(root, now) for root in (self._in_use(old) if old else ()) if root.id not in known]
-        active = None if old is None or another else await self._still_good(old, settings, theirs[0].id)
+        active = None if old is None or force_rotation else await self._still_valid(old, settings, theirs[0].id)
         if active is None:
-            active = await self._signing(theirs[0], settings, f"{cluster_id}.consul")
+            active = await self._with_new_intermediate(theirs[0], settings, f"{cluster_id}.consul")
             self._logger.info("received new intermediate certificate from primary datacenter")
         new = Authority(cluster_id, shown(config), [active, *(retired(root, now) for root in theirs[1:]), *before])
         if old is None or _content(new) != _content(old):
             await self._write(new, old)
 
-    async def _still_good(self, old: Authority, settings: AuthoritySettings, root_id: str) -> Root | None:
-        """The root with which this datacenter signs, if it may go on."""
+    async def _still_valid(self, old: Authority, settings: AuthoritySettings, root_id: str) -> Root | None:
+        """The active root with its intermediate certificate, unless that needs renewal."""
         root = old.roots[0]
         same_key = settings.identity == read_settings(old.config).identity
         if root.id != root_id or not root.signer or not same_key:
@@ -88,12 +87,12 @@ class SecondaryAuthority(CertificateAuthority):
         begin, end = await computed(lambda x509: x509.lifetime(root.signer))
         return root if begin <= self._clock.wall() < begin + RENEW_AFTER * (end - begin) else None
 
-    async def _signing(self, root: Root, settings: AuthoritySettings, trust_domain: str) -> Root:
-        def ask(x509: ModuleType) -> tuple[Any, str]:
+    async def _with_new_intermediate(self, root: Root, settings: AuthoritySettings, trust_domain: str) -> Root:
+        def make_csr(x509: ModuleType) -> tuple[Any, str]:
             key = x509.new_key(settings.key_type, settings.key_bits)
             return key, x509.signer_request(trust_domain, self._datacenter, key)
 
-        key, request = await computed(ask)
+        key, request = await computed(make_csr)
         signed = await self._primary.ask("ConnectCA.SignIntermediate", CSR=request)
         found: Root = await computed(lambda x509: x509.signing_with(root, signed, key))
         return found
@@ -108,6 +107,6 @@ def _read_roots(found: Any) -> tuple[str, list[Root]]:
 
 
 def _content(authority: Authority) -> Any:
-    """What a change has to be written for."""
+    """The fields whose change needs a write."""
     roots = [(root.id, root.signer, bool(root.retired)) for root in authority.roots]
     return authority.cluster_id, authority.config, roots

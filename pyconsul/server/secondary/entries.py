@@ -1,4 +1,4 @@
-"""The primary datacenter's config entries, intentions among them."""
+"""Replication of config entries, including intentions, from the primary datacenter."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from pyconsul.state.fsm.commands import Command, ConfigEntryDelete, ConfigEntryS
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 
-WRITTEN_AT_ONCE = 32
-"""Others write, too."""
-_TAKEN = [kind for kind in KINDS if kind != "exported-services"]
-"""Services are exported by the primary alone."""
+WRITE_BATCH = 32
+"""Leaves room for other writes."""
+_REPLICATED = [kind for kind in KINDS if kind != "exported-services"]
+"""``exported-services`` is not replicated."""
 
 
 class EntriesRound:
@@ -41,8 +41,8 @@ class EntriesRound:
                 "Config Entry replication remote index moved backwards, forcing a full Config Entry sync",
                 extra=pairs(**{"from": last, "to": index}),
             )
-            return 0  # that server may only have been behind: the next round asks the leader
-        changed, gone = await self._compare(entries)
+            return 0  # that server may only have been stale: the next round queries the leader
+        changed, gone = await self._diff(entries)
         await self._write([ConfigEntryDelete(entry.kind, entry.name) for entry in gone])
         await self._write([ConfigEntrySet(entry) for entry in changed])
         if changed or gone:
@@ -51,45 +51,47 @@ class EntriesRound:
         return index
 
     async def is_copy(self) -> bool:
-        """Whether the primary has each entry that is here, and the same."""
+        """Whether every local entry exists unchanged in the primary."""
         entries, _ = await self._list(0)
-        changed, gone = await self._compare(entries)
-        here = self._consensus.store.config_entries
-        return not gone and not any(here.get(entry.kind, entry.name) for entry in changed)
+        changed, gone = await self._diff(entries)
+        local = self._consensus.store.config_entries
+        return not gone and not any(local.get(entry.kind, entry.name) for entry in changed)
 
     async def _list(self, last: int) -> tuple[list[ConfigEntry], int]:
-        packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_TAKEN)
+        packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_REPLICATED)
         return await asyncio.get_running_loop().run_in_executor(None, _unpacked, packed)
 
-    async def _compare(self, entries: Sequence[ConfigEntry]) -> tuple[list[ConfigEntry], list[ConfigEntry]]:
-        """Those of the primary that are missing or different here, whatever their indexes, and those that are only
-        here."""
+    async def _diff(self, entries: Sequence[ConfigEntry]) -> tuple[list[ConfigEntry], list[ConfigEntry]]:
+        """The primary's entries that are missing or different here, ignoring indexes, and those that exist only
+        here.
+        """
         table = self._consensus.store.config_entries.table
-        here = {table.key_of(entry): entry for entry in table.values() if entry.kind in _TAKEN}
+        local = {table.key_of(entry): entry for entry in table.values() if entry.kind in _REPLICATED}
         changed = []
         async for entry in in_steps(entries):
-            old = here.pop(table.key_of(entry), None)
+            old = local.pop(table.key_of(entry), None)
             if old is None or (old.name, old.fields) != (entry.name, entry.fields):
                 changed.append(entry)
-        return changed, list(here.values())
+        return changed, list(local.values())
 
     async def _write(self, commands: Sequence[Command[bool]]) -> None:
-        for at in range(0, len(commands), WRITTEN_AT_ONCE):
-            await asyncio.gather(*map(self._consensus.write, commands[at : at + WRITTEN_AT_ONCE]))
+        for at in range(0, len(commands), WRITE_BATCH):
+            await asyncio.gather(*map(self._consensus.write, commands[at : at + WRITE_BATCH]))
 
 
 def _unpacked(packed: Any) -> tuple[list[ConfigEntry], int]:
-    """The entries, and the index there. They come as bytes: their number, for each its kind and itself, and what the
-    read tells of itself. Raises DecodeError, and CallerError if some were left out: they would be deleted here."""
+    """Decodes the entries and the primary's index. The bytes hold their number, each one's kind and value, and the
+    query metadata. Raises DecodeError, and CallerError if ACLs filtered some out: they would be deleted here.
+    """
     try:
         values = msgpack.Unpacker(raw=True, strict_map_key=False)
         values.feed(packed.encode("utf-8", "surrogateescape"))
         entries = [config_entry_from(to_text(next(values)), next(values)) for _ in range(next(values))]
-        told = next(values)
-        index = int(told[b"Index"])
+        meta = next(values)
+        index = int(meta[b"Index"])
     except (ValueError, LookupError, TypeError, AttributeError, StopIteration, msgpack.UnpackException) as error:
         raise DecodeError(f"unreadable config entries: {error!r}") from error
-    if told.get(b"ResultsFilteredByACLs"):
+    if meta.get(b"ResultsFilteredByACLs"):
         missing = "operator:read, service:read and intention:read"
         raise CallerError(f"the replication token may not see all config entries: it needs {missing}", 500)
     return entries, index

@@ -14,7 +14,7 @@ from pyconsul.state.store import Store
 
 
 class Datacenter(Protocol):
-    """The settings that count, of an agent or of its consensus server."""
+    """The relevant settings, of an agent or of its consensus server."""
 
     @property
     def datacenter(self) -> str: ...
@@ -27,26 +27,26 @@ class Datacenter(Protocol):
 
 
 def is_unconfirmed(config: Datacenter) -> bool:
-    """Whether another datacenter is named, and it depends on the state whether this one follows it."""
+    """Whether another datacenter is configured as the primary, and the state decides whether that applies."""
     return config.primary_datacenter not in ("", config.datacenter) and not config.primary_datacenter_confirmed
 
 
 def keeps_own_data(config: Datacenter, store: Store) -> bool:
-    """Whether the datacenter is its own primary although another one is named."""
+    """Whether the datacenter is its own primary although another one is configured."""
     if not is_unconfirmed(config):
         return False
     authority, history = store.authority.current, store.history
     if authority is not None:
         if authority.roots[0].signer:
             return False
-        # The history begins anew with an upgrade and with a restore: an older root came with the data.
+        # The key history restarts with an upgrade and with a restore: an older root came with the data.
         if not history.on or authority.create_index <= history.since:
             return True
     return store.format < THIRD and not is_blank(store) and not _has_replicated_acls(store)
 
 
 def primary_of(config: Datacenter, store: Store) -> str:
-    """The datacenter that this one follows; empty if it is its own primary."""
+    """The datacenter that this one replicates from; empty if it is its own primary."""
     name = config.primary_datacenter
     return "" if name == config.datacenter or keeps_own_data(config, store) else name
 
@@ -68,7 +68,7 @@ def _has_replicated_acls(store: Store) -> bool:
 
 
 def what_is_at_stake(config: Datacenter) -> str:
-    """For the operator: what the setting would do, and the two ways to go on."""
+    """For the operator: what the setting would do, and the two options."""
     primary = config.primary_datacenter
     return (
         f"As a secondary datacenter, {config.datacenter} loses its config entries, intentions, policies, roles, global "

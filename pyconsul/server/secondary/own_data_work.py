@@ -1,4 +1,4 @@
-"""What a leader writes so that ``own_data.py`` comes to the same result for good."""
+"""What the leader writes to make the decision of ``own_data.py`` permanent."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import NORMAL
 from pyconsul.server.authority import CertificateAuthority
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.patience import Patience
+from pyconsul.server.leadership.retry import Patience
 from pyconsul.server.secondary.replicator import AGAIN_SECONDS_MAX
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.fsm.commands import FormatSet
 from pyconsul.system.log import pairs
 
 SECONDARY = FormatSet(THIRD, RELEASES[THIRD])
-"""The data of a secondary datacenter has at least the format of the first version that knew of such."""
+"""The data of a secondary datacenter has at least the format of the first release with replication."""
 
 
 def is_founding(core: Raft) -> bool:
@@ -27,22 +27,22 @@ def is_founding(core: Raft) -> bool:
 
 
 async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> None:
-    """Returns when the state tells that it is that of a secondary datacenter. Nothing may be replicated before."""
-    patience = Patience(logger, "replication from the primary datacenter waits")
+    """Returns when the state is marked as a secondary datacenter's. Nothing may be replicated before."""
+    retry = Patience(logger, "replication from the primary datacenter waits")
     while consensus.store.format < THIRD:
         try:
             await consensus.write(SECONDARY)
         except PyconsulError as error:
-            await patience.wait(error)
+            await retry.wait(error)
 
 
 async def examine_own_data(
     consensus: ConsensusApi, work: SecondaryWork, authority: CertificateAuthority, logger: logging.Logger
 ) -> None:
-    """Asks the primary whether data of an older format is only a copy of its own, and records the answer.
+    """Checks with the primary whether data of an older format is only a replica of its own, and records the result.
 
-    0.2.0 replicated without raising the format. Data that is no copy gets a root certificate, which tells so also in
-    its snapshots.
+    0.2.0 replicated without raising the format. Data that is not a replica gets a CA root, which marks its snapshots
+    too.
     """
     wait_seconds = 1.0
     while consensus.store.authority.current is None and consensus.store.format < THIRD:

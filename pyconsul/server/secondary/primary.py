@@ -1,4 +1,4 @@
-"""The primary datacenter, as the servers of a secondary one ask it: by the calls that Consul's servers have for it."""
+"""A secondary datacenter's client for the primary one. It uses Consul's RPC methods."""
 
 from __future__ import annotations
 
@@ -9,51 +9,51 @@ from typing import Any, Protocol
 
 from pyconsul.codec.duration import SECOND
 
-ASK_SECONDS = 10.0
-FOLLOW_SECONDS = 300.0
-"""How long a read waits there for a change."""
-LATE_SECONDS = 30.0
-"""Waiting reads are answered up to a sixteenth later, so that they do not come all at once."""
+CALL_SECONDS = 10.0
+BLOCKING_SECONDS = 300.0
+"""The wait time of blocking queries."""
+JITTER_SECONDS = 30.0
+"""Blocking queries return up to a sixteenth later, because of jitter."""
 
 
 class Datacenters(Protocol):
     """Calls to servers of other datacenters."""
 
     async def ask(
-        self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = ASK_SECONDS
+        self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = CALL_SECONDS
     ) -> Any:
-        """The result of a call. Its texts are UTF-8 with surrogates for bytes that are none.
+        """The result of a call. Its strings are UTF-8, with surrogate escapes for invalid bytes.
 
-        Raises CallerError for what was refused there or cannot be asked, RpcError if nobody answers.
+        Raises CallerError if the call was rejected or cannot be made, RpcError if no server replies.
         """
 
 
 class Primary:
-    """``token``: the secret of the token for replication, which may change; empty while there is none."""
+    """``token``: returns the replication token, which may change; empty while there is none."""
 
     def __init__(self, datacenter: str, datacenters: Datacenters, token: Callable[[], str]) -> None:
         self.datacenter = datacenter
         self.token = token
         self._datacenters = datacenters
-        self._server_came = asyncio.Event()
+        self._server_joined = asyncio.Event()
 
-    async def ask(self, method: str, *, seconds_max: float = ASK_SECONDS, **fields: Any) -> Any:
+    async def ask(self, method: str, *, seconds_max: float = CALL_SECONDS, **fields: Any) -> Any:
         argument = {"Token": self.token(), **fields}
         return await self._datacenters.ask(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def follow(self, method: str, index: int, **fields: Any) -> Any:
-        """Waits for a change after ``index``. 0: the leader answers at once, because another server may know less."""
-        wait = {"AllowStale": index > 0, "MinQueryIndex": index, "MaxQueryTime": int(FOLLOW_SECONDS * SECOND)}
+        """A blocking query after ``index``. 0: the leader replies at once, because another server may be stale."""
+        wait = {"AllowStale": index > 0, "MinQueryIndex": index, "MaxQueryTime": int(BLOCKING_SECONDS * SECOND)}
         argument = {"Token": self.token(), **wait, **fields}
-        seconds_max = FOLLOW_SECONDS + LATE_SECONDS
+        seconds_max = BLOCKING_SECONDS + JITTER_SECONDS
         return await self._datacenters.ask(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def pause(self, seconds: float) -> None:
-        """Before it is asked again: for so long, or until one more of its servers can be asked."""
+        """Backoff before a retry: sleeps for ``seconds``, or until another of the primary's servers is reachable."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._server_came.wait()
+                await self._server_joined.wait()
 
     def server_came(self) -> None:
-        came, self._server_came = self._server_came, asyncio.Event()
-        came.set()
+        joined, self._server_joined = self._server_joined, asyncio.Event()
+        joined.set()

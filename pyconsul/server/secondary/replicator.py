@@ -1,4 +1,4 @@
-"""Follows what the primary datacenter has of one kind, round by round."""
+"""The replication loop for one kind of data from the primary datacenter, with a rate limit and backoff."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 BURST = 5
-"""So many rounds may follow each other at once; then there is one in ``ROUND_SECONDS``."""
+"""The rate limit's burst; after it there is one round per ``ROUND_SECONDS``."""
 ROUND_SECONDS = 1.0
 AGAIN_SECONDS_MAX = 64.0
-"""Between attempts while the primary does not answer. They begin with 2 s and double."""
+"""The longest backoff while the primary does not reply. It starts at 2 s and doubles."""
 
 Round = Callable[[int], Awaitable[int]]
-"""Takes over what the primary has changed after an index, as soon as there is something. Returns the index there.
+"""Blocks until the primary has changes after an index, and replicates them. Returns the primary's index.
 
-Raises PyconsulError; then everything is compared again.
+Raises PyconsulError; the next round then does a full sync.
 """
 
 
 class Progress(msgspec.Struct):
-    """``index``: in the primary, up to which this datacenter has everything. Times are in seconds since 1970."""
+    """``index``: the primary's index up to which everything is replicated. Times are in seconds since 1970."""
 
     index: int = 0
     succeeded: float = 0.0
@@ -36,8 +36,9 @@ class Progress(msgspec.Struct):
 
 
 class Replicator:
-    """``what``: for the log. ``pause``: waits for so many seconds after a failure, or less if it may go well earlier.
-    ``ready``: whether it may ask yet."""
+    """``what``: for the log. ``pause``: sleeps for the backoff after a failure, or less if a retry may succeed earlier.
+    ``ready``: whether replication may start.
+    """
 
     def __init__(
         self,
@@ -59,7 +60,7 @@ class Replicator:
     async def run(self) -> None:
         """Replicates until it is cancelled."""
         self._logger.info(f"started {self._what} replication")
-        index, wait_seconds, due, progress = 0, 1.0, 0.0, self.progress
+        index, backoff_seconds, due, progress = 0, 1.0, 0.0, self.progress
         while True:
             now = self._clock.monotonic()
             due = max(due + ROUND_SECONDS, now - BURST * ROUND_SECONDS)
@@ -68,15 +69,15 @@ class Replicator:
                 continue
             try:
                 index = await self._do_round(index)
-            except Exception as error:  # also an answer that nobody foresaw must not end this for good
+            except Exception as error:  # an unexpected reply must not stop replication for good
                 if not isinstance(error, PyconsulError):
                     self._logger.exception(f"{self._what} replication cannot read what the primary says")
-                index, wait_seconds = 0, min(wait_seconds * 2, AGAIN_SECONDS_MAX)
+                index, backoff_seconds = 0, min(backoff_seconds * 2, AGAIN_SECONDS_MAX)
                 progress.healthy, progress.failed, progress.error = False, self._clock.wall(), str(error)
                 self._logger.warning(
                     f"{self._what} replication error (will retry if still leader)", extra=pairs(error=error)
                 )
-                await self._pause(wait_seconds)
+                await self._pause(backoff_seconds)
             else:
-                wait_seconds = 1.0
+                backoff_seconds = 1.0
                 progress.healthy, progress.index, progress.succeeded = True, index, self._clock.wall()

@@ -1,4 +1,4 @@
-"""What the leader of a secondary datacenter does to keep up with the primary one."""
+"""The replicators that the leader of a secondary datacenter runs, and their status."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KINDS = (POLICY, ROLE, TOKEN)
 
 
 class SecondaryWork:
-    """``access``: access control is on. ``tokens``: also tokens are taken over, not only what gives them rights."""
+    """``acls``: ACLs are enabled. ``tokens``: tokens are replicated too, not only policies and roles."""
 
     def __init__(
         self,
@@ -33,7 +33,7 @@ class SecondaryWork:
     ) -> None:
         self.primary = primary
         kinds = [kind for kind in KINDS if access and (tokens or kind is not TOKEN)]
-        self._takes_tokens = tokens
+        self._replicates_tokens = tokens
 
         def replicator(what: str, do_round: AccessRound | EntriesRound, needs_token: bool) -> Replicator:
             return Replicator(
@@ -42,19 +42,19 @@ class SecondaryWork:
 
         self._consensus = consensus
         self._entries_round = EntriesRound(primary, consensus, logger)
-        self._access_rounds = {kind.noun: AccessRound(kind, primary, consensus, logger) for kind in kinds}
-        self._access = {noun: replicator(f"ACL {noun}", each, True) for noun, each in self._access_rounds.items()}
+        self._acl_rounds = {kind.noun: AccessRound(kind, primary, consensus, logger) for kind in kinds}
+        self._acl_replicators = {noun: replicator(f"ACL {noun}", each, True) for noun, each in self._acl_rounds.items()}
         self._entries = replicator("config entry", self._entries_round, access)
 
     async def is_copy(self) -> bool:
-        """Whether something is here, and all of it is the same in the primary. Raises PyconsulError."""
+        """Whether there is local data, and all of it is the same in the primary. Raises PyconsulError."""
         store = self._consensus.store
-        has_rights = store.acl.bootstrap_index > 0
-        if has_rights and TOKEN.noun not in self._access_rounds:
-            return False  # its own tokens would hold no more
-        if not has_rights and not store.config_entries.table:
+        has_acls = store.acl.bootstrap_index > 0
+        if has_acls and TOKEN.noun not in self._acl_rounds:
+            return False  # its own tokens would stop working
+        if not has_acls and not store.config_entries.table:
             return False
-        for each in self._access_rounds.values():
+        for each in self._acl_rounds.values():
             if not await each.is_copy():
                 return False
         return await self._entries_round.is_copy()
@@ -62,24 +62,28 @@ class SecondaryWork:
     def duties(self) -> Iterator[Coroutine[Any, Any, None]]:
         """Each runs until it is cancelled."""
         yield self._entries.run()
-        yield from (each.run() for each in self._access.values())
+        yield from (each.run() for each in self._acl_replicators.values())
 
     def progress(self) -> dict[str, Progress]:
-        """How far each replication is, by Consul's names for what is taken over."""
-        found = {kind.table: self._access[kind.noun].progress for kind in KINDS if kind.noun in self._access}
+        """The progress of each replicator, by Consul's names for them."""
+        found = {
+            kind.table: self._acl_replicators[kind.noun].progress
+            for kind in KINDS
+            if kind.noun in self._acl_replicators
+        }
         return {**found, "config-entries": self._entries.progress}
 
     def status(self) -> ReplicationStatus:
-        """How far the replication of access control is."""
-        all_ = [each.progress for each in self._access.values()]
+        """The status of ACL replication."""
+        all_ = [each.progress for each in self._acl_replicators.values()]
         last_failed = max(all_, key=lambda progress: progress.failed, default=Progress())
 
         def index(noun: str) -> int:
-            return self._access[noun].progress.index if noun in self._access else 0
+            return self._acl_replicators[noun].progress.index if noun in self._acl_replicators else 0
 
         return ReplicationStatus(
             self.primary.datacenter,
-            TOKENS if self._takes_tokens else POLICIES,
+            TOKENS if self._replicates_tokens else POLICIES,
             index(POLICY.noun),
             index(ROLE.noun),
             index(TOKEN.noun),

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.net.http.connection import ANSWER, CLOSED, CONTINUE, HEAD, UPLOAD, Connection
+from pyconsul.net.http.connection import CLOSED, CONTINUE, HEAD, RESPOND, UPLOAD, Connection
 from pyconsul.net.http.encoder import AnswerEncoder
 from pyconsul.net.http.head import Refused
 from pyconsul.net.http.request import Request
@@ -56,7 +56,7 @@ def test_one_request_at_a_time() -> None:
     http.receive(put(b"/a", b"1") + put(b"/b", b"2"))
     first = http.next_event()
     assert isinstance(first, Request) and (first.target, first.body) == (b"/a", b"1")
-    assert (http.state, http.next_event()) == (ANSWER, None)
+    assert (http.state, http.next_event()) == (RESPOND, None)
     assert http.answer(Response(200, b"x")).endswith(b"Content-Length: 1\r\n\r\nx")
     second = http.next_event()
     assert isinstance(second, Request) and (second.target, second.body) == (b"/b", b"2")
@@ -76,7 +76,7 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
     assert http.take_piece() == b"x" * 200
     http.receive(b"x" * 100 + b"GET ")
     assert http.take_piece() == b"x" * 100
-    assert (http.take_piece(), http.state) == (None, ANSWER)
+    assert (http.take_piece(), http.state) == (None, RESPOND)
     http.answer(Response(200))
     assert http.state is HEAD
 

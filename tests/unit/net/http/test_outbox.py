@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from pyconsul.net.http.outbox import GATHERED_MAX, Outbox
+from pyconsul.net.http.outbox import BATCH_MAX, Outbox
 
 
 class Written:
@@ -33,9 +33,9 @@ async def test_answers_are_written_at_the_end_of_the_turn() -> None:
 
 async def test_many_answers_do_not_wait_for_the_last() -> None:
     outbox = Outbox(asyncio.get_running_loop(), time.monotonic, print)
-    writers = [Written() for _ in range(GATHERED_MAX + 1)]
+    writers = [Written() for _ in range(BATCH_MAX + 1)]
     for writer in writers:
         outbox.add(writer)
-    assert [writer.times for writer in writers] == [1] * GATHERED_MAX + [0]
+    assert [writer.times for writer in writers] == [1] * BATCH_MAX + [0]
     await asyncio.sleep(0)
-    assert [writer.times for writer in writers] == [1] * (GATHERED_MAX + 1)
+    assert [writer.times for writer in writers] == [1] * (BATCH_MAX + 1)
