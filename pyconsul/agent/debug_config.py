@@ -16,7 +16,7 @@ from pyconsul.agent.debug_unserved import (
 )
 from pyconsul.agent.self_info import NOT_SERVED
 from pyconsul.agent.settings import first_entries
-from pyconsul.api.mesh.config_kinds import rendered as shown_entry
+from pyconsul.api.mesh.config_kinds import shown as shown_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
 from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets

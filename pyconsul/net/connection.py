@@ -57,7 +57,7 @@ class FrameConnection(Dialled):
     ``on_frames(connection, payloads)`` and ``on_close(connection, reason)`` are called from the event loop; after
     ``on_close`` neither is called again. A payload that the handler rejects with DecodeError closes the connection.
 
-    ``backpressure``: reading pauses until the peer has read what was sent. For the server side only: on both sides it
+    ``answers``: backpressure: reading pauses until the peer has read what was sent. Server side only: on both sides it
     could deadlock.
     """
 

@@ -215,7 +215,7 @@ class ConsensusServer:
             self._logger.info("cluster leadership lost")
             self.duties.end()
         self._leader_changes.changed(soft.leader)
-        self.consensus.readers.look()
+        self.consensus.readers.refresh()
         if soft.role is Role.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(
                 SECONDARY, self._secondary_recorded
@@ -230,7 +230,7 @@ class ConsensusServer:
         raft, readers = self.raft, self.consensus.readers
         store = raft.machine.store
         if store.format != readers.format:
-            readers.look()
+            readers.refresh()
         if store.effects:
             effects = list(store.effects)
             store.effects.clear()
@@ -242,7 +242,7 @@ class ConsensusServer:
                 elif isinstance(effect, StateGivenUp):
                     self._tasks.start(self.snapshots.dismantle(effect.store))
         if raft.leads_and_caught_up and not self._expiry.active:
-            readers.look()
+            readers.refresh()
             self.duties.begin()
         self.duties.restart_if_primary_changed()
 
@@ -252,8 +252,8 @@ class ConsensusServer:
         while True:
             await asyncio.sleep(CHECK_SECONDS)
             self._expiry.tick()
-            withheld_votes.look()
-            history.look()
+            withheld_votes.check()
+            history.tick()
             self._warn_of_own_data()
 
     def _warn_of_own_data(self) -> None:

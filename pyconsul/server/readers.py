@@ -39,13 +39,13 @@ class Readers:
         self._servers: Mapping[str, ServerInfo] = {}
         self._probed: dict[str, int] = {}
         raft.encode = self.encode
-        raft.on_configuration = self.look
+        raft.on_configuration = self.refresh
 
     def members_changed(self, servers: Mapping[str, ServerInfo]) -> None:
         """``servers``: all that gossip knows, by ID. Reaped ones keep the format that they advertised last."""
         configured = {each.id for each in self._raft.core.configuration.servers}
         self._servers = {**{id_: each for id_, each in self._servers.items() if id_ in configured}, **servers}
-        self.look()
+        self.refresh()
 
     async def watch(self) -> None:
         """Probes the servers that advertise no format, until it is cancelled."""
@@ -77,7 +77,7 @@ class Readers:
         """``RaftLoop.propose``, which also fails with NotYetError. ``data``: the encoded command."""
         raft = self._raft
         if type(command) not in self.plain:
-            self.look()
+            self.refresh()
             need = needed(command)
             try:
                 for server in raft.core.configuration.servers:
@@ -122,7 +122,7 @@ class Readers:
         """The data format that all servers read."""
         return min((self.format_of(each.id) for each in self._raft.core.configuration.servers), default=FORMAT)
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft
         self.format = raft.machine.store.format
@@ -139,7 +139,7 @@ class Readers:
             self._probed[server.id] = await ask_format(self._pool.client(server.rpc_address))
         except RpcError:  # keep its last known format
             return
-        self.look()
+        self.refresh()
 
 
 def _format_marker(number: int) -> Command[Any]:

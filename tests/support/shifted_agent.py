@@ -66,11 +66,11 @@ replace(RpcClient, "_dial", dial_near_the_end_of_32_bits)
 for each in (RaftLoop, GossipPool):
     keep_machine_time(each)
 for module, pause in (
-    (access_work, "LOOK_SECONDS"),
-    (history_work, "LOOK_SECONDS"),
-    (authority, "LOOK_SECONDS"),
+    (access_work, "REAP_SECONDS"),
+    (history_work, "CHECK_SECONDS"),
+    (authority, "CHECK_SECONDS"),
     (authority, "DUE_SECONDS"),
-    (primary, "FOLLOW_SECONDS"),
+    (primary, "BLOCKING_SECONDS"),
     (certificates, "POLL_SECONDS"),
     (services, "REAP_SECONDS"),
     (telemetry, "INTERVAL_SECONDS"),

@@ -61,7 +61,7 @@ class AutopilotWork:
         stored = self._raft.machine.store.autopilot.config
         return policy_of(None if stored is None else stored.config)
 
-    async def look(self) -> float:
+    async def update(self) -> float:
         """Checks the servers and acts. Returns the seconds until the next call."""
         membership = self._membership()
         if membership is None:

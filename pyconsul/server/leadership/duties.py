@@ -20,8 +20,8 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.first_entries import write_first_entries
 from pyconsul.server.leadership.history_work import HistoryWork
 from pyconsul.server.leadership.leader_loop import LeaderLoop
+from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.leadership.reconcile import MemberView
-from pyconsul.server.leadership.retry import Patience
 from pyconsul.server.membership import Membership
 from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
 from pyconsul.server.secondary.own_data_work import examine_own_data, record_secondary

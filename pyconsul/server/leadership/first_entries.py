@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pyconsul.errors import PyconsulError
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.retry import Patience
+from pyconsul.server.leadership.patience import Patience
 from pyconsul.state.fsm.commands import ConfigEntrySet
 
 

@@ -50,9 +50,9 @@ class HistoryWork:
 
     async def lead(self) -> None:
         """Runs until it is cancelled."""
-        await Patience(self._logger, "the history of keys waits").repeat(self.look, CHECK_SECONDS)
+        await Patience(self._logger, "the history of keys waits").repeat(self.check, CHECK_SECONDS)
 
-    async def look(self) -> None:
+    async def check(self) -> None:
         history, now = self._consensus.store.history, self._clock.wall()
         settings = self._settings
         if not settings.enabled:

@@ -106,7 +106,7 @@ class LeaderLoop:
                 await self._reconcile()
                 update_at = min(update_at, now + NEWCOMER_LOOK_SECONDS)
             if now >= update_at:
-                update_at = now + await self.autopilot.look()
+                update_at = now + await self.autopilot.update()
             pause = max(0.0, min(update_at, self._full_reconcile_at) - self._clock.monotonic())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):

@@ -31,7 +31,7 @@ class HistoryDisk:
         """Pages that did not fit on the disk."""
         self._unused: deque[Path] = deque()
 
-    def look(self) -> None:
+    def tick(self) -> None:
         """Call it periodically."""
         history = self._history()
         waiting = [*_drain(self._refused), *history.in_memory]

@@ -25,7 +25,7 @@ class WithheldVotes:
         self._logger = logger
         self._warn_at: float | None = None
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Call it periodically."""
         core = self._raft.core
         if core.leader_id or not core.withheld_from or not core.is_incomplete:

@@ -10,7 +10,7 @@ from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import NORMAL
 from pyconsul.server.authority import CertificateAuthority
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.retry import Patience
+from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.secondary.replicator import AGAIN_SECONDS_MAX
 from pyconsul.server.secondary.work import SecondaryWork
 from pyconsul.state.fsm.commands import FormatSet

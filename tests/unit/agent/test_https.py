@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from pyconsul.agent.listening import PLAIN_ANSWER, HttpAddresses
+from pyconsul.agent.listening import PLAINTEXT_RESPONSE, HttpAddresses
 from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.build import load
 from pyconsul.config.sections import TlsPart
@@ -104,7 +104,7 @@ def site(files: Files) -> Start:
         server = await local_server(None, backend)
         refusals = Refusals(logging.getLogger("test"), "refused")
         tls = TlsServer(
-            accepting(part), server.app.turns, refusals, handshake_seconds, PLAIN_ANSWER,
+            accepting(part), server.app.turns, refusals, handshake_seconds, PLAINTEXT_RESPONSE,
             handshakes=ClientLimit(handshakes_max),
         )  # fmt: skip
         [(_, port)] = await server.start(["127.0.0.1"], tls=tls)
@@ -164,7 +164,7 @@ async def test_plain_http_is_told_what_is_wrong(site: Start, files: Files) -> No
     async with site(files.part("server")) as here:
         reader, writer = await asyncio.open_connection("127.0.0.1", here.port)
         writer.write(GET)
-        assert await reader.read() == PLAIN_ANSWER
+        assert await reader.read() == PLAINTEXT_RESPONSE
         writer.close()
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.agent.main import WHERE_DATA_GOES
+from pyconsul.agent.main import DATA_DIR_HINT
 from pyconsul.agent.main import run as run_agent
 from pyconsul_cli.hints import LEFT_OUT, NO_SERVER, NO_TOKEN
 from pyconsul_cli.registry import COMMANDS
@@ -246,4 +246,4 @@ def test_the_first_agent_is_told_where_its_data_can_go(
     assert run_agent(["-server", "-bind=127.0.0.1"]) == 1
     told = capsys.readouterr().err.splitlines()
     assert told[0] == "==> data_dir cannot be empty"
-    assert told[1:] == ([WHERE_DATA_GOES] if terminal else [])
+    assert told[1:] == ([DATA_DIR_HINT] if terminal else [])

@@ -81,7 +81,7 @@ async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong
     setting: Setting, monkeypatch: pytest.MonkeyPatch, years: float, trusts_the_old_one: bool
 ) -> None:
     authority, consensus, clock = setting
-    monkeypatch.setattr("pyconsul.server.authority.LOOK_SECONDS", 0.01)
+    monkeypatch.setattr("pyconsul.server.authority.CHECK_SECONDS", 0.01)
     (first,) = current(consensus).roots
     clock.now += years * 365 * DAY
     duty = asyncio.create_task(authority.lead())

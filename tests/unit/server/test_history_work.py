@@ -68,7 +68,7 @@ class Leader:
 
 async def test_a_new_cluster_has_a_history_from_the_beginning() -> None:
     leader = Leader()
-    await leader.duty().look()
+    await leader.duty().check()
     assert leader.store.history.on and leader.store.history.since_at == int(leader.now * 1000)
 
 
@@ -82,7 +82,7 @@ async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
     leader = Leader()
     duty = leader.duty()
     leader.do(OF_AN_OLDER_VERSION[1])
-    await duty.look()
+    await duty.check()
     assert leader.store.history.on
 
 
@@ -95,7 +95,7 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyComma
     for wait, readers, begins in ((2 * DAY, SECOND, False), (DAY, THIRD, False), (DAY, THIRD, True)):
         leader.now += wait
         leader.readers = readers
-        await duty.look()
+        await duty.check()
         assert leader.store.history.on is begins
 
 
@@ -104,15 +104,15 @@ async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
     leader.do(OF_AN_OLDER_VERSION[0])
     for readers, begins in ((SECOND, False), (THIRD, True)):
         leader.readers = readers
-        await leader.duty(upgrade_delay_seconds=0.0).look()
+        await leader.duty(upgrade_delay_seconds=0.0).check()
         assert leader.store.history.on is begins
 
 
 async def test_one_setting_ends_it() -> None:
     leader = Leader()
-    await leader.duty().look()
+    await leader.duty().check()
     leader.do(KVSet(b"a", b""))
-    await leader.duty(enabled=False).look()
+    await leader.duty(enabled=False).check()
     assert not leader.store.history.on and not leader.store.history.open
 
 
@@ -120,11 +120,11 @@ async def test_it_keeps_to_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 5000)
     leader = Leader()
     duty = leader.duty(max_bytes=2000, max_age_seconds=30 * DAY)
-    await duty.look()
+    await duty.check()
     for number in range(400):
         leader.now += DAY / 10
         leader.do(KVSet(b"a", b"%d" % number * 30))
-        await duty.look()
+        await duty.check()
         assert leader.store.history.size < 2500
     oldest = min(shown.change.at for shown in Past(leader.store, b"a", False, lambda key: True).changes(1000)[0])
     assert leader.now - oldest / 1000 <= 30 * DAY + 2 * 3600
@@ -158,23 +158,23 @@ async def test_pages_lie_on_the_disk_as_long_as_somebody_needs_them(
     disk = HistoryDisk(
         HistoryFiles(tmp_path / "history", files, Guard()), cast(DiskWriter, Writer()), lambda: leader.store.history
     )
-    await leader.duty().look()
+    await leader.duty().check()
     for number in range(100):
         leader.now += 100
         leader.do(KVSet(b"a", b"value %d" % number))
     history = leader.store.history
     known = Past(leader.store, b"a", False, lambda key: True).changes(1000)
     files.full = True
-    disk.look()
+    disk.tick()
     assert all(cast(history_pages.Page, page).data is not None for page in history.pages)
     files.full = False
-    disk.look()
+    disk.tick()
     assert len(list((tmp_path / "history").iterdir())) == len(history.pages) > 5
     assert all(cast(history_pages.Page, page).data is None for page in history.pages)
     assert Past(leader.store, b"a", False, lambda key: True).changes(1000) == known
     leader.do(HistoryKeep(True, history.pages[-2].index, 0))
     gc.collect()
-    disk.look()
+    disk.tick()
     assert len(list((tmp_path / "history").iterdir())) == len(history.pages) == 1
 
 
@@ -186,13 +186,13 @@ async def test_pages_do_not_gather_in_memory(tmp_path: Path, monkeypatch: pytest
     disk = HistoryDisk(
         HistoryFiles(tmp_path, Files(), Guard()), cast(DiskWriter, Writer()), lambda: leader.store.history
     )
-    await leader.duty().look()
+    await leader.duty().check()
     history = leader.store.history
     for number in range(4000):
         leader.now += 100
         leader.do(KVSet(b"a", b"value %d" % number))
         if not dropped and number % 40 == 0:
-            disk.look()
+            disk.tick()
     if dropped:
         leader.do(HistoryKeep(True, history.pages[-1].index, 0))
     assert len(history.in_memory) < 1000

@@ -18,7 +18,7 @@ from tests.unit.net.http.wire import DEADLINE_S, site
 async def test_a_body_in_tiny_chunks_is_parsed_in_steps() -> None:
     chunks = b"1\r\nx\r\n" * (2 * CHUNKS_MAX + 1)
     body = ChunkedBody()
-    assert len(body.take(chunks, 0)[0]) == CHUNKS_MAX and body.rests and not body.whole
+    assert len(body.take(chunks, 0)[0]) == CHUNKS_MAX and body.paused and not body.complete
     async with site() as here:
         peer = await here.connect()
         put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%b0\r\n\r\n" % chunks
