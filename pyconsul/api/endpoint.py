@@ -109,7 +109,7 @@ class Endpoint(Terms):
         others: dict[int, str] | None = None,
         text: bool = False,
     ) -> None:
-        self.answer = self._answering(handler)
+        self.answer = self._wrap_handler(handler)
         self.summary = summary
         self.right = right
         self.parameters = [*self.PARAMETERS.split(), *parameters.split(), *(["filter"] if filters else [])]
@@ -124,16 +124,16 @@ class Endpoint(Terms):
         self._divided = right.startswith(DIVIDED) if divided is None else divided
         self._reader = body if isinstance(body, Body) else None
 
-    def _answering(self, handler: AnyHandler) -> Handler:
+    def _wrap_handler(self, handler: AnyHandler) -> Handler:
         if not iscoroutinefunction(handler):
             return cast(Handler, handler)
         begin = cast(SlowHandler, handler)
 
-        def answer(call: Call) -> Answer:
+        def respond(call: Call) -> Answer:
             call.api.turns.end()  # the task starts in the next time slice
             return in_task(begin(call))
 
-        return answer
+        return respond
 
     # The two entry points
 
@@ -191,7 +191,7 @@ class Endpoint(Terms):
             or b"x-consul-namespace" in headers
             or b"x-consul-partition" in headers
         ):
-            answer = self._examine(call)
+            answer = self._validate_or_forward(call)
             if answer is not None:
                 return answer
         elif query is not NO_QUERY and self.consistency:
@@ -199,10 +199,10 @@ class Endpoint(Terms):
         if call.api.resolver is None or self.guard is None:
             return self.answer(call)
         if self.judges_late:
-            return self.answer(call) if call.api.learn is None else self._answer_known(call)
-        return self._let_in(call)
+            return self.answer(call) if call.api.learn is None else self._respond_once_fetched(call)
+        return self._prepare_and_authorize(call)
 
-    def _examine(self, call: Call) -> Answer | None:
+    def _validate_or_forward(self, call: Call) -> Answer | None:
         """Rejects a malformed call, and forwards one for a remote datacenter. None: handle it here."""
         if self.consistency:
             call.options = read_options(call)
@@ -222,30 +222,30 @@ class Endpoint(Terms):
             try:
                 call.choice = Choice(self._filters.compile(call.filter))
             except DecodeError as error:
-                return self._refused(call.api, CallerError(f"{BAD_FILTER}{error}", 500))
+                return self._rejection(call.api, CallerError(f"{BAD_FILTER}{error}", 500))
         return None
 
-    def _let_in(self, call: Call) -> Answer:
+    def _prepare_and_authorize(self, call: Call) -> Answer:
         """Resolves the token against a state as fresh as the call, which a follower has to wait for."""
         ask = call.api.ahead_of_judging(call.token, self.mode(call))
         if ask is None:
-            return self._admitted(call)
-        return after(ask, call.api.turns, lambda _: self._admitted(call), self.failed_head)
+            return self._authorize_and_respond(call)
+        return after(ask, call.api.turns, lambda _: self._authorize_and_respond(call), self.failed_head)
 
-    def _answer_known(self, call: Call) -> Answer:
+    def _respond_once_fetched(self, call: Call) -> Answer:
         """Fetches the token first, so that it can be resolved at any later time without waiting."""
         mode = self.mode(call) if call.api.is_primary_unknown else None
         ask = call.api.ahead_of_judging(call.token, mode)
         return self.answer(call) if ask is None else after(ask, call.api.turns, lambda _: self.answer(call))
 
-    def _admitted(self, call: Call) -> Answer:
+    def _authorize_and_respond(self, call: Call) -> Answer:
         try:
             self.admit(call)
         except CallerError as error:
-            return self._refused(call.api, error)
+            return self._rejection(call.api, error)
         return self.answer(call)
 
-    def _refused(self, api: Api, error: CallerError) -> Response:
+    def _rejection(self, api: Api, error: CallerError) -> Response:
         return error_response(error if self.by_agent else api.as_leader(error), head=self.failed_head)
 
     def mode(self, call: Call) -> ReadMode | None:
@@ -271,12 +271,12 @@ class OfPrimary(Endpoint):
         api = call.api
         if api.is_primary_unknown:
             ask = partial(api.consensus.read_then, ReadMode.DEFAULT)
-            return after(ask, api.turns, lambda _: self._enter_at_owner(call), self.failed_head)
-        return self._enter_at_owner(call)
+            return after(ask, api.turns, lambda _: self._dispatch_at_owner(call), self.failed_head)
+        return self._dispatch_at_owner(call)
 
-    def _enter_at_owner(self, call: Call) -> Answer:
+    def _dispatch_at_owner(self, call: Call) -> Answer:
         if call.api.primary:
-            answer = self._examine(call)
+            answer = self._validate_or_forward(call)
             if answer is not None:
                 return answer
         return super().enter(call)
@@ -344,9 +344,9 @@ class BlockingRead(Read):
     failed_head = FAILED_READ_HEAD
     judges_late = True
 
-    def _answering(self, handler: AnyHandler) -> Handler:
-        question = cast(Asker, handler)
-        return lambda call: answer_read(call, question(call))
+    def _wrap_handler(self, handler: AnyHandler) -> Handler:
+        make_query = cast(Asker, handler)
+        return lambda call: answer_read(call, make_query(call))
 
 
 class Route:

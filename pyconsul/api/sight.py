@@ -76,8 +76,8 @@ class Sight:
 
     def rows(self, rows: Sequence[T]) -> list[T]:
         """The readable rows of a table, redacted where necessary."""
-        shown = map(_FILTER_BY_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
-        return [row for row in shown if row is not None]
+        readable = map(_FILTER_BY_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
+        return [row for row in readable if row is not None]
 
     # Per table: the row, perhaps redacted; None if the token may not read it
 

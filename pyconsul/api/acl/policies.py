@@ -95,8 +95,8 @@ async def update(call: Call) -> Response:
 
 
 async def _saved(api: Api, policy: Policy, warnings: list[str]) -> Response:
-    shown = show_policy(await save(api, policy))
-    return json_response(shown, head=warning_head(f"ACL policy {quote(policy.name)}", warnings))
+    serialized = show_policy(await save(api, policy))
+    return json_response(serialized, head=warning_head(f"ACL policy {quote(policy.name)}", warnings))
 
 
 async def remove(call: Call) -> Response:

@@ -75,11 +75,11 @@ def read_self(call: Call) -> RecordRead:
 
 
 def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> dict[str, Any]:
-    shown = show_token(acl, existing(token, _now_ns(call.api)), secret=secret)
+    serialized = show_token(acl, existing(token, _now_ns(call.api)), secret=secret)
     if token is not None and "expanded" in call.query:
-        shown |= show_expanded(acl, token, call.api.config.acl)
-        shown["ResolvedByAgent"] = call.api.backend.node_name
-    return shown
+        serialized |= show_expanded(acl, token, call.api.config.acl)
+        serialized["ResolvedByAgent"] = call.api.backend.node_name
+    return serialized
 
 
 def existing(token: Token | None, now_ns: int) -> Token:

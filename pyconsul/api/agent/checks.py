@@ -154,8 +154,8 @@ def list_all(call: Call) -> Response:
     checks = [
         check.record for check in call.api.local.state.checks.values() if _is_readable(call.api, sight, check.record)
     ]
-    shown = {check.check_id: show_check(check) for check in call.chosen(checks)}
-    return json_response(a_map(shown), head=sight.head)
+    serialized = {check.check_id: show_check(check) for check in call.chosen(checks)}
+    return json_response(a_map(serialized), head=sight.head)
 
 
 def _is_readable(api: Api, sight: Sight, check: Check) -> bool:

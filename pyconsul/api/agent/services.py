@@ -78,8 +78,8 @@ async def deregister(call: Call) -> Response:
 def list_all(call: Call) -> Response:
     sight = Sight(call.access)
     found = sight.only(call.api.local.state.services.values(), "service:read", lambda service: service.service)
-    shown = {service.id: service_fields(call.api, service) for service in call.chosen(found)}
-    return json_response(a_map(shown), head=sight.head)
+    serialized = {service.id: service_fields(call.api, service) for service in call.chosen(found)}
+    return json_response(a_map(serialized), head=sight.head)
 
 
 def service_fields(api: Api, service: Service) -> dict[str, Any]:

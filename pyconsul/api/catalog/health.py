@@ -146,7 +146,7 @@ def _instances(
                 yield Health(its_node, instance, its_checks)
 
     return read_of_instances(
-        call, index=index, watch=watch, rows=own_rows, find=find, show=show_health, version=version
+        call, index=index, watch=watch, rows=own_rows, find=find, serialize=show_health, version=version
     )
 
 
@@ -170,7 +170,7 @@ def _checks(
         watch=watch,
         rows=rows,
         find=find,
-        show=show_check,
+        serialize=show_check,
     )
 
 

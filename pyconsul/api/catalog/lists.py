@@ -51,7 +51,7 @@ def nodes(call: Call) -> CatalogRead:
         watch=watch_tables("nodes"),
         rows=lambda store: store.catalog.nodes(),
         find=lambda store, nodes: (node for node in nodes if has_meta(node, wanted)),
-        show=show_node,
+        serialize=show_node,
         version=index,
     )
 
@@ -174,7 +174,9 @@ def _instances(
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
         return _with_nodes(store, filter(matches, services), wanted)
 
-    return read_of_instances(call, index=index, watch=watch, rows=rows, find=find, show=show_instance, version=version)
+    return read_of_instances(
+        call, index=index, watch=watch, rows=rows, find=find, serialize=show_instance, version=version
+    )
 
 
 def _with_nodes(store: Store, services: Iterable[Service], wanted: dict[str, str]) -> Iterator[Instance]:
@@ -191,13 +193,13 @@ def node(call: Call) -> CatalogRead:
 def node_services(call: Call) -> CatalogRead:
     """Like ``node``, with a list of services instead of a map."""
 
-    def show(instances: Iterable[Service]) -> list[Any]:
+    def serialize(instances: Iterable[Service]) -> list[Any]:
         if is_merged(call):
             instances = (merged(call.api.consensus.store, one) for one in instances)
         return [show_service(one) for one in instances]
 
     no_services: list[Any] | None = [] if call.query.get("filter") else None
-    read = _node(call, show, no_services, missing=NO_NODE)
+    read = _node(call, serialize, no_services, missing=NO_NODE)
     if is_merged(call):
         read.index, read.watch = with_entries(read.index, read.watch)
     return read
@@ -205,7 +207,7 @@ def node_services(call: Call) -> CatalogRead:
 
 def _node(
     call: Call,
-    show: Callable[[Iterable[Service]], Any],
+    serialize: Callable[[Iterable[Service]], Any],
     no_services: Any = NO_SERVICES,
     missing: bytes = b"null",
     by_id: bool = False,
@@ -220,7 +222,7 @@ def _node(
         catalog = store.catalog
         return catalog.node_services_index if found(store) is not None else catalog.missing_node_index
 
-    def answer(store: Store) -> bytes:
+    def body(store: Store) -> bytes:
         node = found(store)
         if node is None:
             return missing
@@ -229,7 +231,7 @@ def _node(
         if isinstance(store, SeenStore):
             has_any = bool(store.whole.catalog.services_of_node(node.node))
             instances = store.services_by_id(node.node) if by_id else instances
-        services = show(call.chosen(instances)) if has_any else no_services
+        services = serialize(call.chosen(instances)) if has_any else no_services
         return json.encode({"Node": show_node(node), "Services": services})
 
     def watch(store: Store, wake: Wake) -> Watched:
@@ -237,7 +239,7 @@ def _node(
             return store.watches.node(name, wake)
         return watch_tables("nodes", "services")(store, wake)  # the name may be an ID, or the node may appear later
 
-    return CatalogRead(call.options.mode, index=index, watch=watch, body=answer)
+    return CatalogRead(call.options.mode, index=index, watch=watch, body=body)
 
 
 OF_INSTANCES = Filters(INSTANCE)

@@ -221,8 +221,8 @@ class Explanation(QueriesRead):
         return response
 
     async def _response(self, store: Store, meta: ReadMeta) -> Response:
-        shown = {"Query": self._readable(self._resolved()), **self._query_meta(meta, left_out=False)}
-        return json_response(shown, head=self._head(store, meta))
+        body = {"Query": self._readable(self._resolved()), **self._query_meta(meta, left_out=False)}
+        return json_response(body, head=self._head(store, meta))
 
     def _resolved(self) -> PreparedQuery | None:
         return self._api.consensus.store.prepared_queries.resolve(self._call.argument_text)
@@ -357,13 +357,13 @@ class PreparedRead(BlockingRead):
 
     PARAMETERS = f"{Read.PARAMETERS} near limit connect"
 
-    def _answering(self, handler: Any) -> Any:
-        def answer(call: Call) -> Answer:
-            key = handler(call)
+    def _wrap_handler(self, handler: Any) -> Any:
+        def respond(call: Call) -> Answer:
+            query = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
-            return answer_read(call, key)
+            return answer_read(call, query)
 
-        return answer
+        return respond
 
 
 class QueryRoute(Route):

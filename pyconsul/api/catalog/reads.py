@@ -106,7 +106,7 @@ def read_records(
     watch: Callable[[Store, Wake], Watched],
     rows: Callable[[Store], Sequence[Any]],
     find: Callable[[Store, Sequence[Any]], Iterable[Any]],
-    show: Callable[[Any], Any],
+    serialize: Callable[[Any], Any],
     version: Callable[[Store], int] | None = None,
 ) -> CatalogRead:
     """A query for the records that match ``filter``, sorted by ``near``.
@@ -119,7 +119,7 @@ def read_records(
     def encode(store: Store) -> Steps:
         found: list[Any] = []
         yield from search(store, rows, lambda part: found.extend(call.chosen(find(store, part))))
-        yield from shown(nearest_first(store.catalog, near, found) if near else found, show)
+        yield from shown(nearest_first(store.catalog, near, found) if near else found, serialize)
 
     def body(store: Store) -> Steps:
         if version is None or near:
@@ -132,14 +132,14 @@ def read_records(
 def kept_answer(
     api: Api,
     store: Store,
-    question: tuple[Hashable, ...],
+    cache_key: tuple[Hashable, ...],
     *,
     version: Callable[[Store], int],
     make: Callable[[Store], Steps],
 ) -> Steps:
     """The chunks of ``make``, cached per key and permissions while ``version`` stays the same."""
     sight = store.sight if isinstance(store, SeenStore) else None
-    key = (*question, store.viewer)
+    key = (*cache_key, store.viewer)
     now = (store.epoch, version(store))
     found = api.kept.find(key, now)
     if found is not None:
@@ -157,7 +157,7 @@ def kept_answer(
     if size <= KEPT_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):  # nothing has changed meanwhile
         body = parts[0] if len(parts) == 1 else b"[%b]" % b",".join(part[1:-1] for part in parts)
         left_out = sight is not None and sight.left_out
-        api.kept.keep(key, now, KeptBody(now[1], body, left_out), len(body) + len(repr(question)))
+        api.kept.keep(key, now, KeptBody(now[1], body, left_out), len(body) + len(repr(cache_key)))
 
 
 class CachedRead(BlockingRead):
@@ -165,18 +165,18 @@ class CachedRead(BlockingRead):
 
     PARAMETERS = f"{BlockingRead.PARAMETERS} cached"
 
-    def _answering(self, handler: AnyHandler) -> Handler:
+    def _wrap_handler(self, handler: AnyHandler) -> Handler:
         make_query = cast(Callable[[Call], CatalogRead], handler)
 
-        def answer(call: Call) -> Answer:
-            question = make_query(call)
+        def respond(call: Call) -> Answer:
+            query = make_query(call)
             if "cached" in call.query and call.api.config.http.use_cache:
-                question.hit = call.api.asked_before.is_repeated(cached_as(call))
-                if question.hit:
+                query.hit = call.api.asked_before.is_repeated(cached_as(call))
+                if query.hit:
                     call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
-            return answer_read(call, question)
+            return answer_read(call, query)
 
-        return answer
+        return respond
 
 
 def node_meta_filter(call: Call) -> dict[str, str]:

@@ -13,7 +13,7 @@ from pyconsul.api.guards import NameOf, argument
 from pyconsul.api.keys.txn import show_check, show_service
 from pyconsul.api.mesh.gateways import links_of
 from pyconsul.api.mesh.intention_rules import rules_for
-from pyconsul.api.mesh.intentions import shown as show_rule
+from pyconsul.api.mesh.intentions import shown as serialize_intention
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.api.steps import Steps, answer_in_steps, search, shown
 from pyconsul.codec import json
@@ -183,8 +183,8 @@ class GatewayRead(UiRead):
 
     __slots__ = ()
 
-    def __init__(self, gateway: str, show: Callable[[Store, list[str]], bytes | Steps]) -> None:
-        super().__init__(lambda store: show(store, _behind(store, gateway)))
+    def __init__(self, gateway: str, encode_body: Callable[[Store, list[str]], bytes | Steps]) -> None:
+        super().__init__(lambda store: encode_body(store, _behind(store, gateway)))
         self.index = lambda store: _index(store) if _behind(store, gateway) else store.config_entries.index
 
 
@@ -193,17 +193,19 @@ def _behind(store: Store, gateway: str) -> list[str]:
 
 
 def gateway_services(call: Call) -> UiRead:
-    def show(store: Store, names: list[str]) -> bytes | Steps:
+    def encode_body(store: Store, names: list[str]) -> bytes | Steps:
         return summarize(store, lambda store: [each for each in store.catalog.services() if each.service in names])
 
-    return GatewayRead(call.argument_text, show)
+    return GatewayRead(call.argument_text, encode_body)
 
 
 def gateway_intentions(call: Call) -> UiRead:
-    def show(store: Store, names: list[str]) -> bytes | Steps:
-        return json.encode([show_rule(rule) for name in names for rule in rules_for(store, "destination", name)])
+    def encode_body(store: Store, names: list[str]) -> bytes | Steps:
+        return json.encode(
+            [serialize_intention(rule) for name in names for rule in rules_for(store, "destination", name)]
+        )
 
-    return GatewayRead(call.argument_text, show)
+    return GatewayRead(call.argument_text, encode_body)
 
 
 def with_health(store: Store, services: Iterable[Service]) -> Iterator[Health]:

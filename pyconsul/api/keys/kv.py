@@ -128,15 +128,15 @@ class ListRead:
     def answer(self, store: Store, meta: ReadMeta) -> Response:
         access = self._call.access
         reads_all = access.allows("key_prefix:read", self.prefix)
-        question = (self._cache_key, None if reads_all else access.authorizer)
-        found = self._cache.find(question, _version(store))
+        key = (self._cache_key, None if reads_all else access.authorizer)
+        found = self._cache.find(key, _version(store))
         if found is None:
             sight = Sight(access)
             index, body = self.encoded(store, None if reads_all else sight)
             if not isinstance(body, bytes):
                 return StreamedResponse(pieces=body, head=JSON_HEAD + read_head(index, meta) + sight.head, is_json=True)
             found = KeptBody(index, body, sight.left_out)
-            self._cache.keep(question, _version(store), found, len(body) + len(repr(self._cache_key)))
+            self._cache.keep(key, _version(store), found, len(body) + len(repr(self._cache_key)))
         head = read_head(found.index, meta) + filtered_head(access, found.left_out)
         if not found.body:
             return Response(404, b"", head)
@@ -233,14 +233,14 @@ def get(call: Call) -> Answer:
         if meta is not None:
             return _plain(call, meta)
         return PlainRead(call)
-    question: KeyRead | ListRead
+    state_query: KeyRead | ListRead
     if "keys" in query:
-        question = KeysRead(call)
+        state_query = KeysRead(call)
     elif "recurse" in query:
-        question = ListRead(call)
+        state_query = ListRead(call)
     else:
-        question = KeyRead(key, "raw" in query)
-    return answer_read(call, question)
+        state_query = KeyRead(key, "raw" in query)
+    return answer_read(call, state_query)
 
 
 def check_put(call: Call) -> None:

@@ -40,18 +40,18 @@ def read_of_instances(
     watch: Watch,
     rows: Callable[[Store], Sequence[Any]],
     find: Callable[[Store, Sequence[Any]], Iterable[Any]],
-    show: Callable[[Any], Any],
+    serialize: Callable[[Any], Any],
     version: Callable[[Store], int] | None,
 ) -> CatalogRead:
     """Like ``read_records``, for records with a ``service``. When merging, config entries also wake the query."""
     if not is_merged(call):
-        return read_records(call, index=index, watch=watch, rows=rows, find=find, show=show, version=version)
+        return read_records(call, index=index, watch=watch, rows=rows, find=find, serialize=serialize, version=version)
 
     def found(store: Store, some: Sequence[Any]) -> Iterable[Any]:
         return (each._replace(service=merged(call.api.consensus.store, each.service)) for each in find(store, some))
 
     index, watch = with_entries(index, watch)
-    return read_records(call, index=index, watch=watch, rows=rows, find=found, show=show)
+    return read_records(call, index=index, watch=watch, rows=rows, find=found, serialize=serialize)
 
 
 def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:

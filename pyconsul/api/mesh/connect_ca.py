@@ -32,8 +32,8 @@ CONNECT_IS_OFF = "Connect must be enabled in order to use this endpoint"
 class RootRead(BlockingRead):
     """A read that initializes the CA first, if there is no root yet."""
 
-    def _answering(self, handler: AnyHandler) -> Handler:
-        read = super()._answering(handler)
+    def _wrap_handler(self, handler: AnyHandler) -> Handler:
+        read = super()._wrap_handler(handler)
 
         async def begin_and_read(call: Call) -> Response | Deferred:
             try:
@@ -42,12 +42,12 @@ class RootRead(BlockingRead):
                 return error_response(error, head=self.failed_head)
             return read(call)
 
-        def answer(call: Call) -> Answer:
+        def respond(call: Call) -> Answer:
             if call.api.consensus.store.authority.current is None and call.api.config.connect.enabled:
                 return in_task(begin_and_read(call))
             return read(call)
 
-        return answer
+        return respond
 
 
 def check_enabled(api: Api) -> None:

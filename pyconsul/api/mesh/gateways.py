@@ -46,9 +46,9 @@ def links(store: Store, entry: ConfigEntry) -> list[dict[str, Any]]:
     for name, fields in given:
         wildcard = {"FromWildcard": True} if name == "*" else {}
         for service in sorted(_plain_services(store) - named) if name == "*" else [name]:
-            shown = {name: value for name, value in fields.items() if value}
+            serialized = {name: value for name, value in fields.items() if value}
             gateway = {"Gateway": {"Name": entry.name}, "Service": {"Name": service}, "GatewayKind": entry.kind}
-            found.append(gateway | shown | wildcard)
+            found.append(gateway | serialized | wildcard)
     return sorted(found, key=lambda link: (link["Service"]["Name"], link.get("Port", 0)))
 
 

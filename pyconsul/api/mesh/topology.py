@@ -85,14 +85,14 @@ def topology(call: Call) -> UiRead:
 
     def body(store: Store) -> bytes:
         found = find(store)
-        shown = {
+        fields = {
             "Protocol": found.protocol,
             "TransparentProxy": found.is_transparent,
             "Upstreams": _summaries(store, found.upstreams),
             "Downstreams": _summaries(store, found.downstreams),
             "FilteredByACLs": isinstance(store, SeenStore) and store.has_hidden,
         }
-        return json.encode(shown)
+        return json.encode(fields)
 
     return UiRead(body)
 
