@@ -10,7 +10,7 @@ from typing import Any
 
 from pyconsul.codec.field_table import json_to_msgpack
 from pyconsul.codec.fields import DURATION
-from pyconsul.model import acl, authority, autopilot, catalog, replies
+from pyconsul.model import acl, authority, autopilot, catalog, replies, session
 from pyconsul.model.common import time_to_msgpack
 from pyconsul.model.config_fields import to_record
 from pyconsul.model.kv import KV_ENTRY
@@ -46,15 +46,29 @@ def each(shape: Shape) -> Shape:
     return shaped
 
 
+def by_name(shape: Shape) -> Shape:
+    """Shapes the values of an object whose names are anybody's."""
+
+    def shaped(value: Any) -> Any:
+        return {name: shape(item) for name, item in value.items()}
+
+    return shaped
+
+
 ENTRY = json_to_msgpack(KV_ENTRY)
+SESSION = json_to_msgpack(session.SESSION)
+NODE = json_to_msgpack(catalog.NODE)
+SERVICE = json_to_msgpack(catalog.SERVICE)
 CHECK = json_to_msgpack(catalog.CHECK)
+CATALOG_INSTANCE = json_to_msgpack(catalog.INSTANCE)
 INSTANCE = json_to_msgpack(catalog.HEALTH)
 """Node, service, and the checks of both."""
 TOPOLOGY = record(Upstreams=each(INSTANCE), Downstreams=each(INSTANCE))
-RESULT = record(KV=ENTRY, Check=CHECK)
+RESULT = record(KV=ENTRY, Node=NODE, Service=SERVICE, Check=CHECK)
 """The result of one operation of a transaction."""
-NODE = record(Checks=each(CHECK))
-"""With its services."""
+NODE_SERVICES = record(Node=NODE, Services=by_name(SERVICE))
+NODE_SERVICE_LIST = record(Node=NODE, Services=each(SERVICE))
+NODE_DUMP = record(Services=each(SERVICE), Checks=each(CHECK))
 AUTOPILOT = json_to_msgpack(autopilot.AUTOPILOT)
 ROOT = json_to_msgpack(authority.ROOT)
 POLICY = json_to_msgpack(acl.POLICY)
@@ -67,7 +81,7 @@ server_health = json_to_msgpack(replies.SERVER_HEALTH)
 
 
 def node_in_list(value: Any) -> list[Any]:
-    return [] if value is None else [NODE(value)]
+    return [] if value is None else [NODE_DUMP(value)]
 
 
 def autopilot_state(value: Any) -> Any:
@@ -94,15 +108,6 @@ def _definitions(part: str) -> Shape:
 
     def shaped(value: Any) -> Any:
         return [{**each, "Definition": to_record(part, each["Definition"])} for each in value]
-
-    return shaped
-
-
-def by_name(shape: Shape) -> Shape:
-    """Shapes the values of an object whose names are anybody's."""
-
-    def shaped(value: Any) -> Any:
-        return {name: shape(item) for name, item in value.items()}
 
     return shaped
 

@@ -28,7 +28,7 @@ Form = Callable[[Any], Any]
 
 
 def readable(value: Any) -> Any:
-    """The value with texts that JSON can have, and with maps in which what is missing is empty."""
+    """The value with valid texts, and with maps in which a missing field is None."""
     if isinstance(value, str):
         return valid_text(value)
     if isinstance(value, dict):
@@ -69,20 +69,6 @@ def _translate(found: dict[str, Any], tagged: dict[str, Any], address: str, port
         found[port] = (tagged.get("wan") or {}).get("Port") or found.get(port)
     elif chosen:
         found[address] = chosen
-
-
-def complete(value: Any) -> Any:
-    """The value with maps in which what is missing is empty."""
-    if isinstance(value, dict):
-        return SparseMap((name, complete(item)) for name, item in value.items())
-    return [complete(item) for item in value] if isinstance(value, list) else value
-
-
-# Fields as they are
-
-
-def as_it_is(value: Any) -> Any:
-    return readable(value)
 
 
 def duration(value: Any) -> Any:
@@ -222,10 +208,10 @@ SERVER_HEALTH = msgpack_to_json(replies.SERVER_HEALTH)
 
 def autopilot_state(value: Any) -> Any:
     """The fields of a server stand side by side."""
-    value = complete(value)
+    value = SparseMap(value)
 
     def one(found: Any) -> Any:
-        server, stats, health = found["Server"], found["Stats"], found["Health"]
+        server, stats, health = (SparseMap(found[name]) for name in ("Server", "Stats", "Health"))
         return {
             **{name: server[name] for name in ("ID", "Name", "Address", "NodeStatus", "Version")},
             "LastContact": duration(stats["LastContact"]),

@@ -12,7 +12,6 @@ from pyconsul.api.catalog.registering import registration_of
 from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, PASSING, REGISTERED_NODE, SERVICE
-from pyconsul.model.proxy import PROXY
 from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
 from pyconsul.rpc.consul.methods import replies
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding, empty_reply
@@ -70,7 +69,15 @@ def unless_of_peer(first: RpcBinding, *others: RpcBinding) -> Rows:
 
 def _instances(endpoint: str, *mappings: Mapping, respond: replies.Respond | None = None) -> RpcBinding:
     shared = NEAR, _NODE_META, _MERGED
-    return RpcBinding("Catalog.ServiceNodes", endpoint, *mappings, *shared, field="ServiceNodes", respond=respond)
+    return RpcBinding(
+        "Catalog.ServiceNodes",
+        endpoint,
+        *mappings,
+        *shared,
+        field="ServiceNodes",
+        shape=shapes.CATALOG_INSTANCE,
+        respond=respond,
+    )
 
 
 def _passing(call: Call, instances: list[Fields] | None) -> list[Fields] | None:
@@ -110,24 +117,25 @@ def _in_segment(call: Call, coordinates: list[Fields] | None) -> list[Fields]:
 
 # Writes
 
-_OF_REGISTRATION = ("ID", "Node", "Address", "Datacenter", "TaggedAddresses", "NodeMeta", "Locality", "SkipNodeUpdate")
-_known_proxy = msgpack_to_json(PROXY.inner)
+_node_to_json = msgpack_to_json(REGISTERED_NODE.view(without=("CreateIndex", "ModifyIndex")))
+_service_to_json = msgpack_to_json(field._replace(empty=None) for field in SERVICE)
+_check_to_json = msgpack_to_json(field._replace(omit=True) for field in CHECK)
+"""With their empty fields, some hundred checks would be more values than a body may have."""
 
 
 def _decode_registration(argument: Argument) -> Fields:
     service, check, checks = argument.part("Service"), argument.part("Check"), argument.parts("Checks")
     if any(each.text("PeerName") for each in (argument, service, check, *checks)):
         raise DecodeError("cannot register requests with PeerName in them")
-    fields = {name: argument.given.get(name) for name in _OF_REGISTRATION}
-    fields |= {"Check": _compact(check), "Checks": list(map(_compact, checks))}
-    if service.given:
-        fields["Service"] = {**service.given, "Proxy": _known_proxy(service.part("Proxy").given)}
-    return filled(fields)
-
-
-def _compact(check: Argument) -> Fields:
-    """With their empty fields, some hundred checks would be more values than a body may have."""
-    return filled({**check.given, "Definition": filled(check.part("Definition").given)})
+    return filled(
+        {
+            **_node_to_json(argument.given),
+            "Service": _service_to_json(service.given),
+            "Check": _check_to_json(check.given),
+            "Checks": [_check_to_json(each.given) for each in checks],
+            "SkipNodeUpdate": argument.given.get("SkipNodeUpdate"),
+        }
+    )
 
 
 def _encode_registration(call: Call) -> Fields:
@@ -157,7 +165,7 @@ ROWS: Rows = (
                body("", _decode_deregistration), shape=empty_reply, respond=replies.true),
     RpcBinding("Catalog.ListDatacenters", "GET /v1/catalog/datacenters"),
     *unless_of_peer(RpcBinding("Catalog.ListNodes", "GET /v1/catalog/nodes", NEAR, _NODE_META,
-                               field="Nodes", respond=replies.read(responses.node))),
+                               field="Nodes", shape=shapes.NODE, respond=replies.read(responses.node))),
     RpcBinding("Catalog.ListServices", "GET /v1/catalog/services", _NODE_META,
                unsupported("PeerName", "listing service names imported from a peer is not supported"),
                field="Services", respond=replies.read(empty={})),
@@ -167,9 +175,9 @@ ROWS: Rows = (
         _instances("GET /v1/catalog/service/{service}", _TAGS, path("ServiceName"), respond=_INSTANCES),
     ),
     *unless_of_peer(RpcBinding("Catalog.NodeServices", "GET /v1/catalog/node/{node}", path("Node"),
-                               field="NodeServices", respond=_NODE_SERVICES)),
+                               field="NodeServices", shape=shapes.NODE_SERVICES, respond=_NODE_SERVICES)),
     *unless_of_peer(RpcBinding("Catalog.NodeServiceList", "GET /v1/catalog/node-services/{node}", path("Node"), _MERGED,
-                               field="NodeServices", respond=_NODE_SERVICES)),
+                               field="NodeServices", shape=shapes.NODE_SERVICE_LIST, respond=_NODE_SERVICES)),
     RpcBinding("Catalog.GatewayServices", "GET /v1/catalog/gateway-services/{gateway}", path("ServiceName"),
                field="Services", respond=replies.read(responses.BEHIND_GATEWAY)),
     *unless_of_peer(RpcBinding("Catalog.ServiceList", f"GET {mesh_reads.SERVICE_NAMES}", field="Services")),

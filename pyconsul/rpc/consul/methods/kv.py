@@ -10,7 +10,7 @@ from typing import Any
 from pyconsul.api.agent.events import event_of, show_event
 from pyconsul.api.call import Call
 from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
-from pyconsul.api.keys.sessions import session_of
+from pyconsul.api.keys.sessions import NEW_SESSION, session_of
 from pyconsul.api.steps import Steps, answer_in_steps
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
@@ -160,9 +160,7 @@ _SESSIONS = replies.read(responses.session, mode=False)
 
 def _decode_session(session: Argument) -> Fields:
     """``NodeChecks`` stays null if it is: a missing one has a default."""
-    fields = {
-        name: session.given.get(name) for name in ("Name", "Node", "Behavior", "TTL", "ServiceChecks", "NodeChecks")
-    }
+    fields = {field.name: session.given.get(field.name) for field in NEW_SESSION.fields if field.name != "Checks"}
     checks = {"Checks": session.texts("Checks")} if session.texts("Checks") else {}
     return {**fields, **checks, "LockDelay": f"{session.number('LockDelay')}ns"}
 
@@ -213,11 +211,12 @@ ROWS: Rows = (
                shape=id_reply, respond=replies.true),
     Refusal("Session.Apply", "Invalid session operation '{}'", "Op"),
     RpcBinding("Session.Renew", "PUT /v1/session/renew/{id}", path("SessionID"),
-               field="Sessions", may_miss=True, respond=_renewed, repeatable=True),
-    RpcBinding("Session.Get", "GET /v1/session/info/{id}", path("SessionID"), field="Sessions", respond=_SESSIONS),
-    RpcBinding("Session.List", "GET /v1/session/list", field="Sessions", respond=_SESSIONS),
+               field="Sessions", shape=shapes.SESSION, may_miss=True, respond=_renewed, repeatable=True),
+    RpcBinding("Session.Get", "GET /v1/session/info/{id}", path("SessionID"),
+               field="Sessions", shape=shapes.SESSION, respond=_SESSIONS),
+    RpcBinding("Session.List", "GET /v1/session/list", field="Sessions", shape=shapes.SESSION, respond=_SESSIONS),
     RpcBinding("Session.NodeSessions", "GET /v1/session/node/{node}", path("Node"),
-               field="Sessions", respond=_SESSIONS),
+               field="Sessions", shape=shapes.SESSION, respond=_SESSIONS),
 
     RpcBinding("Internal.EventFire", "PUT /v1/event/fire/{name}", _EVENT,
                respond=lambda call, value, reply: json_response(show_event(call.given["event"]))),

@@ -13,7 +13,7 @@ from pyconsul.api.steps import answer_in_steps, shown
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import EMPTY, FALSE, TRUE, Response, json_response
 from pyconsul.rpc.consul.methods.mappings import Fields
-from pyconsul.rpc.federation.responses import Form, as_it_is
+from pyconsul.rpc.federation.responses import Form, readable
 from pyconsul.server.backend import ReadMeta
 
 Respond = Callable[[Call, Any, Any], Response]
@@ -41,7 +41,7 @@ def meta_fields(reply: Fields) -> Fields:
     return {name: reply[name] for name in _META if reply.get(name) is not None}
 
 
-def read(form: Form = as_it_is, *, mode: bool = True, empty: Any = (), or_404: bool = False) -> Respond:
+def read(form: Form = readable, *, mode: bool = True, empty: Any = (), or_404: bool = False) -> Respond:
     """The value with the headers of a read. ``form``: of the value, or of each item of a list. ``mode``: the headers
     name the consistency mode. ``empty``: stands for null. ``or_404``: if the value is empty."""
 
@@ -57,7 +57,7 @@ def read(form: Form = as_it_is, *, mode: bool = True, empty: Any = (), or_404: b
     return respond
 
 
-def plain(form: Form = as_it_is) -> Respond:
+def plain(form: Form = readable) -> Respond:
     """The value without the headers of a read."""
     return lambda call, value, reply: json_response(form(value))
 

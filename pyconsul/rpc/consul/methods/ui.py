@@ -73,7 +73,7 @@ ROWS: Rows = (
     *unless_of_peer(RpcBinding("Internal.NodeInfo", f"{_UI}/node/{{node}}", path("Node"),
                                field="Dump", shape=shapes.node_in_list, may_miss=True, respond=_node)),
     *unless_of_peer(RpcBinding("Internal.NodeDump", f"{_UI}/nodes",
-                               field="Dump", shape=shapes.NODE, respond=replies.read(_NODE, mode=False))),
+                               field="Dump", shape=shapes.NODE_DUMP, respond=replies.read(_NODE, mode=False))),
     *unless_of_peer(RpcBinding("Internal.ServiceDump", f"{_UI}/services", _OF_KIND,
                                served_by=f"GET {service_dump.PATH}",
                                field="Nodes", shape=shapes.INSTANCE, respond=_summaries)),
