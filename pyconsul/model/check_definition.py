@@ -1,4 +1,4 @@
-"""The definition of a check as Consul shows one that was never given: its fields in their order, with zero values."""
+"""An empty check definition as Consul serializes it: its fields in their order, with zero values."""
 
 from __future__ import annotations
 

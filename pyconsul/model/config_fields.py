@@ -1,4 +1,4 @@
-"""What config entries hold: one table for requests, for answers and for Consul's archives.
+"""What config entries hold: one table for requests, for responses and for Consul's archives.
 
 A name alone is a text. ``Name:type`` is of another type: one of ``_PLAIN``, or a line of ``_PARTS``. ``[type]`` is a
 list, ``{type}`` an object whose names are anybody's. What is empty is the same as nothing, but for parts, and numbers
@@ -189,7 +189,7 @@ _SHOWN_EMPTY: dict[str, dict[str, Any]] = {
     "PathMatch": {"Match": "", "Value": ""},
     "HTTPService": {"Filters": {}},
 }
-"""What answers have even if nobody gave it."""
+"""What responses have even if nobody gave it."""
 _MEANT_NS = 1_000_000
 """Nobody writes a shorter duration than a millisecond as a number of nanoseconds."""
 
@@ -227,7 +227,7 @@ def in_order(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def whole(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """The same with the empty fields that Consul's answers have, at every depth."""
+    """The same with the empty fields that Consul's responses have, at every depth."""
     found = in_order(kind, {**_SHOWN_EMPTY.get(kind, {}), **fields})
     for name, inner in _FIELDS[kind].values():
         part, value = inner.strip("[]"), found.get(name)
@@ -237,11 +237,11 @@ def whole(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def read(kind: str, given: Any, by_hand: bool = False) -> dict[str, Any]:
-    """The fields of an entry, or of a part of one, as answers have them. Raises DecodeError, for unknown names too.
+    """The fields of an entry, or of a part of one, as responses have them. Raises DecodeError, for unknown names too.
 
     ``by_hand``: somebody wrote it, so that a duration of 15 is no 15 nanoseconds but lacks its unit.
     """
-    reading = _Reading(shown=True)
+    reading = _Reading(as_json=True)
     try:
         found = reading.fields(kind, given, "")
         if by_hand and reading.without_unit:
@@ -249,14 +249,14 @@ def read(kind: str, given: Any, by_hand: bool = False) -> dict[str, Any]:
     except DecodeError as error:
         raise DecodeError(f"1 error(s) decoding:\n\n* {error}") from error
     if reading.unknown:
-        count, listed = len(reading.unknown), "".join(map(_told, sorted(reading.unknown)))
+        count, listed = len(reading.unknown), "".join(map(_unknown_key, sorted(reading.unknown)))
         raise DecodeError(f"{count} error{'s' * (count > 1)} occurred:\n{listed}\n")
     return found
 
 
 def without_unit(given: dict[str, Any]) -> list[str]:
     """The durations of an entry that somebody wrote as a number, each with its remedy."""
-    reading = _Reading(shown=True, strict=False)
+    reading = _Reading(as_json=True, strict=False)
     kind = given.get("Kind", given.get("kind"))
     if kind in _KINDS:
         reading.fields(kind, given, "")
@@ -265,29 +265,30 @@ def without_unit(given: dict[str, Any]) -> list[str]:
 
 def from_record(kind: str, record: Any) -> dict[str, Any]:
     """The same from an archive. What later versions have added is passed over."""
-    return _Reading(shown=True).fields(kind, record, "")
+    return _Reading(as_json=True).fields(kind, record, "")
 
 
 def to_record(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
     """For an archive. Without what cannot be read: older versions took it, and now it must not stop all backups."""
-    return _Reading(shown=False, strict=False).fields(kind, fields, "")
+    return _Reading(as_json=False, strict=False).fields(kind, fields, "")
 
 
-def _told(unknown: str) -> str:
+def _unknown_key(unknown: str) -> str:
     why = ", namespaces are a consul enterprise feature" if unknown.lower().endswith("namespace") else ""
     return f"\t* invalid config key {quote(unknown)}{why}\n"
 
 
 class _Reading:
-    """``shown``: durations and times become what answers have, else what archives have. Either of them is read.
+    """``as_json``: durations and times become what responses have, else what archives have.
+    Either of them is read.
 
     ``strict``: a field that cannot be read raises DecodeError. Otherwise it is left out.
     """
 
-    def __init__(self, shown: bool, strict: bool = True) -> None:
+    def __init__(self, as_json: bool, strict: bool = True) -> None:
         self.unknown: list[str] = []
         self.without_unit: list[str] = []
-        self._shown = shown
+        self._as_json = as_json
         self._strict = strict
 
     def fields(self, type_: str, given: Any, where: str) -> dict[str, Any]:
@@ -323,12 +324,12 @@ class _Reading:
             return a_map({name: self._value(type_[1:-1], item, f"{where}[{name}]") for name, item in named})
         if type_ in _FIELDS:
             return self.fields(type_, given, where)
-        read, show = _PLAIN[type_]
+        read, serialize = _PLAIN[type_]
         try:
             value = read(given)
             if read is _duration and not isinstance(given, str) and 0 < abs(value) < _MEANT_NS:
                 self.without_unit.append(f"'{where}': {value} has no unit; write \"{value}s\" for seconds")
-            return show(value) if self._shown else value
+            return serialize(value) if self._as_json else value
         except (ValueError, OverflowError, DecodeError) as error:
             raise DecodeError(f"error decoding '{where}': {error}") from error
 
@@ -422,4 +423,4 @@ _PLAIN: dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
     "nanoseconds": (_duration, _same),
     "time": (_time, lambda value: format_time(unpack_time(value))),
 }
-"""How each is read, as archives have it, and how answers show that."""
+"""How each is read, as archives have it, and how responses serialize that."""

@@ -1,4 +1,4 @@
-"""What is kept of the past of keys. Design: docs/design/history.md."""
+"""The records of the key history. Design: docs/design/history.md."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 class Author(msgspec.Struct, array_like=True, frozen=True):
     """Who changed a key: the token's accessor ID and description, and the client's address. All may be empty.
 
-    ``way``: how it was changed, as the HTTP API tells it.
+    ``way``: how it was changed, as the HTTP API reports it.
     """
 
     accessor: str = ""
@@ -18,7 +18,7 @@ class Author(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Change(msgspec.Struct, array_like=True, gc=False):
-    """A change of a key, with what it was before. What it became, the next change tells, or the key itself.
+    """A change of a key, with what it was before. The next change, or the key itself, has what it became.
 
     ``count`` quick changes in a row are one: from ``first_index`` to ``index``. Times are in milliseconds since 1970.
     Only the newest change of a key is ever changed itself (state/history.py).
@@ -30,7 +30,7 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     by: bytes
     """An ``Author`` in msgpack; may be empty."""
     was: bytes | None
-    """None: there was no key, or the value is too large to be kept."""
+    """None: there was no key, or the value is too large to be stored."""
     size: int
     """Bytes of the value before; -1: there was no key."""
     flags: int

@@ -1,4 +1,4 @@
-"""How far a secondary datacenter has taken over access control from the primary one."""
+"""The status of ACL replication from the primary datacenter to a secondary one."""
 
 import msgspec
 
@@ -6,7 +6,7 @@ POLICIES, TOKENS = "policies", "tokens"
 
 
 class ReplicationStatus(msgspec.Struct, array_like=True, frozen=True):
-    """``source``: the primary datacenter. ``kind``: TOKENS if tokens are taken over, too; else POLICIES. Indexes are
+    """``source``: the primary datacenter. ``kind``: TOKENS if tokens are replicated, too; else POLICIES. Indexes are
     those of the primary. Times are in nanoseconds since 1970; 0: never."""
 
     source: str

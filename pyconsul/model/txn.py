@@ -1,4 +1,4 @@
-"""The operations of a transaction, and what it answers."""
+"""The operations of a transaction, and their results."""
 
 from typing import Union
 
@@ -44,8 +44,8 @@ TxnOp = Union[KVOp, NodeOp, ServiceOp, CheckOp]  # noqa: UP007
 
 
 class KVResult(msgspec.Struct, array_like=True, tag=1):
-    """``with_value``: whether the answer shows the value (get, get-tree) or null. Then it is left out here, too, as
-    answers travel between servers.
+    """``with_value``: whether the response has the value (get, get-tree) or null. Then it is left out here, too, as
+    results travel between servers.
     """
 
     entry: KVEntry

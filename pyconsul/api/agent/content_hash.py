@@ -64,28 +64,31 @@ _PROXY = structure(
         )
     ),
 )
-_SERVICE = structure(
-    "AgentService",
-    Kind=text,
-    ID=text,
-    Service=text,
-    Tags=list_of(text),
-    Meta=map_of(text),
-    Port=integer,
-    Address=text,
-    SocketPath=text,
-    TaggedAddresses=map_of(structure("ServiceAddress", Address=text, Port=integer)),
-    Weights=structure("AgentWeights", Passing=integer, Warning=integer),
-    EnableTagOverride=flag,
-    CreateIndex=integer,
-    ModifyIndex=integer,
-    ContentHash=text,
-    Proxy=pointer(_PROXY),
-    Connect=pointer(structure("AgentServiceConnect", Native=flag, SidecarService=pointer(anything))),
-    PeerName=text,
-)
+_HASHED = {
+    "Kind": text,
+    "ID": text,
+    "Service": text,
+    "Tags": list_of(text),
+    "Meta": map_of(text),
+    "Port": integer,
+    "Address": text,
+    "SocketPath": text,
+    "TaggedAddresses": map_of(structure("ServiceAddress", Address=text, Port=integer)),
+    "Weights": structure("AgentWeights", Passing=integer, Warning=integer),
+    "EnableTagOverride": flag,
+    "CreateIndex": integer,
+    "ModifyIndex": integer,
+    "ContentHash": text,
+    "Proxy": pointer(_PROXY),
+    "Connect": pointer(structure("AgentServiceConnect", Native=flag, SidecarService=pointer(anything))),
+    "PeerName": text,
+}
+_SERVICE = structure("AgentService", **_HASHED)
+_OF_CONSUL = {*_HASHED, "Datacenter", "Locality"}
+"""Consul does not hash the last two."""
 
 
 def content_hash(fields: dict[str, Any]) -> str:
     """The hash of a service in the agent's JSON form."""
-    return f"{_SERVICE(fields):x}"
+    own = {name: value for name, value in fields.items() if value and name not in _OF_CONSUL}
+    return f"{_SERVICE(fields) ^ map_of(anything)(own):x}"

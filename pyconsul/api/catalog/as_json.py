@@ -1,4 +1,4 @@
-"""Converts nodes, services and checks from and to JSON. HTTP reference, "Data of the catalog"."""
+"""Serializes nodes, services and checks, and makes them of requests. HTTP reference, "Data of the catalog"."""
 
 from __future__ import annotations
 

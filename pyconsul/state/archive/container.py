@@ -95,7 +95,7 @@ class ArchiveReader:
     def __init__(self) -> None:
         self._gzip = zlib.decompressobj(_GZIP)
         self._first: bytes | None = b""
-        """What came first, until there is enough to tell a gzip."""
+        """What came first, until there is enough to recognize a gzip."""
         self._buffer = bytearray()
         self._step: Callable[[], Iterator[bytes]] = self._head
         self._name = ""
@@ -214,9 +214,9 @@ class ArchiveReader:
                 self._name, self._step = "", self._head
 
     def _keep(self, piece: bytes) -> None:
-        kept = self._small[self._name]
-        kept += piece
-        if len(kept) > SMALL_BYTES_MAX:
+        content = self._small[self._name]
+        content += piece
+        if len(content) > SMALL_BYTES_MAX:
             raise DecodeError(f'{_READ}"{self._name}" is larger than {SMALL_BYTES_MAX} bytes')
 
     def _rest(self) -> Iterator[bytes]:

@@ -82,7 +82,7 @@ class StateReader:
         self._node: Node | None = None
         self._services: dict[str, Service] = {}
         """Those of the node."""
-        self._authority: list[tuple[int, Any]] = []
+        self._ca_records: list[tuple[int, Any]] = []
         self._tombstones: list[tuple[int, bytes]] = []
         self._given: set[str] = set()
         self._largest: dict[str, int] = {}
@@ -112,11 +112,11 @@ class StateReader:
 
     def end(self) -> Iterator[Row]:
         self._records.end()
-        authority = authority_from(self._authority)
-        if authority is not None:
-            yield parts.AUTHORITY, authority
+        ca = authority_from(self._ca_records)
+        if ca is not None:
+            yield parts.AUTHORITY, ca
         else:
-            yield from ((parts.FOREIGN, (kind, self._pack(value))) for kind, value in self._authority)
+            yield from ((parts.FOREIGN, (kind, self._pack(value))) for kind, value in self._ca_records)
         yield from ((parts.MARKS, (name, at)) for name, at in self._largest.items() if name not in self._given)
         yield from ((parts.TOMBSTONES, (name, index)) for index, name in sorted(self._tombstones))
 
@@ -139,7 +139,7 @@ class StateReader:
             self._note(CONFIG, config)
             yield parts.CONFIG_ENTRIES, config
         elif kind in kinds.AUTHORITY:
-            self._authority.append((kind, value))
+            self._ca_records.append((kind, value))
         elif kind in RECORD_TYPES:
             part, mark, _, from_msgpack = RECORD_TYPES[kind]
             row = from_msgpack(value)

@@ -1,6 +1,6 @@
 """Since which data format (formats.py) there is each command, operation and record field. The only place that says so.
 
-Entries are added, never changed: released versions go by them. ``needs.py`` tells what a command needs.
+Entries are added, never changed: released versions go by them. ``needs.py`` computes what a command needs.
 """
 
 from __future__ import annotations

@@ -164,6 +164,17 @@ async def test_an_agent_has_every_field_of_its_services(datacenters: Datacenters
         assert await datacenters.send("GET", target) != whole, f"{path} is not in the response"
 
 
+async def test_the_content_hash_of_a_service_covers_its_fields(datacenters: Datacenters) -> None:
+    """A blocking query on a service of an agent waits for another hash."""
+    services, service = datacenters.remote.api.local.state.services, replace(SERVICE, kind="connect-proxy")
+    not_hashed_by_consul = {"locality", "proxy.MutualTLSMode"}
+    hashes = []
+    for _, other in [("", service), *changed(service, NOT_OF_A_SERVICE | INDEXES | not_hashed_by_consul)]:
+        services[service.id] = other
+        hashes.append((await datacenters.send("GET", f"/v1/agent/service/{service.id}"))["ContentHash"])
+    assert hashes[0] not in hashes[1:]
+
+
 def not_in_protobuf(fields: Iterable[Field]) -> Iterator[str]:
     """The paths of the fields that are declared so."""
     for field in fields:
