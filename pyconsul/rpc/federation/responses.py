@@ -8,7 +8,7 @@ from typing import Any
 from pyconsul.api.catalog import as_json
 from pyconsul.api.catalog.as_json import show_instance, show_node
 from pyconsul.api.keys.txn import show_check, show_service
-from pyconsul.api.mesh.config_kinds import shown as show_entry
+from pyconsul.api.mesh.config_kinds import shown
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.codec.fields import ANY, SparseMap
@@ -197,7 +197,7 @@ def chain(value: Any) -> Any:
 
 def config_entry(kind: str, value: Any) -> Any:
     fields = unpack_all(value)[0] if isinstance(value, str) else value  # of proxy-defaults
-    return show_entry(config_entry_from(kind, {name: readable(item) for name, item in fields.items()}))
+    return shown(config_entry_from(kind, {name: readable(item) for name, item in fields.items()}))
 
 
 # Servers
