@@ -26,7 +26,7 @@ VERSION_FILE = Path("pyconsul/version.py")
 FORMAT_FILE = Path("pyconsul/formats.py")
 CHANGELOG = Path("CHANGELOG.md")
 RELEASES = Path("tests/releases/releases.toml")
-LOGS, OFFERS = "tests.releases.logs", "tests.releases.offers"
+LOGS, INTERFACES = "tests.releases.logs", "tests.releases.interfaces"
 """They write what tests keep of a release."""
 
 VERSION = re.compile(r'(?<=^VERSION = ")[^"]*', re.MULTILINE)
@@ -131,7 +131,7 @@ def begin_next(folder: Path, version: str) -> str:
         file.write(f'\n[[release]]\nversion = "{version}"\nname = "v{version}"\nformat = {found[0]}\n')
     python = folder / ".venv" / "bin" / "python"  # has the packages, if a step has needed them
     run(
-        {"logs": f"-m {LOGS} v{version}", "offers": f"-m {OFFERS}"},
+        {"logs": f"-m {LOGS} v{version}", "interfaces": f"-m {INTERFACES}"},
         folder,
         str(python) if python.exists() else sys.executable,
     )

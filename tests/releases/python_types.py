@@ -1,4 +1,4 @@
-"""The types of arguments and the base classes of exceptions, as lines of ``offers``.
+"""The types of arguments and the base classes of exceptions, as lines of ``interfaces``.
 
     pyconsul.client.locks AsyncLock.acquire(timeout_s: builtins.float)
     pyconsul.client.locks InUseError(pyconsul.client.http.errors.ClientError, builtins.Exception)

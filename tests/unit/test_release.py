@@ -17,7 +17,7 @@ from tests.support.paths import ROOT
 COPIED = (
     "dev.py", ".gitignore", "packaging/release.py", "pyconsul/formats.py", "pyconsul/version.py",
     "tests/__init__.py", "tests/releases/__init__.py",
-    "tests/releases/logs.py", "tests/releases/offers.py", "tests/releases/python_types.py",
+    "tests/releases/logs.py", "tests/releases/interfaces.py", "tests/releases/python_types.py",
 )  # fmt: skip
 CHANGELOG = """\
 # Changelog
@@ -97,7 +97,7 @@ def test_a_release(repository: Repository) -> None:
     last = tomllib.loads((repository.folder / "tests/releases/releases.toml").read_text())["release"][-1]
     assert (last["version"], last["name"]) == ("0.2.0", "v0.2.0")
     assert repository.git("ls-files", "tests/releases/logs") == "tests/releases/logs/v0.2.0.gz\n"
-    assert "kv get -recurse\n" in (repository.folder / "tests/releases/offers/commands.txt").read_text()
+    assert "kv get -recurse\n" in (repository.folder / "tests/releases/interfaces/commands.txt").read_text()
     again = repository.release("0.3.0")
     assert again.returncode == 1 and "lists no changes in its section [0.3.0]" in again.stderr
 

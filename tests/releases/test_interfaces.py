@@ -10,24 +10,24 @@ from typing import Any, Literal
 import pytest
 
 import pyconsul
-from tests.releases import offers, python_types
+from tests.releases import interfaces, python_types
 
 
-@pytest.mark.parametrize("kind", offers.KINDS)
+@pytest.mark.parametrize("kind", interfaces.KINDS)
 def test_what_releases_offered_is_still_there(kind: str) -> None:
-    kept = offers.read(kind)
+    kept = interfaces.read(kind)
     assert kept
-    assert [line for line in kept if not offers.has(kind, line)] == []
+    assert [line for line in kept if not interfaces.has(kind, line)] == []
 
 
-@pytest.mark.parametrize("kind", offers.KINDS)
+@pytest.mark.parametrize("kind", interfaces.KINDS)
 def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(offers, "KEPT", tmp_path / "offers")
-    today = list(offers.KINDS[kind]())
-    offers.add(kind, today[1:3])
-    offers.add(kind, today)
-    assert offers.read(kind) == [*today[1:3], today[0], *today[3:]]
-    assert all(offers.has(kind, line) for line in today)
+    monkeypatch.setattr(interfaces, "FOLDER", tmp_path / "interfaces")
+    today = list(interfaces.KINDS[kind]())
+    interfaces.add(kind, today[1:3])
+    interfaces.add(kind, today)
+    assert interfaces.read(kind) == [*today[1:3], today[0], *today[3:]]
+    assert all(interfaces.has(kind, line) for line in today)
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pyte
     ],
 )
 def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
-    assert not offers.has(kind, line)
+    assert not interfaces.has(kind, line)
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
     ],
 )
 def test_whether_calls_still_fit(now: Callable[..., int], fit: bool) -> None:
-    assert offers.fits(inspect.signature(lambda a, b=1, *, c=1: 0), inspect.signature(now)) is fit
+    assert interfaces.fits(inspect.signature(lambda a, b=1, *, c=1: 0), inspect.signature(now)) is fit
 
 
 @pytest.mark.parametrize(
@@ -93,6 +93,6 @@ def test_whether_a_type_takes_the_values_of_another(before: Any, now: Any, accep
 @pytest.mark.parametrize("base", [OSError, pyconsul.RequestError])
 def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pytest.MonkeyPatch) -> None:
     """An ``except`` clause that stands earlier in a program would catch the exception now."""
-    [line] = [each for each in offers.read("exceptions") if each.startswith("pyconsul InUseError(")]
+    [line] = [each for each in interfaces.read("exceptions") if each.startswith("pyconsul InUseError(")]
     monkeypatch.setattr(pyconsul, "InUseError", type("InUseError", (base, pyconsul.ClientError), {}), raising=False)
-    assert not offers.has("exceptions", line)
+    assert not interfaces.has("exceptions", line)

@@ -1,10 +1,10 @@
-"""Offers: what released versions have for scripts and programs, which go on working with later versions.
+"""The public interfaces of released versions. Scripts and programs that use them keep working with later versions.
 
-``offers/KIND.txt`` has a line for each command and flag, each request and parameter of the HTTP API, each setting, each
-Python name, each type of an argument, and each exception with its base classes. Lines are added, never changed.
-``dev.py release`` adds those of a release:
+``interfaces/KIND.txt`` has a line for each command and flag, each request and parameter of the HTTP API, each
+setting, each Python name, each type of an argument, and each exception with its base classes. Lines are added, never
+changed. ``dev.py release`` adds those of a release:
 
-    python -m tests.releases.offers
+    python -m tests.releases.interfaces
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from pyconsul_cli import registry
 from tests.releases import python_types
 from tests.releases.python_types import offered, signature_of, value_of
 
-KEPT = Path(__file__).parent / "offers"
+FOLDER = Path(__file__).parent / "interfaces"
 
 
 def path_of(kind: str) -> Path:
-    return KEPT / f"{kind}.txt"
+    return FOLDER / f"{kind}.txt"
 
 
 # Commands: `kv get`, `kv get -recurse`, and `kv get -separator=` for a flag with a value
@@ -168,7 +168,7 @@ def read(kind: str) -> list[str]:
 def add(kind: str, lines: Iterable[str]) -> None:
     """Those that are not there yet."""
     known = read(kind)
-    KEPT.mkdir(exist_ok=True)
+    FOLDER.mkdir(exist_ok=True)
     path_of(kind).write_text("".join(f"{line}\n" for line in dict.fromkeys([*known, *lines])))
 
 
