@@ -40,7 +40,7 @@ IDENTITY_FLAGS = (
 
 
 def links(context: Context, client: Client, kind: str, prefix: str = "") -> list[dict[str, str]]:
-    """Policies or roles that flags name."""
+    """Links to the policies or roles that the flags name."""
     flags = context.flags
     ids = [{"ID": whole_id(client, id_, LISTS[kind], kind)} for id_ in flags.strings(f"{prefix}{kind}-id")]
     return ids + [{"Name": name} for name in flags.strings(f"{prefix}{kind}-name")]
@@ -67,13 +67,13 @@ def node_identities(context: Context, flag: str = "node-identity") -> list[dict[
 
 
 def added(old: list[Any] | None, new: list[Any]) -> list[Any]:
-    """The old ones, and those of the new ones that are not among them."""
+    """The old items, followed by the new ones that are not among them."""
     kept = list(old or [])
     return kept + [item for item in new if item not in kept]
 
 
 def whole_id(client: Client, given: str, path: str, what: str, field: str = "ID") -> str:
-    """The ID that begins like this, or that of the built-in policy with this name. Raises CommandError."""
+    """Expands an ID prefix, or the name of a built-in policy, to the full ID. Raises CommandError."""
     from pyconsul.acl.builtin import RESERVED_PREFIX
 
     if len(given) == 36:

@@ -1,4 +1,4 @@
-"""Records of access control as the commands print them: blocks of text, or JSON with the fields in Consul's order."""
+"""Formats ACL records for the commands: as blocks of text, or as JSON with the fields in Consul's order."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ INDENT = "   "
 class Kind:
     """How one kind of record is printed.
 
-    ``fields``: in the order of the JSON. ``labels``: label and field of the lines, padded to ``width``. ``head``: the
-    field that begins a record in a list; empty: it is shown like a single one. ``always``: fields that are shown even
-    if they are missing. ``may_lack``: fields that JSON leaves out if they are empty.
+    ``fields``: in the order of the JSON. ``labels``: label and field of each line, padded to ``width``. ``head``: the
+    field that heads a record in a list; empty: it is printed like a single one. ``always``: fields that are printed
+    even if missing. ``omit_empty``: fields that JSON leaves out if empty.
     """
 
     def __init__(
@@ -39,14 +39,14 @@ class Kind:
         width: int,
         head: str = "",
         always: str = "",
-        may_lack: str = "",
+        omit_empty: str = "",
     ) -> None:
         self._fields = fields.split()
         self._labels = labels
         self._width = width
         self._head = head
         self._always = always.split()
-        self._may_lack = may_lack.split()
+        self._omit_empty = omit_empty.split()
 
     def show(self, context: Context, record: dict[str, Any]) -> None:
         if context.wants_json():
@@ -71,7 +71,7 @@ class Kind:
         context.out("".join(blocks))
 
     def text(self, record: dict[str, Any], *, meta: bool = False) -> str:
-        """The lines of a record, and what only a single one shows at its end."""
+        """A single record's lines, followed by its rules or its configuration."""
         text = "".join(f"{line}\n" for line in self._lines(record, meta=meta))
         if "Rules" in self._fields:
             return f"{text}Rules:\n{record.get('Rules', '')}"
@@ -96,7 +96,7 @@ class Kind:
         return {
             name: record.get(name)
             for name in self._fields
-            if (name in record or name in self._always) and (record.get(name) or name not in self._may_lack)
+            if (name in record or name in self._always) and (record.get(name) or name not in self._omit_empty)
         }
 
 
@@ -173,7 +173,7 @@ AUTH_METHODS = Kind(
     ),
     15,
     head="Name",
-    may_lack="Description Config",
+    omit_empty="Description Config",
 )
 BINDING_RULES = Kind(
     _RULE,

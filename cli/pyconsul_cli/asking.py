@@ -1,4 +1,4 @@
-"""The client that commands ask an agent with."""
+"""The HTTP client of the commands."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class AskingClient(Client):
-    """``latest``: the last whole answer, from which ``hints`` are made; None before the first."""
+    """``latest``: the last buffered response, from which ``hints`` are derived; None before the first."""
 
     latest: Answer | None = None
 

@@ -1,4 +1,4 @@
-"""Certificate authorities and certificates: ECDSA on P-256, SHA-256. Imported only by the ``tls`` commands."""
+"""Creates CAs and certificates: ECDSA on P-256, SHA-256. Imported only by the commands that need it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def _builder(
     *,
     signs_certificates: bool,
 ) -> x509.CertificateBuilder:
-    """What certificates of authorities and of agents have in common."""
+    """The fields that CA certificates and leaf certificates share."""
     now = datetime.datetime.now(datetime.UTC)
     return (
         x509.CertificateBuilder()
@@ -95,8 +95,8 @@ def names_of_agent(
 
 
 def create_certificate(
-    authority_pem: bytes,
-    authority_key_pem: bytes,
+    ca_pem: bytes,
+    ca_key_pem: bytes,
     days: int,
     names: Sequence[str],
     addresses: Sequence[str],
@@ -106,15 +106,15 @@ def create_certificate(
 
     Raises CertificateError.
     """
-    signer = _load_key(authority_key_pem)
-    first = next((block.text for block in blocks(authority_pem) if block.is_certificate), "")
+    signer = _load_key(ca_key_pem)
+    first = next((block.text for block in blocks(ca_pem) if block.is_certificate), "")
     try:
-        authority = x509.load_pem_x509_certificate(first.encode())
+        ca = x509.load_pem_x509_certificate(first.encode())
     except ValueError as error:
         raise CertificateError("failed to parse CA: no PEM-encoded data found") from error
-    if not _signs_certificates(authority):
+    if not _is_ca(ca):
         raise CertificateError("the certificate of the authority may not sign others: it is no CA")
-    if authority.public_key() != signer.public_key():
+    if ca.public_key() != signer.public_key():
         raise CertificateError(
             "failed to create certificate: x509: provided PrivateKey doesn't match parent's PublicKey"
         )
@@ -126,7 +126,7 @@ def create_certificate(
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, names[0][:64])])
     serial = x509.random_serial_number()
-    builder = _builder(subject, authority.subject, serial, key, signer, days, signs_certificates=False)
+    builder = _builder(subject, ca.subject, serial, key, signer, days, signs_certificates=False)
     builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
     if authenticates:
         both = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -134,9 +134,9 @@ def create_certificate(
     return Made(builder.sign(signer, hashes.SHA256()), key)
 
 
-def _signs_certificates(authority: x509.Certificate) -> bool:
+def _is_ca(ca: x509.Certificate) -> bool:
     try:
-        return authority.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+        return ca.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
         return False
 
@@ -165,6 +165,6 @@ def write_key(path: str, data: bytes) -> None:
 
 
 def _write(path: str, data: bytes, mode: int) -> None:
-    """Never over an existing file: a key that is overwritten is lost."""
+    """Never overwrites a file: an overwritten key would be lost."""
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
         file.write(data)

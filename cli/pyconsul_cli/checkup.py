@@ -1,4 +1,4 @@
-"""What ``pyconsul doctor`` knows of a cluster, and what it finds wrong with it. No IO."""
+"""The diagnostics of ``pyconsul doctor``: derives findings from what was probed of a cluster. No IO."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from typing import Any, NamedTuple
 from pyconsul_cli.commands.secure import is_host_name
 
 EVERYTHING = ("everything",)
-"""What strangers may do where there is no access control."""
+"""What anonymous requests may do when ACLs are disabled."""
 SOON_DAYS = 30
 _YEAR_1970 = "1970"
-"""Earlier times stand for never."""
+"""Earlier times mean never."""
 
 
 class Seen(NamedTuple):
-    """An agent as it looks from here.
+    """The result of probing an agent.
 
     - ``version``: pyconsul's own; empty before 0.2.0.
-    - ``told``: what it says of itself (``/v1/agent/self``); None if it cannot be asked.
-    - ``strangers``: what its HTTP ports allow without a token, by ``http`` or ``https``. Closed ports are missing.
-    - ``ends``: when the certificates of its ports end, by port.
+    - ``self_info``: its ``/v1/agent/self``; None if that cannot be read.
+    - ``anonymous_access``: what its ports allow without a token, by ``http`` or ``https``. Closed ports are missing.
+    - ``expiries``: when the certificates of its ports expire, by port.
     """
 
     name: str
@@ -41,11 +41,11 @@ class Seen(NamedTuple):
 
 
 Datacenters = Mapping[str, Mapping[str, Any] | str]
-"""By name: what each tells of its copy of the rights (``/v1/acl/replication``), or why it cannot be asked."""
+"""By name: each one's ACL replication status (``/v1/acl/replication``), or why it cannot be read."""
 
 
 class Finding(NamedTuple):
-    """``secured``: the files of ``pyconsul secure`` mend it, too."""
+    """``secured``: the files of ``pyconsul secure`` fix it, too."""
 
     what: str
     remedy: str
@@ -66,7 +66,7 @@ def find(
         what, _, remedy = warning.partition(". ")
         yield Finding(f"{what}.", f"{remedy}.")
     yield from _http(agents)
-    yield from _rights_of_everybody(agents, anonymous)
+    yield from _anonymous_permissions(agents, anonymous)
     yield from _between_agents(agents)
     yield from _gossip_keys(pools)
     yield from _certificates(agents, now)
@@ -77,7 +77,7 @@ def find(
 
 
 def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], datacenter: str) -> str:
-    """How ``pyconsul secure`` mends several of them at once. Empty if it does not, or would refuse a name.
+    """How ``pyconsul secure`` fixes several findings at once. Empty if it does not, or would reject a name.
 
     ``members``: as ``/v1/agent/members`` lists them.
     """
@@ -120,7 +120,7 @@ def _http(agents: Sequence[Seen]) -> Iterator[Finding]:
         )
 
 
-def _rights_of_everybody(agents: Sequence[Seen], anonymous: Sequence[str]) -> Iterator[Finding]:
+def _anonymous_permissions(agents: Sequence[Seen], anonymous: Sequence[str]) -> Iterator[Finding]:
     remedy = 'Set acl { default_policy = "deny" }, and no acl.tokens.default where others can ask.'
     if anonymous:
         yield Finding(
@@ -130,11 +130,16 @@ def _rights_of_everybody(agents: Sequence[Seen], anonymous: Sequence[str]) -> It
         remedy += " Look at the anonymous token first."
     names: dict[str, list[str]] = {}
     for agent in agents:
-        allowed = {right for rights in agent.strangers.values() if rights != EVERYTHING for right in rights}
+        allowed = {
+            permission
+            for permissions in agent.strangers.values()
+            if permissions != EVERYTHING
+            for permission in permissions
+        }
         if allowed:
             names.setdefault(", ".join(sorted(allowed)), []).append(agent.name)
-    for rights, who in names.items():
-        yield Finding(f"Without a token, everybody may do this at {', '.join(who)}: {rights}.", remedy)
+    for permissions, who in names.items():
+        yield Finding(f"Without a token, everybody may do this at {', '.join(who)}: {permissions}.", remedy)
 
 
 def _between_agents(agents: Sequence[Seen]) -> Iterator[Finding]:
@@ -146,14 +151,14 @@ def _between_agents(agents: Sequence[Seen]) -> Iterator[Finding]:
             secured=True,
         )
     servers = [agent for agent in agents if agent.setting("ServerMode")]
-    asking = [each for each in servers if each.setting("TLS", "InternalRPC", "VerifyIncoming")]
-    if names := _names(each for each in servers if each not in asking):
+    verifying = [each for each in servers if each.setting("TLS", "InternalRPC", "VerifyIncoming")]
+    if names := _names(each for each in servers if each not in verifying):
         yield Finding(
             f"Whoever reaches port 8300 of {names} can act as a server: no certificate is asked for.",
             "Set tls { internal_rpc { verify_incoming, verify_outgoing, verify_server_hostname } } and certificates.",
             secured=True,
         )
-    if names := _names(each for each in asking if not each.setting("TLS", "InternalRPC", "VerifyServerHostname")):
+    if names := _names(each for each in verifying if not each.setting("TLS", "InternalRPC", "VerifyServerHostname")):
         yield Finding(
             f"Every agent's certificate can act as a server at port 8300 of {names}.",
             "Set tls { internal_rpc { verify_server_hostname = true } } on all agents. The certificates of servers "
@@ -205,7 +210,7 @@ def _datacenters(datacenters: Datacenters) -> Iterator[Finding]:
                 f"The datacenter {name} cannot be asked: {told}.",
                 "Its servers must run, and be reached from here at port 8300, and at port 8302 over UDP and TCP.",
             )
-        elif told.get("Enabled") and _follows(datacenters.get(told["SourceDatacenter"])):
+        elif told.get("Enabled") and _is_secondary(datacenters.get(told["SourceDatacenter"])):
             yield Finding(
                 f"{name} takes its rights from {told['SourceDatacenter']}, which has its own from another one.",
                 "Set the same primary_datacenter on the servers of all datacenters.",
@@ -223,7 +228,7 @@ def _datacenters(datacenters: Datacenters) -> Iterator[Finding]:
             )
 
 
-def _follows(told: Mapping[str, Any] | str | None) -> bool:
+def _is_secondary(told: Mapping[str, Any] | str | None) -> bool:
     return isinstance(told, Mapping) and bool(told.get("Enabled"))
 
 

@@ -1,4 +1,4 @@
-"""What a command is: its declaration, and what it gets when it runs.
+"""The declaration of a command, and the context that it runs with.
 
 Cheap to import on purpose (no ``re``, ``json``, ``typing``, ``dataclasses``): every command starts through here.
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pyconsul.codec.go_flags import ParsedFlags
     from pyconsul_cli.asking import AskingClient
 
-# The words in capitals are the environment variables that stand for the flags.
+# The words in capitals are the flags' environment variables.
 CLIENT_FLAGS = (
     Flag("http-addr", STRING, "Agent: host:port, URL or unix:///path. CONSUL_HTTP_ADDR.", value_name="address"),
     Flag("token", STRING, "ACL token. CONSUL_HTTP_TOKEN."),
@@ -49,8 +49,9 @@ FORMAT_FLAG = Flag("format", STRING, "Output: pretty or json.", "pretty", value_
 
 
 class CommandError(Exception):
-    """The command ends with a message on stderr. ``with_help``: the command's help follows after an empty line.
-    ``hint``: what else a person is told, on a terminal only.
+    """Ends the command with a message on stderr. ``with_help``: the command's help follows after an empty line.
+
+    ``hint``: further advice, printed on a terminal only.
     """
 
     def __init__(self, text: str, code: int = 1, with_help: bool = False, hint: str = "") -> None:
@@ -61,7 +62,7 @@ class CommandError(Exception):
 
 
 class Io:
-    """The three streams, as bytes."""
+    """The standard streams, in binary mode."""
 
     __slots__ = ("stderr", "stdin", "stdout")
 
@@ -72,9 +73,9 @@ class Io:
 
     @classmethod
     def of_process(cls) -> Io:
-        """A closed stream is replaced, or else the next file that is opened would take its place.
+        """Replaces a closed stream by /dev/null, or the next opened file would get its descriptor.
 
-        The writers are our own: with ``PYTHONUNBUFFERED``, Python's write a part and say nothing.
+        The writers are our own: with ``PYTHONUNBUFFERED``, Python's make short writes silently.
         """
         for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
             if getattr(sys, name) is None:
@@ -156,7 +157,7 @@ class Context:
         self._clients: list[AskingClient] = []
 
     def out(self, text: str | bytes) -> None:
-        """A message and a newline on stdout, at once."""
+        """Prints a line on stdout, and flushes."""
         self.write(to_bytes(text) + b"\n")
         self.io.stdout.flush()
 
@@ -165,7 +166,7 @@ class Context:
         self.out("\n".join(map(one_line, lines)))
 
     def write(self, data: bytes) -> None:
-        """Writes to stdout as it is; on a terminal, control characters are shown instead of sent."""
+        """Writes to stdout unchanged; on a terminal, control characters are escaped."""
         self.io.stdout.write(visible(data) if self.io.stdout.isatty() else data)
 
     def table(self, rows: Sequence[Sequence[str]]) -> None:
@@ -186,31 +187,31 @@ class Context:
         self.io.stderr.flush()
 
     def hint(self, text: str) -> None:
-        """What helps a person, on stderr if that is a terminal: scripts see Consul's texts alone."""
+        """Prints advice on stderr if that is a terminal: scripts see only Consul's messages."""
         if text and self.io.stderr.isatty():
-            self.err(self._fitted(text, self.io.stderr))
+            self.err(self._wrapped(text, self.io.stderr))
 
     def explain(self, text: str) -> None:
-        """Sentences on stdout, which fit a terminal."""
-        self.out(self._fitted(text, self.io.stdout) if self.io.stdout.isatty() else text)
+        """Prints prose on stdout, wrapped on a terminal."""
+        self.out(self._wrapped(text, self.io.stdout) if self.io.stdout.isatty() else text)
 
-    def _fitted(self, text: str, stream: BinaryIO) -> str:
+    def _wrapped(self, text: str, stream: BinaryIO) -> str:
         return fit(text, width_of(stream, self.environ))
 
-    def warn(self, answer: Answer) -> Answer:
-        """Shows what the agent has to say of a request that it carried out."""
-        for warning in answer.warnings:
+    def warn(self, response: Answer) -> Answer:
+        """Prints the warnings of a successful response."""
+        for warning in response.warnings:
             self.err(f"Warning: {one_line(warning)}")
-        return answer
+        return response
 
     def log(self, level: str, text: str) -> None:
-        """A line as an agent's log has them, on stderr."""
+        """Prints a line in the format of an agent's log, on stderr."""
         from pyconsul_cli.output import log_line
 
         self.err(log_line(level, text))
 
     def client(self) -> Client:
-        """A new client by flags and environment. Raises CommandError for settings that cannot be used."""
+        """A new client, from flags and environment. Raises CommandError for invalid settings."""
         from pyconsul.client.http.environment import LEFT_OVERS, resolve
         from pyconsul_cli.asking import AskingClient
 
@@ -220,7 +221,7 @@ class Context:
         except SettingsError as error:
             raise CommandError(f"{self.command.connect_error}: {error}") from error
         for warning in settings.warnings:
-            # Consul reads its settings twice and complains each time.
+            # Consul reads its settings twice and warns each time.
             self.log("WARN", warning)
             self.log("WARN", warning)
         lost = self.environ.get("CONSUL_HTTP_TOKEN", "").strip(LEFT_OVERS) not in ("", settings.token)
@@ -246,7 +247,7 @@ class Context:
         return query, read_query
 
     def agreed(self, question: str = "\nMake these changes?") -> bool:
-        """Whether the user wants the changes that were shown, or what the question tells."""
+        """Prompts for confirmation."""
         self.write(to_bytes(f"{question} [y/N] "))
         self.io.stdout.flush()
         return self.io.stdin.readline().strip().lower() in (b"y", b"yes")
@@ -261,7 +262,7 @@ class Context:
             client.close()
 
     def wants_json(self) -> bool:
-        """By the flag -format. Raises CommandError for a format that there is not."""
+        """Whether -format is json. Raises CommandError for an unknown format."""
         shape = self.flags.string("format")
         if shape not in FORMATS:
             raise CommandError(f"Unknown format: {shape}")

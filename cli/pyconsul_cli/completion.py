@@ -1,6 +1,6 @@
 """Completion in bash, zsh and fish: ``pyconsul -autocomplete-install`` and ``-autocomplete-uninstall``.
 
-The words of commands are fixed when the script is written; no program runs while somebody types.
+The script is static: no program runs while the user types.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MARK = "# completion of pyconsul"
 
 
 def set_up(install: bool, io: Io, environ: Mapping[str, str]) -> int:
-    """Writes the script and a line in the shell's start-up file, or takes both away. Returns the exit code."""
+    """Writes the script and a line in the shell's rc file, or removes both. Returns the exit code."""
     shell = os.path.basename(environ.get("SHELL", ""))
     home = environ.get("HOME", "")
     if shell not in ("bash", "zsh", "fish") or not home:

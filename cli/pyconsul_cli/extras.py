@@ -1,4 +1,4 @@
-"""Packages that only some commands need."""
+"""Optional dependencies, which only some commands need."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class needing_extra:
-    """``with needing_extra():`` around imports of packages that not everybody has installed."""
+    """``with needing_extra():`` turns the import error of an optional dependency into a CommandError."""
 
     def __enter__(self) -> None: ...
 
@@ -26,7 +26,7 @@ class needing_extra:
 
 
 def how_to_install(package: str) -> str:
-    """The command that brings it to this program."""
+    """The shell command that installs it into this program's environment."""
     if os.path.exists(os.path.join(sys.prefix, "pipx_metadata.json")):
         return f"pipx inject {os.path.basename(sys.prefix)} {package}"
     return f"{sys.executable} -m pip install {package}"

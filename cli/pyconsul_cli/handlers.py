@@ -1,4 +1,4 @@
-"""Commands that ``lock`` and ``watch`` run: by a shell or directly, and what is said about how they end."""
+"""Starts and terminates the child processes of ``lock`` and ``watch``."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ def start(
     stdin: BinaryIO | int,
     before: Callable[[], None] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """By ``$SHELL -c`` (``/bin/sh``) with the words joined by blanks, or directly. Raises StartError.
+    """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. Raises StartError.
 
-    ``before`` runs in the child before the program: what it may do is in ``die_with_us``.
+    ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do.
     """
     argv = [environ.get("SHELL") or "/bin/sh", "-c", " ".join(words)] if shell else list(words)
     io.stdout.flush()
@@ -57,15 +57,15 @@ def start(
 
 
 def tell(child: subprocess.Popen[bytes], number: int) -> None:
-    """Sends it a signal, unless it has become another user's, as under ``sudo``."""
+    """Signals the child, unless it has become another user's, as under ``sudo``."""
     with suppress(PermissionError):
         child.send_signal(number)
 
 
 def die_with_us() -> Callable[[], None] | None:
-    """Makes a child end when this process is killed: a lock must not outlive its holder in the hands of a child.
+    """A ``preexec_fn`` that kills the child when this process dies, so that it never runs on without the lock.
 
-    On Linux only. Everything is looked up before the fork; in the child there is one system call, so that locks held by
+    On Linux only. Everything is looked up before the fork, and the child only makes system calls, so locks held by
     other threads do no harm.
     """
     if sys.platform != "linux":
@@ -79,49 +79,49 @@ def die_with_us() -> Callable[[], None] | None:
     def before() -> None:
         prctl(PR_SET_PDEATHSIG, number, 0, 0, 0)
         if os.getppid() != parent:
-            os._exit(1)  # it died before the call
+            os._exit(1)  # the parent died before the call
 
     return before
 
 
 def end(
-    child: subprocess.Popen[bytes], number: int, others: set[int], say: Callable[[str], None] = lambda text: None
+    child: subprocess.Popen[bytes], number: int, others: set[int], log: Callable[[str], None] = lambda text: None
 ) -> int:
-    """Ends it, and what a shell leaves behind; returns its exit code.
+    """Terminates the child and its orphaned descendants; returns its exit code.
 
-    ``number``: the signal that we got; it hears of that first. ``others`` are the children that there were before it:
-    they are not ours to end.
+    ``number``: the signal that we got, which is forwarded first. ``others``: children that existed before it, and are
+    left alone.
     """
-    if number != signal.SIGTERM:  # which it gets next, and once is enough
+    if number != signal.SIGTERM:  # SIGTERM follows anyway
         tell(child, number)
-    say(f"Terminating child pid {child.pid}")
+    log(f"Terminating child pid {child.pid}")
     _adopt_orphans()
     tell(child, signal.SIGTERM)
     try:
         code = child.wait(GRACE_S)
-        say("Child terminated")
+        log("Child terminated")
     except subprocess.TimeoutExpired:
-        say(f"Child did not exit after grace period of {GRACE_S}s")
-        say(f"Killing child pid {child.pid}")
+        log(f"Child did not exit after grace period of {GRACE_S}s")
+        log(f"Killing child pid {child.pid}")
         tell(child, signal.SIGKILL)
         code = child.wait()
-    _end_orphans(others)
+    _terminate_orphans(others)
     return code
 
 
 def _adopt_orphans() -> None:
-    """From now on, processes whose parent ends become children of this one, if they come from it. On Linux only."""
+    """Makes this process a subreaper, so that orphaned descendants become its children. On Linux only."""
     if sys.platform == "linux":
         import ctypes
 
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def _end_orphans(spared: set[int]) -> None:
-    """Ends all other children and what they leave behind: by SIGTERM, then by SIGKILL."""
+def _terminate_orphans(spared: set[int]) -> None:
+    """Terminates all children but ``spared``, and their descendants: by SIGTERM, then by SIGKILL."""
     kill_at = time.monotonic() + GRACE_S
-    told: set[int] = set()
-    with suppress(ChildProcessError):  # there are none any more
+    signalled: set[int] = set()
+    with suppress(ChildProcessError):  # no children are left
         while time.monotonic() < kill_at + GRACE_S:
             if os.waitpid(-1, os.WNOHANG)[0]:
                 continue
@@ -129,15 +129,15 @@ def _end_orphans(spared: set[int]) -> None:
             if not left:
                 break
             killing = time.monotonic() >= kill_at
-            for child in left - (set() if killing else told):
-                told.add(child)
+            for child in left - (set() if killing else signalled):
+                signalled.add(child)
                 with suppress(PermissionError):  # it may run as another user
                     os.kill(child, signal.SIGKILL if killing else signal.SIGTERM)
             time.sleep(POLL_S)
 
 
 def children() -> set[int]:
-    """The children of this process: it may have some from a shell that it took the place of. On Linux only."""
+    """The children of this process, which may include those of a shell that exec'd it. On Linux only."""
     found: set[int] = set()
     if sys.platform != "linux":
         return found

@@ -1,4 +1,4 @@
-"""Help texts, made of the same declarations that parse the flags. Imported only when help is asked for."""
+"""Help texts, generated from the declarations that parse the flags. Imported only when help is needed."""
 
 from __future__ import annotations
 

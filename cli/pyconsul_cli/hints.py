@@ -1,6 +1,6 @@
-"""What a person at a terminal is told beyond Consul's own words: where an error comes from, and what helps.
+"""Hints for a user at a terminal, beyond Consul's messages: the cause of an error, and its remedy.
 
-Scripts never see it. Lines that begin with blanks are commands to copy.
+Scripts never see them. Indented lines are commands to copy.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-t
 LEFT_OUT = "There is more than your token may see."
 NO_SERVER = f"This agent knows no server. Let it join the cluster:\n{INDENT}pyconsul join ADDRESS"
 NO_CHANGES = b'"Changes":[]'
-"""In an empty answer about the history of keys."""
+"""Marks an empty response of the KV history."""
 PATIENCE_S = 3.0
 
 
@@ -37,17 +37,17 @@ def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str
         return error.hint
     if "Too many arguments" in str(error):
         return _misplaced(context, words)
-    if client is None or "CONSUL_HTTP_TOKEN" in str(error):  # it says so itself
+    if client is None or "CONSUL_HTTP_TOKEN" in str(error):  # the message already explains it
         return ""
     if isinstance(cause, RequestError):
-        return _no_answer(client.settings, cause)
+        return _of_request_error(client.settings, cause)
     if isinstance(cause, StatusError) and client.latest is not None:
-        return _refused(context, client, str(cause)) or of_emptiness(context)
+        return _of_status_error(context, client, str(cause)) or of_emptiness(context)
     return ""
 
 
 def _misplaced(context: Context, words: Sequence[str]) -> str:
-    """Flags that were taken for arguments, as they came behind one."""
+    """The hint for flags that were parsed as arguments, because they came after one."""
     arguments = context.args
     for at, word in enumerate(arguments):
         if word.startswith("-") and context.command.flags.get(word.lstrip("-").partition("=")[0]) is not None:
@@ -59,7 +59,7 @@ def _misplaced(context: Context, words: Sequence[str]) -> str:
     return ""
 
 
-def _no_answer(settings: Settings, error: RequestError) -> str:
+def _of_request_error(settings: Settings, error: RequestError) -> str:
     text = str(error)
     if error.refused:
         return f"The port is missing: {settings.with_usual_port}" if settings.with_usual_port else NOBODY_LISTENS
@@ -70,7 +70,7 @@ def _no_answer(settings: Settings, error: RequestError) -> str:
     return ""
 
 
-def _refused(context: Context, client: AskingClient, text: str) -> str:
+def _of_status_error(context: Context, client: AskingClient, text: str) -> str:
     if "No cluster leader" in text:
         return leaderless(client)
     if "No known Consul servers" in text:
@@ -85,18 +85,18 @@ def _refused(context: Context, client: AskingClient, text: str) -> str:
 
 
 def leaderless(client: Client) -> str:
-    """Why the cluster has no leader, and what helps. Empty if it has one, or if the agent cannot tell."""
+    """Why the cluster has no leader, and the remedy. Empty if it has one, or if the agent does not know."""
     before, client.timeout_s = client.timeout_s, PATIENCE_S
     try:
-        told = client.get("/v1/status/leaderless").json_object()
+        diagnosis = client.get("/v1/status/leaderless").json_object()
     except StatusError as error:
         return NO_SERVER if "No known Consul servers" in str(error) else ""  # or it is Consul, or an older agent
     except ClientError:
         return ""
     finally:
         client.timeout_s = before
-    command = f":\n{INDENT}{told['Command']}" if told["Command"] else ""
-    return f"{told['Cause']} {told['Remedy']}{command}".strip()
+    command = f":\n{INDENT}{diagnosis['Command']}" if diagnosis["Command"] else ""
+    return f"{diagnosis['Cause']} {diagnosis['Remedy']}{command}".strip()
 
 
 def _token_source(context: Context) -> str:
@@ -106,21 +106,23 @@ def _token_source(context: Context) -> str:
 
 
 def of_emptiness(context: Context) -> str:
-    """When the last answer was an empty list for want of rights."""
+    """The hint for a last response that was empty because of ACL filtering."""
     client = context.asked
-    answer = client.latest if client is not None else None
-    if client is None or answer is None:
+    response = client.latest if client is not None else None
+    if client is None or response is None:
         return ""
-    if not (answer.status == 404 or answer.body.strip() in (b"[]", b"{}", b"null") or NO_CHANGES in answer.body[:200]):
+    if not (
+        response.status == 404 or response.body.strip() in (b"[]", b"{}", b"null") or NO_CHANGES in response.body[:200]
+    ):
         return ""
-    if answer.headers.get("x-consul-results-filtered-by-acls") == "true":
+    if response.headers.get("x-consul-results-filtered-by-acls") == "true":
         return LEFT_OUT
-    denied = answer.headers.get("x-consul-default-acl-policy") == "deny"
+    denied = response.headers.get("x-consul-default-acl-policy") == "deny"
     return NO_TOKEN if denied and not client.settings.token else ""
 
 
 def of_flag(command: Command, message: str) -> str:
-    """The message of a flag error once more, since a list of flags is between, and what was meant."""
+    """Repeats a flag error, which the list of flags has pushed away, with a suggestion."""
     from difflib import get_close_matches
 
     _, unknown, name = message.partition("flag provided but not defined: -")

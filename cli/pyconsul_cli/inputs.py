@@ -1,4 +1,4 @@
-"""Values that may be given as text, as ``@file`` or as ``-`` for the standard input; keys."""
+"""Reads values given as text, as ``@file`` or as ``-`` for the standard input, and validates keys."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def read_data(context: Context, argument: str, prefix: str) -> bytes:
-    """What the argument stands for, byte for byte; any other text is itself. Raises CommandError."""
+    """The bytes of the file, of the standard input, or of the argument itself. Raises CommandError."""
     from pyconsul.system import text_files
 
     if argument == "-":
@@ -27,9 +27,9 @@ def read_data(context: Context, argument: str, prefix: str) -> bytes:
 
 
 def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str], str] | None = None) -> str:
-    """The same for what must be a text: in any encoding that ``codec.text`` knows, with plain line ends.
+    """Like ``read_data``, for text: in any encoding that ``codec.text`` knows, with normalized line ends.
 
-    Raises CommandError, for what is no text with file, line and column. ``mend``: see ``text_of``.
+    Raises CommandError, with file, line and column for undecodable input. ``mend``: see ``text_of``.
     """
     from pyconsul.codec.text import text_of
     from pyconsul.errors import ConfigError
@@ -45,7 +45,7 @@ def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str]
 
 
 def read_object(context: Context, argument: str, prefix: str) -> dict[str, Any]:
-    """The same for an object of JSON. Raises CommandError, for a mistake in it with line and column."""
+    """Like ``read_text``, for a JSON object. Raises CommandError, with line and column for a syntax error."""
     from pyconsul.codec.json_text import parse_json, the_object
 
     text = read_text(context, argument, prefix)
@@ -54,7 +54,7 @@ def read_object(context: Context, argument: str, prefix: str) -> dict[str, Any]:
 
 
 def path_to_write(key: str) -> str:
-    """Raises ClientError: agents would take such a key for another one."""
+    """The key's URL path. Raises ClientError for a key that path cleaning would turn into another."""
     if key.startswith("/"):
         raise ClientError(f"Invalid key. Key must not begin with a '/': {key}")
     if not {"", ".", ".."}.isdisjoint(key.removesuffix("/").split("/")) and key:

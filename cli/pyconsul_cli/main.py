@@ -1,7 +1,7 @@
-"""The command line's entry: finds the command, reads its flags, runs it, turns errors into texts and exit codes.
+"""The command line's entry point: finds the command, parses its flags, runs it, and reports errors.
 
-The rules are in docs/reference/cli.md: the longest known sequence of leading words is the command; help is asked for
-by ``-h`` anywhere before ``--``; without a known command the list of commands goes to stderr and the code is 127.
+The rules are in docs/reference/cli.md: the longest known sequence of leading words is the command; ``-h`` anywhere
+before ``--`` prints help; without a known command the list of commands goes to stderr and the exit code is 127.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ def main(argv: Sequence[str] | None = None, io: Io | None = None, environ: Mappi
     try:
         return _dispatch(list(sys.argv[1:] if argv is None else argv), io, os.environ if environ is None else environ)
     except BrokenPipeError:
-        # Whoever read our output has gone (``pyconsul kv get -recurse | head``): end quietly, as by SIGPIPE.
-        _forget_output(io)
+        # The reader has closed the pipe (``pyconsul kv get -recurse | head``): exit quietly, as on SIGPIPE.
+        _discard_output(io)
         return BROKEN_PIPE
     except KeyboardInterrupt:
         return INTERRUPTED
 
 
-def _forget_output(io: Io) -> None:
-    """What cannot be written, which Python would otherwise try again at its end, and complain."""
+def _discard_output(io: Io) -> None:
+    """Discards unwritable output, which Python would otherwise flush again at exit, with an error."""
     try:
         io.stdout.flush()
     except OSError:
@@ -60,16 +60,16 @@ def _dispatch(words: list[str], io: Io, environ: Mapping[str, str]) -> int:
     while words and words[0].startswith("-") and words[0] != "--":
         before.append(words.pop(0))
     name, rest = split_command(words)
-    asked_help = any(word in HELP_WORDS for word in _until_dashes([*before, *words]))
+    wants_help = any(word in HELP_WORDS for word in _until_dashes([*before, *words]))
     if any(word.lstrip("-") in COMPLETION_WORDS for word in before):
         from pyconsul_cli.completion import set_up
 
         return set_up(install="autocomplete-install" in {word.lstrip("-") for word in before}, io=io, environ=environ)
-    if any(word in VERSION_WORDS for word in before) and not asked_help:
+    if any(word in VERSION_WORDS for word in before) and not wants_help:
         return _run(load("version"), [], io, environ)
     if name is None:
-        return _no_command(words, asked_help and not words, io, environ)
-    if asked_help:
+        return _no_command(words, wants_help and not words, io, environ)
+    if wants_help:
         _write(io.stdout, _help(name, width_of(io.stdout, environ)))
         return 0
     if before:
@@ -101,10 +101,10 @@ def _until_dashes(words: list[str]) -> list[str]:
     return words[: words.index("--")] if "--" in words else words
 
 
-def _no_command(words: list[str], asked_help: bool, io: Io, environ: Mapping[str, str]) -> int:
+def _no_command(words: list[str], wants_help: bool, io: Io, environ: Mapping[str, str]) -> int:
     from pyconsul_cli.help import command_list
 
-    if asked_help:
+    if wants_help:
         _write(io.stdout, command_list(width_of(io.stdout, environ)))
         return 0
     _write(io.stderr, command_list(width_of(io.stderr, environ)))
@@ -113,7 +113,7 @@ def _no_command(words: list[str], asked_help: bool, io: Io, environ: Mapping[str
 
 
 def _suggest(words: list[str], group: str, io: Io, environ: Mapping[str, str]) -> None:
-    """Says what a mistyped word may have meant; only on a terminal, where nobody compares texts."""
+    """Suggests a command for a mistyped word; only on a terminal, so that scripts see Consul's output."""
     if words and io.stderr.isatty():
         from pyconsul_cli.suggest import suggestion
 
@@ -144,20 +144,20 @@ def _run(command: Command, words: list[str], io: Io, environ: Mapping[str, str])
             context.hint(hints.of_emptiness(context))
         return code
     except CommandError as error:
-        _tell(context, error, words)
+        _report_error(context, error, words)
         return error.code
     except OSError as error:
-        if isinstance(error, BrokenPipeError) or command.raw:  # the log of an agent is to tell all about it
+        if isinstance(error, BrokenPipeError) or command.raw:  # an agent's log needs the traceback
             raise
         where = f"{error.filename}: " if error.filename else ""
         context.err(f"Error: {where}{errno_text(error)}")
-        _forget_output(io)
+        _discard_output(io)
         return 1
     finally:
         context.close()
 
 
-def _tell(context: Context, error: CommandError, words: list[str]) -> None:
+def _report_error(context: Context, error: CommandError, words: list[str]) -> None:
     text = message = str(error)
     if error.with_help:
         shown = _help(context.command.name, width_of(context.io.stderr, context.environ))
@@ -170,7 +170,7 @@ def _tell(context: Context, error: CommandError, words: list[str]) -> None:
         from pyconsul_cli import hints
 
         if error.with_help and message:
-            context.err(f"\n{message}")  # which has left the screen
+            context.err(f"\n{message}")  # the help has scrolled it away
         context.hint(hints.of_error(context, error, words))
 
 

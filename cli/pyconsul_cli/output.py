@@ -1,6 +1,6 @@
-"""How results are laid out: columns, tabs, JSON, log lines. Widths are counted in bytes, as Consul does.
+"""Formats output: columns, tabs, JSON, log lines. Widths are counted in bytes, as Consul does.
 
-A cell may come from anybody, and never makes a row of its own.
+Cells are untrusted, and can never start a new row.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ _BOLD, _GREEN, _RED, _FAINT, _PLAIN = "\x1b[1m", "\x1b[32m", "\x1b[31m", "\x1b[2
 
 
 def painted(table: str) -> str:
-    """A table of ``columns`` for a terminal: the header bold, words that tell good from bad in their colours."""
+    """Colours a table of ``columns`` for a terminal: the header bold, status words green, red or dim."""
     header, *lines = table.split("\n")
-    return "\n".join([f"{_BOLD}{header}{_PLAIN}", *(_painted_line(line) for line in lines)])
+    return "\n".join([f"{_BOLD}{header}{_PLAIN}", *(_coloured_line(line) for line in lines)])
 
 
-def _painted_line(line: str) -> str:
+def _coloured_line(line: str) -> str:
     cells = line.split("  ")
     for at, cell in enumerate(cells):
         word = cell.strip()
@@ -76,7 +76,7 @@ def to_json(value: object, indent: int | str | None = 4) -> str:
     separators = (",", ":") if indent is None else (",", ": ")
     text = json.dumps(value, indent=indent, ensure_ascii=False, separators=separators)
     for char in "&<>\u2028\u2029":
-        # None of them can stand outside of strings in JSON.
+        # In JSON, these can only occur inside strings.
         text = text.replace(char, f"\\u{ord(char):04x}")
     return text
 

@@ -1,4 +1,4 @@
-"""How this program is started anew."""
+"""The command line that starts this program again."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ import sys
 
 
 def own_program() -> list[str]:
-    """The file that is the program (packaging/ makes them), or the module that an installation has."""
+    """The single-file executable (built by packaging/), or the installed module."""
     file = sys._xoptions.get("pyconsul")
     return [os.path.abspath(file)] if isinstance(file, str) else [sys.executable, "-m", "pyconsul_cli"]

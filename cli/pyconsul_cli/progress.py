@@ -1,4 +1,4 @@
-"""How far long work has come: one line on a terminal that changes, and now and then a line elsewhere."""
+"""Progress reports: one updating line on a terminal, otherwise a line now and then."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ _UNITS = ("B", "KB", "MB", "GB", "TB")
 
 
 class Progress:
-    """``elsewhere_every_s``: how often to tell what is no terminal; 0: never."""
+    """``log_every_s``: the interval between lines if the stream is not a terminal; 0: none."""
 
     __slots__ = ("_every_s", "_next", "_stream", "_terminal")
 
-    def __init__(self, stream: BinaryIO, elsewhere_every_s: float = 0.0) -> None:
+    def __init__(self, stream: BinaryIO, log_every_s: float = 0.0) -> None:
         self._stream = stream
         self._terminal = stream.isatty()
-        self._every_s = TERMINAL_EVERY_S if self._terminal else elsewhere_every_s
-        self._next = 0.0 if self._terminal else time.monotonic() + elsewhere_every_s
+        self._every_s = TERMINAL_EVERY_S if self._terminal else log_every_s
+        self._next = 0.0 if self._terminal else time.monotonic() + log_every_s
 
     def __call__(self, text: str, at_once: bool = False) -> None:
-        """``at_once``: on a terminal, since nothing may follow for a while."""
+        """``at_once``: skip the rate limit on a terminal, since no update may follow for a while."""
         if not self._every_s or (time.monotonic() < self._next and not (at_once and self._terminal)):
             return
         self._next = time.monotonic() + self._every_s

@@ -1,6 +1,6 @@
 """Regular expressions given as flags, in Go's syntax, as the agent understands them.
 
-Import it only where one is given: the library behind it takes longer to load than a whole command.
+Import it lazily: its library takes longer to load than a whole command takes to run.
 """
 
 from __future__ import annotations

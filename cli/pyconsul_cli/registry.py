@@ -1,4 +1,4 @@
-"""All commands by name: where each is, and its line in the command list. Nothing is imported before it is used."""
+"""All commands by name, each with its module and its synopsis. A module is imported only when it is used."""
 
 from __future__ import annotations
 

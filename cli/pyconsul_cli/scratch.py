@@ -1,4 +1,4 @@
-"""Files that are gone when they are closed."""
+"""Anonymous temporary files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyconsul_cli.command import CommandError
 
 @contextmanager
 def scratch_file() -> Iterator[BinaryIO]:
-    """Raises CommandError when it cannot be made or written, for example because its disk is full."""
+    """Raises CommandError when it cannot be created or written, for example because the disk is full."""
     try:
         with tempfile.TemporaryFile() as file:
             yield file

@@ -1,7 +1,7 @@
-"""The folder that ``pyconsul secure`` fills: the secrets of a cluster, and for each host the files that belong there.
+"""The output folder of ``pyconsul secure``: a cluster's secrets, and the files for each host.
 
-``cluster.json`` lists the hosts. What is missing for them is made, so the next run finishes one that was interrupted.
-What is there stays as it is, except for what ``renew`` and ``take_gossip_key`` replace.
+``cluster.json`` lists the hosts. Only missing files are generated, so the next run completes an interrupted one.
+Existing files stay, except for what ``renew`` and ``set_gossip_key`` replace.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from pyconsul_cli.secured_files import (
 CLUSTER = "cluster.json"
 CA, CA_KEY, TOKEN, USE = "ca.pem", "ca-key.pem", "operator.token", "use.sh"
 DOMAIN = "consul"
-AUTHORITY_DAYS, CERTIFICATE_DAYS = 3650, 365
+CA_DAYS, CERTIFICATE_DAYS = 3650, 365
 PUBLIC = (AUTHORITY, SHELL, DROP_IN)
-"""Files of a host that all its users may read."""
+"""A host's world-readable files."""
 
 _USE = """\
 # Lets the commands of this shell use the cluster, with the token that may do everything:  . {path}
@@ -44,9 +44,9 @@ _USE = """\
 
 
 class Datacenter(msgspec.Struct):
-    """``founders``: how many of the hosts start its cluster; later ones join it.
+    """``founders``: its ``bootstrap_expect``; later hosts join the cluster.
 
-    ``hosts``, with servers, and ``clients``, with agents that are none: addresses by name.
+    ``hosts`` (servers) and ``clients`` (client agents): addresses by name.
     """
 
     datacenter: str
@@ -60,7 +60,7 @@ class Datacenter(msgspec.Struct):
 
 
 class Cluster(msgspec.Struct):
-    """What ``cluster.json`` holds. Its own fields are those of the primary datacenter; ``others`` follow it."""
+    """The content of ``cluster.json``. Its own fields describe the primary datacenter; ``others`` are secondaries."""
 
     datacenter: str
     gossip_key: str
@@ -74,7 +74,7 @@ class Cluster(msgspec.Struct):
         return [Datacenter(self.datacenter, self.founders, self.hosts, self.clients), *self.others]
 
     def datacenter_of(self, name: str) -> Datacenter:
-        """That of a host."""
+        """The datacenter of a host."""
         return next(each for each in self.datacenters if name in each.all)
 
     @property
@@ -89,7 +89,7 @@ class SecuredFolder:
 
     @classmethod
     def open(cls, path: Path) -> SecuredFolder | None:
-        """None if nothing was made there yet. Raises CommandError."""
+        """None if the folder is missing or empty. Raises CommandError."""
         try:
             data = (path / CLUSTER).read_bytes()
         except FileNotFoundError:
@@ -111,7 +111,7 @@ class SecuredFolder:
 
     @property
     def token(self) -> str:
-        """The operator's; empty if somebody has taken it away."""
+        """The operator's token; empty if its file was removed."""
         file = self.path / TOKEN
         return file.read_text().strip() if file.exists() else ""
 
@@ -119,18 +119,20 @@ class SecuredFolder:
         return https_url(self.cluster.all[host])
 
     def environ(self, host: str) -> dict[str, str]:
-        """With these variables, commands ask the agent of this host. Where there is no token, they need another one."""
+        """The environment variables that point commands at this host's agent. Without a token file, no token is set."""
         here = self.path.absolute()
         found = {"CONSUL_HTTP_ADDR": self.url(host), "CONSUL_CACERT": str(here / CA)}
         return {**found, "CONSUL_HTTP_TOKEN_FILE": str(here / TOKEN)} if self.token else found
 
     def missing(self) -> list[str]:
-        """Names of the hosts whose folders are not there, or not whole."""
+        """Names of the hosts whose folders are missing or incomplete."""
         return [name for name in self.cluster.all if not (self.path / name / SETTINGS).exists()]
 
     def write(self, tokens: Mapping[str, str] | None = None) -> None:
-        """Makes what is missing. ``tokens``: of the agents on new ``clients``, and those with which servers of other
-        datacenters ask the primary one. Raises CommandError."""
+        """Generates what is missing. Raises CommandError.
+
+        ``tokens``: by host, the agent tokens of new ``clients`` and the replication tokens of secondary servers.
+        """
         missing = self.missing()
         is_new = not (self.path / CA).exists()
         if is_new and len(missing) < len(self.cluster.all):
@@ -154,7 +156,7 @@ class SecuredFolder:
                 replace_file(self.path / name / CERTIFICATE, data)
 
     def take_gossip_key(self, key: str) -> None:
-        """Hosts that come later get this one. Raises CommandError."""
+        """Stores the gossip key, so that hosts added later get it. Raises CommandError."""
         self.cluster.gossip_key = key
         with writing(self.path):
             self._save()
@@ -165,12 +167,12 @@ class SecuredFolder:
         replace_file(self.path / CLUSTER, msgspec.json.format(msgspec.json.encode(self.cluster), indent=2) + b"\n")
 
     def _make_secrets(self) -> None:
-        """The authority's certificate comes last: with it, all is there."""
-        made = create_authority(AUTHORITY_DAYS, DOMAIN, "", "", [])
-        replace_file(self.path / CA_KEY, made.key_pem)
+        """The CA certificate is written last, and marks completion."""
+        issued = create_authority(CA_DAYS, DOMAIN, "", "", [])
+        replace_file(self.path / CA_KEY, issued.key_pem)
         replace_file(self.path / TOKEN, random_uuid().encode() + b"\n")
         replace_file(self.path / USE, self._use().encode())
-        replace_file(self.path / CA, made.certificate_pem, 0o644)
+        replace_file(self.path / CA, issued.certificate_pem, 0o644)
 
     def _use(self) -> str:
         from shlex import quote
@@ -180,19 +182,19 @@ class SecuredFolder:
         return _USE.format(path=quote(str((self.path / USE).absolute()))) + "".join(lines)
 
     def _make_host(self, name: str, token: str) -> None:
-        """The settings come last: with them, the folder is whole."""
+        """The settings are written last, and mark completion."""
         cluster = self.cluster
         part = cluster.datacenter_of(name)
         is_server, is_primary = name in part.hosts, part.datacenter == cluster.datacenter
-        founds = name in list(part.hosts)[: part.founders]
+        bootstraps = name in list(part.hosts)[: part.founders]
         host = Host(
             name,
             part.all[name],
             part.datacenter,
             is_server=is_server,
             joins=[address for other, address in part.hosts.items() if other != name],
-            founders=part.founders if founds else 0,
-            management_token=self.token if founds and is_primary else "",
+            founders=part.founders if bootstraps else 0,
+            management_token=self.token if bootstraps and is_primary else "",
             agent_token="" if is_server else token,
             primary="" if is_primary or not is_server else cluster.datacenter,
             primary_servers=list(cluster.hosts.values()),
@@ -207,22 +209,22 @@ class SecuredFolder:
         for path, data in contents.items():
             replace_file(self.path / name / path, data, 0o644 if path in PUBLIC else 0o600)
         for folder, _, _ in os.walk(self.path / name):
-            Path(folder).chmod(0o755)  # as those of the host that they are copied onto
+            Path(folder).chmod(0o755)  # the mode of the host's folders that they are copied onto
 
     def _certificate(self, name: str) -> bytes:
-        """With its key, in one file: they can only change together. Raises CommandError."""
+        """The certificate with its key, in one file, so that they change atomically. Raises CommandError."""
         try:
-            authority, key = (self.path / CA).read_bytes(), (self.path / CA_KEY).read_bytes()
+            ca, key = (self.path / CA).read_bytes(), (self.path / CA_KEY).read_bytes()
         except FileNotFoundError as error:
             raise CommandError(f"{error.filename} is missing. Put it back: it signs the certificates") from error
         part = self.cluster.datacenter_of(name)
         kind, node = ("server", name) if name in part.hosts else ("client", "")
         names, addresses = names_of_agent(kind, part.datacenter, DOMAIN, node, [name], [part.all[name]])
         try:
-            made = create_certificate(authority, key, CERTIFICATE_DAYS, names, addresses, authenticates=True)
+            issued = create_certificate(ca, key, CERTIFICATE_DAYS, names, addresses, authenticates=True)
         except CertificateError as error:
             raise CommandError(f"{self.path / CA}: {error}") from error
-        return made.certificate_pem + made.key_pem
+        return issued.certificate_pem + issued.key_pem
 
 
 @contextmanager
@@ -235,7 +237,7 @@ def writing(path: Path) -> Iterator[None]:
 
 
 def replace_file(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """Replaces a file in one step: whoever reads it finds the old content or the new one."""
+    """Replaces a file atomically."""
     path.parent.mkdir(parents=True, exist_ok=True)
     unfinished = path.with_name(f".{path.name}.new")
     unfinished.unlink(missing_ok=True)

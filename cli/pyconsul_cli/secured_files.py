@@ -1,4 +1,4 @@
-"""The files that ``pyconsul secure`` makes for a host, as texts. Their paths are those on the host."""
+"""The templates of the files that ``pyconsul secure`` generates for a host. Their paths are those on the host."""
 
 from __future__ import annotations
 
@@ -119,11 +119,11 @@ def https_url(address: str) -> str:
 
 
 class Host(NamedTuple):
-    """What the files of a host depend on.
+    """The inputs for a host's files.
 
-    ``joins``: addresses of servers. ``founders``: how many servers start the cluster, 0 for an agent that comes later.
-    ``management_token``, ``agent_token``, ``replication_token``: empty where the agent need not know them.
-    ``primary``: the datacenter that this one follows, with addresses of its servers; empty: none.
+    ``joins``: addresses of servers. ``founders``: ``bootstrap_expect``, 0 for an agent that is added later.
+    ``management_token``, ``agent_token``, ``replication_token``: empty where the agent does not need them. ``primary``,
+    ``primary_servers``: the primary datacenter and its servers; ``primary`` is empty there.
     """
 
     name: str

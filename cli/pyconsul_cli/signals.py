@@ -1,4 +1,4 @@
-"""SIGINT and SIGTERM, by which a user ends a command that would go on."""
+"""SIGINT and SIGTERM, with which a user stops a long-running command."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
-    """Within it both signals go to ``handler``; afterwards to whoever had them before."""
+    """Installs ``handler`` for both signals, and restores the previous handlers afterwards."""
     before = {number: signal.signal(number, handler) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield

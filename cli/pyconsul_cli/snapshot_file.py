@@ -34,7 +34,7 @@ class Contents:
     keys: dict[str, int]
 
     def by_prefix(self, depth: int, prefix: str) -> dict[str, Size]:
-        """Keys that begin so, grouped by the first parts of their names."""
+        """The keys with this prefix, grouped by their first ``depth`` path segments."""
         found: dict[str, Size] = {}
         for key, size in self.keys.items():
             if key.startswith(prefix):

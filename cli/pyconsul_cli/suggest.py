@@ -1,4 +1,4 @@
-"""What a mistyped command may have meant."""
+""" "Did you mean" suggestions for mistyped commands."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-SAME = (
+SYNONYMS = (
     ("list", "ls", "keys"),
     ("delete", "rm", "del", "remove", "unset"),
     ("put", "set", "write", "create", "add", "new", "register"),
     ("get", "read", "cat", "show"),
 )
-"""Words for one thing, as other programs and our own commands have them."""
-ELSEWHERE = {
+"""Synonyms, as other programs and our own commands use them."""
+ALIASES = {
     "kv list": "kv get -keys",
     "services list": "catalog services",
     "status": "members",
@@ -26,17 +26,17 @@ ELSEWHERE = {
     "restore": "snapshot restore",
     "leader": "operator raft list-peers",
 }
-"""What has no command of a similar name."""
+"""Likely guesses whose command has a different name."""
 
 
 def suggestion(word: str, group: str, behind: Sequence[str] = ()) -> str:
-    """That there is no such command, and which one is like it. ``behind``: the words that follow it."""
+    """The message for an unknown command, with a suggestion. ``behind``: the words that follow it."""
     typed = f"{group} {word}".strip()
-    found = " ".join([*group.split(), *behind, "-h"]) if word == "help" else _meant(word.lower(), group)
+    found = " ".join([*group.split(), *behind, "-h"]) if word == "help" else _closest(word.lower(), group)
     return f"There is no command {typed}." + (f" Did you mean: pyconsul {found}?" if found else "")
 
 
-def _meant(word: str, group: str) -> str:
+def _closest(word: str, group: str) -> str:
     """Empty when no command looks like the word."""
     from difflib import get_close_matches
 
@@ -45,15 +45,15 @@ def _meant(word: str, group: str) -> str:
     names = sorted(
         {name.split(" ")[depth] for name in (*COMMANDS, *GROUPS) if name.startswith(prefix) and name != group}
     )
-    alike = [word, *(other for family in SAME if word in family for other in family)]
+    alike = [word, *(other for family in SYNONYMS if word in family for other in family)]
     for candidate in alike:
-        if f"{prefix}{candidate}" in ELSEWHERE:
-            return ELSEWHERE[f"{prefix}{candidate}"]
+        if f"{prefix}{candidate}" in ALIASES:
+            return ALIASES[f"{prefix}{candidate}"]
         if candidate in names:
             return f"{prefix}{candidate}"
     if not group:
         for candidate in alike:
-            if f"kv {candidate}" in COMMANDS or f"kv {candidate}" in ELSEWHERE:
-                return ELSEWHERE.get(f"kv {candidate}", f"kv {candidate}")
+            if f"kv {candidate}" in COMMANDS or f"kv {candidate}" in ALIASES:
+                return ALIASES.get(f"kv {candidate}", f"kv {candidate}")
     found = get_close_matches(word, names, n=1)
     return f"{prefix}{found[0]}" if found else ""

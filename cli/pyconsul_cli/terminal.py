@@ -1,4 +1,4 @@
-"""What a terminal needs: text that fits its width, and nothing of others that could steer it."""
+"""Terminal output: wraps text to the width, and escapes control characters in untrusted text."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ if TYPE_CHECKING:
     from typing import BinaryIO
 
 WIDTH_MAX = 100
-"""Lines for people are at most so wide, and so is help that goes to a file."""
+"""The maximum width of prose, and the width of help that goes to a file."""
 WIDTH_MIN = 40
 INDENT = "    "
-"""Commands to copy begin with this: such lines are never broken."""
+"""Commands to copy begin with this: such lines are never wrapped."""
 
-_SHOWN = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n"}
-_SHOWN |= {code: f"\\u{code:04x}" for code in (*range(0x2028, 0x202F), *range(0x2066, 0x206A))}
+_ESCAPES = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n"}
+_ESCAPES |= {code: f"\\u{code:04x}" for code in (*range(0x2028, 0x202F), *range(0x2066, 0x206A))}
 """Control characters, Unicode's line separators, and those that change the direction of text."""
-_IN_ONE_LINE = {code: escaped(chr(code)) for code in (*_SHOWN, *b"\t\n")}
+_ONE_LINE_ESCAPES = {code: escaped(chr(code)) for code in (*_ESCAPES, *b"\t\n")}
 
 
 def width_of(stream: BinaryIO, environ: Mapping[str, str]) -> int:
-    """How wide lines for this stream may be. ``COLUMNS`` counts more than what the terminal says."""
+    """The line width for this stream. ``COLUMNS`` overrides the terminal's size."""
     if not stream.isatty():
         return WIDTH_MAX
     given = environ.get("COLUMNS", "")
@@ -39,7 +39,7 @@ def width_of(stream: BinaryIO, environ: Mapping[str, str]) -> int:
 
 
 def wrap(text: str, width: int, indent: str = "") -> str:
-    """Paragraphs (separated by an empty line) broken at blanks."""
+    """Wraps paragraphs, which are separated by an empty line, at spaces."""
     paragraphs = []
     for paragraph in text.strip().split("\n\n"):
         lines = [indent]
@@ -52,7 +52,7 @@ def wrap(text: str, width: int, indent: str = "") -> str:
 
 
 def fit(text: str, width: int) -> str:
-    """Lines that are too long, broken at blanks; the rest of a numbered one stands behind its number."""
+    """Wraps only the lines that are too long; numbered ones get a hanging indent."""
     lines = []
     for line in text.split("\n"):
         if line.startswith(INDENT) or len(line) <= width:
@@ -65,18 +65,18 @@ def fit(text: str, width: int) -> str:
 
 
 def visible(data: bytes) -> bytes:
-    """The same with control characters, and what is no UTF-8, as ``\\x1b``: such text may come from anybody."""
+    """Escapes control characters and invalid UTF-8, as in ``\\x1b``: the text may be untrusted."""
     text = data.decode("utf-8", "backslashreplace").replace("\r\n", "\n")
-    return text.translate(_SHOWN).encode()
+    return text.translate(_ESCAPES).encode()
 
 
 def one_line(text: str) -> str:
-    """The same for a name or a row, also in a pipe: with escapes for tabs and line breaks, too."""
-    return text if text.isprintable() else text.translate(_IN_ONE_LINE)
+    """Like ``visible``, for a name or a row, also in a pipe: tabs and line breaks are escaped, too."""
+    return text if text.isprintable() else text.translate(_ONE_LINE_ESCAPES)
 
 
 def is_binary(data: bytes) -> bool:
-    """Whether it is of no use on a terminal."""
+    """Whether the data is unfit for a terminal."""
     if b"\0" in data:
         return True
     try:

@@ -1,4 +1,4 @@
-"""New snapshot files: they have another name until all is in them, and are deleted if that fails."""
+"""Writes snapshot files atomically: under a temporary name, which is renamed on success and deleted on failure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ UNFINISHED = ".unverified"
 
 @contextmanager
 def new_file(path: str) -> Iterator[BinaryIO]:
-    """Only its owner may read it: it holds the secrets of all tokens. What a link leads to is replaced, not the link.
+    """The file is readable only by its owner, since it holds all token secrets. A symlink's target is replaced, not the
+    link.
+
     Raises OSError, also for devices and pipes.
     """
     path = os.path.realpath(path)

@@ -1,4 +1,4 @@
-"""The replicated log of a data directory as text: one line per file, per problem and, when wanted, per record."""
+"""Prints the write-ahead log of a data directory: one line per file, per problem and, optionally, per record."""
 
 from __future__ import annotations
 

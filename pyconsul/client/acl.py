@@ -1,4 +1,4 @@
-"""Tokens and their policies. The rules: docs/reference/access-control.md."""
+"""ACL tokens and policies. The rules: docs/reference/access-control.md."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyconsul.codec.duration import format_seconds
 
 
 class Token(NamedTuple):
-    """``secret`` is what clients send; ``accessor`` names the token in all other places."""
+    """``secret`` is what clients send; ``accessor`` identifies the token everywhere else."""
 
     accessor: str
     secret: str
@@ -25,7 +25,7 @@ class AsyncAcl:
         self._requests = requests
 
     async def bootstrap(self) -> Token:
-        """The first token, which may do everything. Works once in the life of a cluster."""
+        """Creates the initial management token. Works once in the life of a cluster."""
         return _token((await self._requests.put_json("/v1/acl/bootstrap")).json_object())
 
     async def put_policy(self, name: str, rules: str, *, description: str = "") -> None:
@@ -36,7 +36,7 @@ class AsyncAcl:
         await self._requests.put_json(f"/v1/acl/policy{which}", body)
 
     async def create_token(self, *policies: str, description: str = "", ttl_s: float | None = None) -> Token:
-        """A token with the rights of these policies. ``ttl_s``: how long it lives, at least a minute."""
+        """A token with the permissions of these policies. ``ttl_s``: its lifetime, at least a minute."""
         body: dict[str, Any] = {"Policies": [{"Name": name} for name in policies], "Description": description}
         if ttl_s is not None:
             body["ExpirationTTL"] = format_seconds(ttl_s)
@@ -46,7 +46,7 @@ class AsyncAcl:
         await self._requests.send("DELETE", f"/v1/acl/token/{accessor}")
 
     async def tokens(self) -> Tokens:
-        """Without the right to manage tokens, their secrets are ``<hidden>``."""
+        """Without ``acl:write``, their secrets are ``<hidden>``."""
         return [_token(row) for row in (await self._requests.send("GET", "/v1/acl/tokens")).json_objects()]
 
 

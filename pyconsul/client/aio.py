@@ -1,4 +1,4 @@
-"""The transport on an event loop, with aiohttp."""
+"""The asynchronous transport, on aiohttp."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Transport, now
 
 CONNECT_S = 10.0
-"""A firewall may leave a connection without an answer."""
+"""The connect timeout: a firewall may drop packets silently."""
 
 
 class LoopTransport:
-    """To be made and used on one event loop."""
+    """Must be created and used on one event loop."""
 
     now = staticmethod(now)
 
@@ -43,7 +43,7 @@ class LoopTransport:
             if settings.auth:
                 headers["Authorization"] = settings.authorization
             self._session = aiohttp.ClientSession(connector=connector, headers=headers)
-            # It would send a PUT again whose answer was lost: compare-and-set would then fail by its own success.
+            # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
             self._session._retry_connection = False
         return self._session
 
@@ -72,7 +72,7 @@ class LoopTransport:
             raise with_remedy(failure, settings) from error
         except (aiohttp.ClientError, OSError) as error:
             raise RequestError(f'{call.method.title()} "{url}": {error}', sent=True) from error
-        except ValueError as error:  # such as a port that there cannot be
+        except ValueError as error:  # such as a port out of range
             raise SettingsError(f"{url}: {error}") from error
 
     async def pause(self, seconds: float) -> None:

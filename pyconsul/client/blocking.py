@@ -1,7 +1,7 @@
 """``Client``: the operations of ``AsyncClient`` for code without an event loop.
 
-Each line names an operation of the asynchronous twin. ``Blocks`` and ``Iterates`` make methods of them that have the
-same arguments and run in the calling thread.
+Each line names an operation of the asynchronous class. ``Blocks`` and ``Iterates`` turn them into methods with the same
+arguments, which run in the calling thread.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class Blocks(Generic[P, T]):
-    """A method that returns the result of a coroutine of ``_twin``."""
+    """A descriptor: the blocking form of a coroutine method of ``_twin``."""
 
     def __init__(self, operation: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> None:
         self._operation = operation
@@ -42,7 +42,7 @@ class Blocks(Generic[P, T]):
 
 
 class Iterates(Generic[P, T]):
-    """As ``Blocks``, for what an asynchronous iterator gives."""
+    """Like ``Blocks``, for an asynchronous iterator."""
 
     def __init__(self, operation: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> None:
         self._operation = operation
@@ -64,8 +64,8 @@ class Iterates(Generic[P, T]):
 
 
 class Kv:
-    """Also used like a dict: ``client.kv["app/dsn"]``, ``client.kv["a"] = "1"``, ``del client.kv["a"]``. A loop over it
-    gets all keys.
+    """Also works like a dict: ``client.kv["app/dsn"]``, ``client.kv["a"] = "1"``, ``del client.kv["a"]``. Iterating
+    over it yields all keys.
     """
 
     def __init__(self, twin: AsyncKv) -> None:
@@ -182,7 +182,7 @@ class Lock:
 
 
 class Client:
-    """A client that blocks; threads may share it. The arguments are those of ``AsyncClient``."""
+    """A blocking client; threads may share it. The arguments are those of ``AsyncClient``."""
 
     def __init__(
         self,
@@ -215,18 +215,18 @@ class Client:
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> Lock:  # fmt: skip
-        """``with client.lock("deploy"):`` lets one at a time in. ``on_lost`` is called from another thread."""
+        """A distributed lock: ``with client.lock("deploy"):``. ``on_lost`` is called from another thread."""
         return Lock(self._twin.lock(key, value, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost))
 
     def semaphore(
         self, key: str, limit: int, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> Lock:  # fmt: skip
-        """As ``lock``, for up to ``limit`` holders."""
+        """Like ``lock``, for up to ``limit`` holders."""
         return Lock(self._twin.semaphore(key, limit, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost))
 
     def session(self, name: str = "", *, ttl_s: float = TTL_S, delete: bool = False) -> Session:
-        """A session that renews itself. ``delete``: its keys go with it."""
+        """A session that renews itself. ``delete``: its keys are deleted when it ends."""
         return Session(self._twin.session(name, ttl_s=ttl_s, delete=delete))
 
     def __enter__(self) -> Client:

@@ -1,4 +1,4 @@
-"""``AsyncClient``, and what both clients are made of."""
+"""``AsyncClient``, and the settings that both clients share."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ def settings_of(
 
 
 class AsyncClient:
-    """A client of one agent, by default of the one that ``CONSUL_HTTP_ADDR`` names, or else ``127.0.0.1:8500``.
+    """A client of one agent, by default the one that ``CONSUL_HTTP_ADDR`` names, or else ``127.0.0.1:8500``.
 
-    ``address``: for example ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``. ``timeout_s``: how
-    long one request may take. ``retry_s``: how long requests are repeated while the agent or the leader is away; the
-    logger ``pyconsul`` warns then.
+    ``address``: for example ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``. ``timeout_s``: the
+    timeout of one request. ``retry_s``: how long requests are retried while the agent is unreachable or there is no
+    leader; the logger ``pyconsul`` warns then.
 
-    ``ca_file``: the authorities that may have signed the agent's certificate. ``client_cert``: the certificate to show,
-    with its key in the same file or in ``client_key``.
+    ``ca_file``: the CA certificates that verify the agent's certificate. ``client_cert``: the client certificate, with
+    its key in the same file or in ``client_key``.
     """
 
     def __init__(
@@ -82,50 +82,50 @@ class AsyncClient:
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> AsyncLock:  # fmt: skip
-        """``async with client.lock("deploy"):`` lets one at a time in."""
+        """A distributed lock: ``async with client.lock("deploy"):``."""
         return AsyncLock(self._requests, key, value, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 
     def semaphore(
         self, key: str, limit: int, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> AsyncSemaphore:  # fmt: skip
-        """As ``lock``, for up to ``limit`` holders."""
+        """Like ``lock``, for up to ``limit`` holders."""
         return AsyncSemaphore(self._requests, key, limit, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 
     def session(self, name: str = "", *, ttl_s: float = TTL_S, delete: bool = False) -> AsyncSession:
-        """A session that renews itself. ``delete``: its keys go with it."""
+        """A session that renews itself. ``delete``: its keys are deleted when it ends."""
         return AsyncSession(self._requests, name, ttl_s, delete=delete)
 
     async def transaction(self, operations: Sequence[Operation]) -> None:
-        """All of it happens, or nothing. Raises TransactionError."""
+        """Applies all operations atomically, or none. Raises TransactionError."""
         await transact(self._requests, operations)
 
     async def fire(self, event: str, payload: Value = b"") -> None:
-        """Sends an event to all agents."""
+        """Sends a user event to all agents."""
         await self._requests.send("PUT", f"/v1/event/fire/{event}", (), encoded(payload))
 
     async def events(self, event: str) -> AsyncIterator[bytes]:
-        """The payloads of those that are sent from now on, for ever."""
+        """Yields the payload of each such event from now on, forever."""
         known: set[str] | None = None
-        async for answer in self._requests.watch("/v1/event/list", (("name", event),)):
-            found = {row["ID"]: b64decode(row["Payload"] or "") for row in answer.json_objects()}
+        async for response in self._requests.watch("/v1/event/list", (("name", event),)):
+            found = {row["ID"]: b64decode(row["Payload"] or "") for row in response.json_objects()}
             for number, payload in found.items():
                 if known is not None and number not in known:
                     yield payload
             known = set(found)
 
     async def nodes(self) -> dict[str, str]:
-        """The addresses of all hosts, by their names."""
+        """The addresses of all nodes in the catalog, by name."""
         rows = (await self._requests.send("GET", "/v1/catalog/nodes")).json_objects()
         return {row["Node"]: row["Address"] for row in rows}
 
     async def leader(self) -> str:
         """``host:port`` of the leader; empty when there is none."""
-        answer = await self._requests.send("GET", "/v1/status/leader")
-        return str(answer.json())
+        response = await self._requests.send("GET", "/v1/status/leader")
+        return str(response.json())
 
     async def request(self, method: str, path: str, query: Query = (), body: Any = None) -> Answer:
-        """Anything else of the HTTP API; a body that is no bytes is sent as JSON. Raises StatusError."""
+        """Any other request of the HTTP API; a body other than bytes is sent as JSON. Raises StatusError."""
         if body is None or isinstance(body, bytes):
             return await self._requests.send(method, path, query, body)
         return await self._requests.send(method, path, query, encode(body))

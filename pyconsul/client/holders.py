@@ -1,5 +1,6 @@
-"""The blocking locks of pyconsul 0.1.0, which programs import from ``pyconsul.client.locks``. They exclude those of
-today.
+"""The blocking locks of pyconsul 0.1.0, which programs import from ``pyconsul.client.locks``.
+
+They use the same keys and flags as today's locks, so the two exclude each other.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from pyconsul.client.threads import Stopped, ThreadTransport, run
 MakeClient = Callable[[], Client]
 
 ANSWER_S = 60.0
-"""How long an agent may be silent before it is given up."""
+"""The timeout of a request to the agent."""
 
 
 class Holder:
-    """What ``Lock`` and ``Semaphore`` have in common: a session that renews itself, and its key.
+    """The base of ``Lock`` and ``Semaphore``: a session that renews itself, and its key.
 
-    ``make_client``: clients are not shared between threads. ``retries``: errors in a row that are borne while the lock
-    is held.
+    ``make_client``: clients are not shared between threads. ``retries``: how many consecutive errors are tolerated
+    while the lock is held.
     """
 
     kind = AsyncLock.KIND
@@ -37,7 +38,7 @@ class Holder:
         self._retries = retries
         self._is_lost = threading.Event()
         self._on_lost: Callable[[], None] | None = None
-        self._telling = threading.Lock()
+        self._callback_lock = threading.Lock()
         self._transport = ThreadTransport(make_client)
         self._lock = self._make_lock(Requests(self._transport, timeout_s=ANSWER_S, retry_s=0))
 
@@ -47,13 +48,13 @@ class Holder:
         )
 
     def acquire(self, timeout_s: float | None) -> bool:
-        """False when the time is up or ``interrupt`` was called. Raises ClientError."""
+        """False on timeout or after ``interrupt``. Raises ClientError."""
         try:
             self._begin_session()
             return run(self._lock.acquire(timeout_s))
         except Stopped:
             if self.session:
-                with suppress(ClientError), self._make_client() as client:  # it ends by its TTL then
+                with suppress(ClientError), self._make_client() as client:  # its TTL will expire then
                     client.put(f"/v1/session/destroy/{self.session}")
             return False
 
@@ -72,25 +73,25 @@ class Holder:
         """``on_lost`` is called once when the held lock is lost, from another thread."""
         self._on_lost = on_lost
         if self._is_lost.is_set():
-            self._tell()
+            self._notify_lost()
 
     def _lose(self) -> None:
         self._is_lost.set()
-        self._tell()
+        self._notify_lost()
 
-    def _tell(self) -> None:
-        with self._telling:
+    def _notify_lost(self) -> None:
+        with self._callback_lock:
             on_lost, self._on_lost = self._on_lost, None
         if on_lost is not None:
             on_lost()
 
     def release(self) -> None:
-        """Gives the lock back and ends the session. Raises ClientError."""
+        """Releases the lock and destroys the session. Raises ClientError."""
         run(self._lock.release())
         self.session = ""
 
     def end_session(self) -> None:
-        """As ``release``. Errors are of no use here: the session ends by its TTL then."""
+        """Like ``release``, but ignores errors: the session's TTL will expire then."""
         with suppress(ClientError):
             self.release()
 

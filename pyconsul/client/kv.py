@@ -1,4 +1,4 @@
-"""Keys and values."""
+"""The KV store."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def encoded(value: Value) -> bytes:
 class Entry(NamedTuple):
     """A key with its value.
 
-    ``modify_index``: when it was last changed, for ``cas``. ``session``: who has locked it.
+    ``modify_index``: the index of its last change, for ``cas``. ``session``: the session that holds its lock.
     """
 
     key: str
@@ -51,9 +51,9 @@ class FormerChange(NamedTuple):
     """A change in the history of a key. ``time``: as ``2026-12-23T14:02:11.5Z``. ``by``: the description of the token,
     or the address of the client.
 
-    ``before`` and ``after`` are None when there was no key, and when the value is not kept. ``times``: so many quick
-    changes in a row. ``size`` and ``flags``: what the key had after it. ``way``: ``kv``, ``txn``, ``session`` or
-    ``undo``.
+    ``before`` and ``after`` are None when there was no key, and when the value was not retained. ``times``: how many
+    changes in quick succession it merges. ``size`` and ``flags``: of the key after the change. ``way``: the kind of
+    write, ``kv``, ``txn``, ``session`` or ``undo``.
     """
 
     key: str
@@ -71,8 +71,9 @@ class FormerChange(NamedTuple):
 
 
 class UndoPlan(NamedTuple):
-    """What an undo would do. ``values``: what keys become; None: it is deleted. ``left``: the keys that cannot be
-    brought back, and why. Give ``to`` and ``cas`` to ``undo`` to have just this done."""
+    """What an undo would do. ``values``: the keys' new values; None: it is deleted. ``left``: the keys that cannot be
+    restored, and why. Pass ``to`` and ``cas`` to ``undo`` to apply exactly this plan.
+    """
 
     values: dict[str, bytes | None]
     left: dict[str, str]
@@ -88,7 +89,7 @@ Moment = int | str
 
 
 class AsyncKv:
-    """Reads are those of the leader; ``stale``: any server may answer from what it has, which may be old."""
+    """Reads are served by the leader. With ``stale``, any server may serve them, and may lag behind."""
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
@@ -104,21 +105,23 @@ class AsyncKv:
             found = _entries(await self._requests.read(_path(key), _query(stale)))
         else:
             _path(key)
-            found = await self._former(key, (("at", str(at)), *_query(stale)))
+            found = await self._read_history(key, (("at", str(at)), *_query(stale)))
         return found[0] if found else None
 
-    async def _former(self, key: str, query: Query) -> Entries:
-        """Raises StatusError if the history does not know."""
-        answer = await self._requests.read(f"/v1/history/{key}", query)
-        if answer.status == MISSING and answer.body:
-            raise status_error(answer)
-        return _entries(answer)
+    async def _read_history(self, key: str, query: Query) -> Entries:
+        """Raises StatusError if the history has no record of that time."""
+        response = await self._requests.read(f"/v1/history/{key}", query)
+        if response.status == MISSING and response.body:
+            raise status_error(response)
+        return _entries(response)
 
     async def put(self, key: str, value: Value, *, flags: int = 0) -> None:
         await self._write(key, value, flags)
 
     async def cas(self, key: str, value: Value, index: int, *, flags: int = 0) -> bool:
-        """Writes if the key was last changed at ``index``; 0: if there is no such key. Returns whether it did."""
+        """Check-and-set: writes if the key's modify index is ``index``; 0: if it does not exist. Returns whether it
+        did.
+        """
         return await self._write(key, value, flags, ("cas", str(index)))
 
     async def _write(self, key: str, value: Value, flags: int, *query: tuple[str, str]) -> bool:
@@ -127,7 +130,7 @@ class AsyncKv:
         return _is_true(await self._requests.send("PUT", _path(key), query, encoded(value)))
 
     async def delete(self, key: str, *, index: int | None = None) -> bool:
-        """With ``index``, only if the key was last changed there. Returns whether the key is gone."""
+        """With ``index``, only if that is the key's modify index. Returns whether the key is gone."""
         query = () if index is None else (("cas", str(index)),)
         return _is_true(await self._requests.send("DELETE", _path(key), query))
 
@@ -143,9 +146,9 @@ class AsyncKv:
             query = [("limit", str(min(limit - len(found), 1000))), *([("recurse", "")] if recurse else [])]
             if following:
                 query.append(("before", following))
-            answer = (await self._requests.send("GET", f"/v1/history/{key}", query)).json_object()
-            found += map(_former_change, answer["Changes"])
-            following = answer["Next"]
+            response = (await self._requests.send("GET", f"/v1/history/{key}", query)).json_object()
+            found += map(_former_change, response["Changes"])
+            following = response["Next"]
             if not following:
                 break
         return found
@@ -157,12 +160,13 @@ class AsyncKv:
         return UndoPlan(values, {each["Key"]: each["Why"] for each in plan["Left"]}, plan["To"], plan["Index"])
 
     async def undo(self, key: str, *, to: Moment | None = None, recurse: bool = False, cas: int | None = None) -> Names:
-        """Brings a key back to a moment, or undoes its last change; ``recurse``: all keys that begin with it. Returns
-        the keys that it changed. Raises StatusError if somebody changes one of them meanwhile, or has done so since the
-        plan that ``cas`` is of."""
+        """Restores a key to a point in time, or undoes its last change; ``recurse``: all keys that begin with it.
+        Returns the keys that it changed. Raises StatusError if one of them is changed concurrently, or was changed
+        since the plan that ``cas`` comes from.
+        """
         query = [("facts", ""), *_undo_query(to, recurse), *([("cas", str(cas))] if cas is not None else [])]
-        answer = await self._requests.send("PUT", f"/v1/undo/{key}", query)
-        return [each["Key"] for each in answer.json_object()["Changes"]]
+        response = await self._requests.send("PUT", f"/v1/undo/{key}", query)
+        return [each["Key"] for each in response.json_object()["Changes"]]
 
     async def forget(self, key: str, *, recurse: bool = False) -> None:
         """Drops the former values of a key on all servers; ``recurse``: of all keys that begin with it."""
@@ -171,26 +175,26 @@ class AsyncKv:
     async def list(self, prefix: str = "", *, stale: bool = False, at: Moment | None = None) -> Entries:
         """All entries whose keys begin with the prefix, sorted by key. ``at``: as for ``get``."""
         if at is not None:
-            return await self._former(prefix, (("recurse", ""), ("at", str(at)), *_query(stale)))
+            return await self._read_history(prefix, (("recurse", ""), ("at", str(at)), *_query(stale)))
         return _entries(await self._requests.read(f"/v1/kv/{prefix}", (("recurse", ""), *_query(stale))))
 
     async def keys(self, prefix: str = "", separator: str = "", *, stale: bool = False) -> Names:
-        """Keys without their values. With a separator, those that go on behind it are named once, up to it."""
+        """Keys without their values. With a separator, keys that continue after it are listed once, up to it."""
         query = [("keys", ""), *_query(stale)]
         if separator:
             query.append(("separator", separator))
-        answer = await self._requests.read(f"/v1/kv/{prefix}", query)
-        return [] if answer.status == 404 else answer.json_strings()
+        response = await self._requests.read(f"/v1/kv/{prefix}", query)
+        return [] if response.status == 404 else response.json_strings()
 
     async def watch(self, prefix: str = "") -> AsyncIterator[Change]:
-        """First every key that there is, then each change, for ever.
+        """Yields every existing key, then each change, forever.
 
-        No change is missed, whatever happens to the agent in between: of several changes of a key in a short time, the
-        last one is told.
+        The latest state is never missed, even across outages of the agent. Of several changes of a key in a short time,
+        only the last may be reported.
         """
         known: dict[str, Entry] = {}
-        async for answer in self._requests.watch(f"/v1/kv/{prefix}", (("recurse", ""),)):
-            found = {entry.key: entry for entry in _entries(answer)}
+        async for response in self._requests.watch(f"/v1/kv/{prefix}", (("recurse", ""),)):
+            found = {entry.key: entry for entry in _entries(response)}
             for key in known.keys() - found.keys():
                 yield Change(key, None)
             for key, entry in found.items():
@@ -209,12 +213,12 @@ def _query(stale: bool) -> tuple[tuple[str, str], ...]:
     return (("stale", ""),) if stale else ()
 
 
-def _is_true(answer: Answer) -> bool:
-    return answer.body.strip() == b"true"
+def _is_true(response: Answer) -> bool:
+    return response.body.strip() == b"true"
 
 
-def _entries(answer: Answer) -> Entries:
-    return [entry_of(pair) for pair in objects(answer)]
+def _entries(response: Answer) -> Entries:
+    return [entry_of(pair) for pair in objects(response)]
 
 
 def entry_of(pair: dict[str, Any]) -> Entry:

@@ -1,7 +1,7 @@
-"""Locks, semaphores and elections, by the recipes of Consul's own client, so that all exclude each other.
+"""Locks, semaphores and leader election, by the protocol of Consul's own client, so that all exclude each other.
 
-A lock is a key that a session has acquired; a semaphore is a key with the list of its holders, changed by compare and
-set, and one key per contender beside it. Both mark their keys by flags, so that one kind refuses the other's.
+A lock is a key that a session has acquired. A semaphore is a key with the list of its holders, changed by
+check-and-set, and one key per contender beside it. Both mark their keys by flags, so that one kind rejects the other's.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from pyconsul.client.transport import Helper, Query, Transport
 
 LOCK_FLAGS = 0x2DDCCBC058A50C18
 SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
-"""Consul's marks, in the flags of the keys."""
+"""Consul's magic values for the keys' flags."""
 
 REFUSED_PAUSE_S = 1.0
-"""Between two attempts while a lock-delay goes on, after a holder that was lost."""
+"""The retry interval during a lock-delay, after a holder was lost."""
 
 
 class NotAcquired(ClientError, TimeoutError):
-    """The time was over before the lock was free. It is a TimeoutError, too."""
+    """The timeout expired before the lock was free. It is a TimeoutError, too."""
 
 
 class ConflictError(ClientError):
@@ -41,22 +41,22 @@ class InUseError(ClientError):
 
 
 class AsyncLock:
-    """One holder at a time. ``value``: what the key says meanwhile.
+    """One holder at a time. ``value``: the key's value while it is held.
 
     ``held`` becomes False when the lock is lost, for example because no server can be reached; ``on_lost`` is called
-    then, from another thread in the blocking client. ``timeout_s``: how long ``async with`` waits; None: for ever.
+    then, from another thread in the blocking client. ``timeout_s``: how long ``async with`` waits; None: forever.
     """
 
     KIND = "lock"
     DELETES = False
-    """Whether the keys that the session has locked go with it."""
+    """Whether the session's behavior is ``delete``."""
 
     def __init__(
         self, requests: Requests, key: str, value: Value = b"", *, timeout_s: float | None = None,
         ttl_s: float = TTL_S, on_lost: Callable[[], None] | None = None, session_name: str = "",
         errors_max: float = math.inf,
     ) -> None:  # fmt: skip
-        """``errors_max``: how many errors in a row are borne while the lock is held, at most for ``ttl_s``."""
+        """``errors_max``: how many consecutive errors are tolerated while the lock is held, at most for ``ttl_s``."""
         self.key = key
         self._requests = requests
         self._value = encoded(value)
@@ -90,14 +90,16 @@ class AsyncLock:
             await self.release()
 
     async def prepare(self) -> None:
-        """Begins the session, which ``acquire`` does otherwise: for those who interrupt the wait and not this."""
+        """Creates the session, which ``acquire`` does otherwise. For callers that interrupt the wait, but not this
+        step.
+        """
         self._session = AsyncSession(
             self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose
         )
         await self._session.begin()
 
     async def acquire(self, timeout_s: float | None = None) -> bool:
-        """Returns False when the time is over. Raises ConflictError if the key is used for something else.
+        """Returns False on timeout. Raises ConflictError if the key is used for something else.
 
         Threads and tasks need an object each: RuntimeError is raised if this one has the lock already, or waits for it.
         """
@@ -116,44 +118,45 @@ class AsyncLock:
         try:
             if not self._session.alive:
                 await self.prepare()
-            self._holds = await self._take_until(deadline)
+            self._holds = await self._acquire_until(deadline)
             if self._holds:
                 self._watcher = transport.beside(self._watch)
             else:
                 await self._session.end()
         except BaseException:
-            self._gives_up()
-            with suppress(ClientError):  # it ends by its TTL then
+            self._mark_released()
+            with suppress(ClientError):  # its TTL will expire then
                 await self._session.end()
             raise
         return self._holds
 
-    async def _take_until(self, deadline: float) -> bool:
+    async def _acquire_until(self, deadline: float) -> bool:
         transport = self._requests.transport
         index, wait_s = 0, WAIT_S
         while True:
-            answer = await self._requests.changed(*self._watched, index, min(wait_s, deadline - transport.now()))
-            free = len(self._holders(answer)[1] - {self._session.id}) < self._limit
-            if free and not self._session.alive:  # it ended while this waited, perhaps without a leader
+            response = await self._requests.changed(*self._watched, index, min(wait_s, deadline - transport.now()))
+            free = len(self._holders(response)[1] - {self._session.id}) < self._limit
+            if free and not self._session.alive:  # it expired during the wait, perhaps for lack of a leader
                 with suppress(ClientError):
                     await self._session.end()
                 await self.prepare()
-            if free and await self._take(answer):
+            if free and await self._try_acquire(response):
                 return True
             if transport.now() >= deadline:
                 return False
-            # When a free lock is refused, somebody was quicker, which shows at once, or its lock-delay goes on.
-            index, wait_s = max(answer.index, 1), REFUSED_PAUSE_S if free else WAIT_S
+            # If a free lock is refused, another contender won, which ends the next query at once, or a lock-delay is
+            # running.
+            index, wait_s = max(response.index, 1), REFUSED_PAUSE_S if free else WAIT_S
 
     async def release(self) -> None:
-        """Gives the lock back. One that was lost is left to its next holder."""
-        self._releasing = True  # its session is not for the next one
+        """Releases the lock. One that was lost is left to its next holder."""
+        self._releasing = True  # the next ``acquire`` must not reuse this session
         try:
-            self._gives_up()
+            self._mark_released()
             if self._watcher is not None:
                 await self._watcher.stop()
             if self._session.alive:
-                await self._give_back()
+                await self._release_key()
         finally:
             try:
                 await self._session.end()
@@ -167,17 +170,17 @@ class AsyncLock:
             query = (("cas", str(index)),)
             if (
                 holders
-                or (await self._requests.send("DELETE", f"/v1/kv/{self._marked}", query)).body.strip() != b"true"
+                or (await self._requests.send("DELETE", f"/v1/kv/{self._lock_key}", query)).body.strip() != b"true"
             ):
                 raise InUseError(f"{self.key}: {self.KIND} in use")
 
     async def _watch(self, transport: Transport) -> None:
-        """Notices that somebody else has the lock, or nobody."""
+        """Monitors the key, to notice when the lock is lost."""
         requests = self._requests.beside(transport, self._ttl_s / 3)
         index = errors = 0
         while self.held:
             try:
-                answer = await requests.changed(*self._watched, index, self._ttl_s / 3)
+                response = await requests.changed(*self._watched, index, self._ttl_s / 3)
             except ClientError as error:
                 errors += 1
                 refused = isinstance(error, StatusError) and error.code < 500
@@ -185,48 +188,48 @@ class AsyncLock:
                     break
                 await transport.pause(RETRY_S)
                 continue
-            if not self._is_holder(answer):
+            if not self._is_holder(response):
                 break
-            index, errors = max(answer.index, 1), 0
+            index, errors = max(response.index, 1), 0
         self._lose()
 
     def _lose(self) -> None:
         """Called by the session and by the watch, in the blocking client from two threads."""
-        if self._gives_up() and self._on_lost is not None:
+        if self._mark_released() and self._on_lost is not None:
             self._on_lost()
 
-    def _gives_up(self) -> bool:
-        """Whether it was held until now."""
+    def _mark_released(self) -> bool:
+        """Marks the lock as not held. Returns whether it was held until now."""
         with self._changing:
             held, self._holds = self._holds, False
         return held
 
-    # What semaphores do in another way
+    # What semaphores override
 
     @property
-    def _marked(self) -> str:
-        """The key that shows by its flags what it is for."""
+    def _lock_key(self) -> str:
+        """The key whose flags mark it as a lock or a semaphore."""
         return self.key
 
     @property
     def _watched(self) -> tuple[str, Query]:
         return f"/v1/kv/{self.key}", (("consistent", ""),)
 
-    def _holders(self, answer: Answer) -> tuple[int, set[str]]:
-        """When the marked key was last changed, 0 if there is none, and the sessions that hold the lock."""
-        pair = _checked(objects(answer), self._marked, LOCK_FLAGS, self.KIND)
+    def _holders(self, response: Answer) -> tuple[int, set[str]]:
+        """The lock key's modify index, 0 if it does not exist, and the sessions that hold the lock."""
+        pair = _checked(objects(response), self._lock_key, LOCK_FLAGS, self.KIND)
         return (
             (0, set()) if pair is None else (pair["ModifyIndex"], {pair["Session"]} if pair.get("Session") else set())
         )
 
-    def _is_holder(self, answer: Answer) -> bool:
-        """As long as the session has the key, whatever somebody writes there."""
-        return any(each["Key"] == self.key and each.get("Session") == self._session.id for each in objects(answer))
+    def _is_holder(self, response: Answer) -> bool:
+        """Whether the session holds the key, whatever its value and flags."""
+        return any(each["Key"] == self.key and each.get("Session") == self._session.id for each in objects(response))
 
-    async def _take(self, answer: Answer) -> bool:
+    async def _try_acquire(self, response: Answer) -> bool:
         return await self._put(self.key, self._value, ("acquire", self._session.id), LOCK_FLAGS)
 
-    async def _give_back(self) -> None:
+    async def _release_key(self) -> None:
         await self._put(self.key, self._value, ("release", self._session.id), LOCK_FLAGS)
 
     async def _put(self, key: str, value: bytes, condition: tuple[str, str], flags: int) -> bool:
@@ -235,7 +238,7 @@ class AsyncLock:
 
 
 class AsyncSemaphore(AsyncLock):
-    """Up to ``limit`` holders, who must all name the same limit. ``key`` is a prefix, below which the holders stand."""
+    """Up to ``limit`` holders, which must all use the same limit. ``key`` is the prefix of the contenders' keys."""
 
     KIND = "semaphore"
     DELETES = True
@@ -246,48 +249,50 @@ class AsyncSemaphore(AsyncLock):
         self._limit = limit
 
     @property
-    def _marked(self) -> str:
+    def _lock_key(self) -> str:
         return f"{self.key}/.lock"
 
     @property
     def _watched(self) -> tuple[str, Query]:
         return f"/v1/kv/{self.key}/", (("recurse", ""), ("consistent", ""))
 
-    def _holders(self, answer: Answer) -> tuple[int, set[str]]:
-        pairs = objects(answer)
-        pair = _checked(pairs, self._marked, SEMAPHORE_FLAGS, self.KIND)
+    def _holders(self, response: Answer) -> tuple[int, set[str]]:
+        pairs = objects(response)
+        pair = _checked(pairs, self._lock_key, SEMAPHORE_FLAGS, self.KIND)
         if pair is None:
             return 0, set()
         try:
             content = json.loads(entry_of(pair).value)
             limit, named = int(content["Limit"]), set(content["Holders"] or ())
         except (ValueError, KeyError, TypeError) as error:
-            raise AnswerError(f"the key {self._marked} does not hold a semaphore") from error
+            raise AnswerError(f"the key {self._lock_key} does not hold a semaphore") from error
         if limit != self._limit:
             raise ConflictError(f"semaphore limit conflict (lock: {limit}, local: {self._limit})")
         return pair["ModifyIndex"], named & {each.get("Session") for each in pairs}
 
-    def _is_holder(self, answer: Answer) -> bool:
+    def _is_holder(self, response: Answer) -> bool:
         try:
-            return self._session.id in self._holders(answer)[1]
+            return self._session.id in self._holders(response)[1]
         except ClientError:  # somebody has overwritten the list
             return False
 
-    async def _take(self, answer: Answer) -> bool:
+    async def _try_acquire(self, response: Answer) -> bool:
         await self._put(f"{self.key}/{self._session.id}", b"", ("acquire", self._session.id), SEMAPHORE_FLAGS)
-        return await self._change(answer, {*self._holders(answer)[1], self._session.id})
+        return await self._change(response, {*self._holders(response)[1], self._session.id})
 
-    async def _give_back(self) -> None:
+    async def _release_key(self) -> None:
         while True:
-            answer = await self._requests.read(*self._watched)
-            holders = self._holders(answer)[1]
-            if self._session.id not in holders or await self._change(answer, holders - {self._session.id}):
+            response = await self._requests.read(*self._watched)
+            holders = self._holders(response)[1]
+            if self._session.id not in holders or await self._change(response, holders - {self._session.id}):
                 break
         await self._requests.send("DELETE", f"/v1/kv/{self.key}/{self._session.id}")
 
-    async def _change(self, answer: Answer, holders: set[str]) -> bool:
+    async def _change(self, response: Answer, holders: set[str]) -> bool:
         content = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)})
-        return await self._put(self._marked, content.encode(), ("cas", str(self._holders(answer)[0])), SEMAPHORE_FLAGS)
+        return await self._put(
+            self._lock_key, content.encode(), ("cas", str(self._holders(response)[0])), SEMAPHORE_FLAGS
+        )
 
 
 def __getattr__(name: str) -> Any:

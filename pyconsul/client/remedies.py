@@ -1,4 +1,4 @@
-"""What helps when no answer comes, as notes that tracebacks and logs show below the error."""
+"""Hints for connection errors, as exception notes that tracebacks and logs print below the error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests to an agent, sent again while that is safe."""
+"""Requests to an agent, retried with backoff while that is safe."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from pyconsul.client.transport import Call, Query, Transport
 PAUSE_FIRST_S = 0.1
 PAUSE_MAX_S = 1.0
 TOLD_AFTER_S = 0.5
-"""Shorter disturbances, such as an election, are not worth a message."""
+"""Shorter outages, such as an election, are not logged."""
 WAIT_S = 60.0
 """How long one blocking query waits for a change before it is sent again."""
 WAIT_MIN_S = 0.001
-"""Less is sent as zero, which stands for several minutes."""
+"""Less would be sent as zero, which means the default of several minutes."""
 WAIT_SLACK_S = 15.0
-"""An agent adds up to a sixteenth to the time of a blocking query, and the network its own."""
+"""A margin for the network, on top of the jitter of up to a sixteenth that an agent adds to a blocking query."""
 
 NOTHING_DONE = (
     "No cluster leader", "rpc error getting client:", "No path to datacenter",
     "node is not the leader", "leadership transfer in progress",
 )  # fmt: skip
-"""Errors of servers that have not carried out the request."""
+"""The errors of servers that have not executed the request."""
 MISSING = 404
 TOO_MANY_REQUESTS = 429
 
 
 class PermissionDenied(StatusError):
-    """The token may not do this, or is unknown."""
+    """The token lacks the permission, or is unknown."""
 
 
 def status_error(answer: Answer) -> StatusError:
@@ -40,8 +40,10 @@ def status_error(answer: Answer) -> StatusError:
 
 
 class Requests:
-    """``retry_s``: how long a request is sent again when the agent or the leader is away. It is sent again when
-    nothing was done, and a read in any case. ``tell``: takes the reason, once, when that lasts.
+    """``retry_s``: how long to retry while the agent is unreachable or there is no leader.
+
+    Reads are always retried, writes only if they were not executed. ``tell``: gets the reason once, if the outage
+    lasts.
     """
 
     def __init__(
@@ -53,19 +55,19 @@ class Requests:
         self._datacenter = datacenter
         self._timeout_s = timeout_s
         self._retry_s = retry_s
-        self._tell = tell
+        self._warn = tell
 
     def beside(self, transport: Transport, timeout_s: float) -> Requests:
-        """Requests for work beside the caller, with a transport of its own, that decides itself what to send again."""
+        """Requests for a background task, with its own transport and without retries."""
         return Requests(transport, self._datacenter, timeout_s, retry_s=0.0)
 
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
         refused: int = 0, wait_s: float = 0.0, retry_s: float | None = None, again: bool = False,
     ) -> Answer:  # fmt: skip
-        """Raises ClientError for any other status than 200 and ``refused``, and for paths that agents take for others.
+        """Raises ClientError for any status but 200 and ``refused``, and for paths that agents would normalize.
 
-        ``wait_s``: how long the agent may wait for a change before it answers. ``again``: it may be carried out twice.
+        ``wait_s``: the wait time of a blocking query. ``again``: the request is idempotent, and may be retried.
         """
         again = again or method == "GET"
         if _is_unclean(path):
@@ -74,7 +76,7 @@ class Requests:
         call = Call(method, path, [*query, *self._query], body, timeout_s)
         began = self.transport.now()
         deadline = began + (self._retry_s if retry_s is None else retry_s)
-        pause_s, told = PAUSE_FIRST_S, False
+        pause_s, warned = PAUSE_FIRST_S, False
         while True:
             error: ClientError
             try:
@@ -84,12 +86,12 @@ class Requests:
                 error = status_error(answer)
             except RequestError as failure:
                 error = failure
-            if not _is_safe(again, error) or self.transport.now() + pause_s > deadline:
+            if not _is_retryable(again, error) or self.transport.now() + pause_s > deadline:
                 raise error
-            if self._tell is not None and not told and self.transport.now() + pause_s > began + TOLD_AFTER_S:
-                told = True
+            if self._warn is not None and not warned and self.transport.now() + pause_s > began + TOLD_AFTER_S:
+                warned = True
                 limit = "until that changes" if deadline == math.inf else f"for {deadline - began:g} s"
-                self._tell(f"{with_notes(error)}. Trying again {limit}")
+                self._warn(f"{with_notes(error)}. Trying again {limit}")
             await self.transport.pause(pause_s)
             pause_s = min(PAUSE_MAX_S, 2 * pause_s)
 
@@ -98,19 +100,20 @@ class Requests:
         return await self.send("GET", path, query, refused=MISSING)
 
     async def watch(self, path: str, query: Query) -> AsyncIterator[Answer]:
-        """The answer now, and again whenever there may be another one. Once there was one, servers may be away for any
-        time: then they are asked until they are back."""
+        """Yields the current response, then that of each blocking query. After the first, it retries through outages of
+        any length.
+        """
         index, retry_s = 0, None
         while True:
             answer = await self.changed(path, query, index, retry_s=retry_s)
             yield answer
-            # A lower index is that of a server with other data, whose next answer is wanted at once.
+            # An index that goes backwards means other data: reset it, to read again at once.
             index, retry_s = max(answer.index, 1) if answer.index >= index else 0, math.inf
 
     async def changed(
         self, path: str, query: Query, index: int, wait_s: float = WAIT_S, retry_s: float | None = None
     ) -> Answer:
-        """The answer once its index is another one than ``index``, or after a while; at once for 0."""
+        """A blocking query: returns once the index differs from ``index``, or on timeout; at once for 0."""
         if not index or wait_s < WAIT_MIN_S:
             return await self.send("GET", path, query, refused=MISSING, retry_s=retry_s)
         wait = [("index", str(index)), ("wait", f"{wait_s:.3f}s")]
@@ -132,12 +135,12 @@ def objects(answer: Answer) -> Sequence[dict[str, Any]]:
 
 
 def _is_unclean(path: str) -> bool:
-    """Whether it has parts that agents leave out: ``//``, ``/./``, ``/../``."""
+    """Whether it has parts that agents normalize away: ``//``, ``/./``, ``/../``."""
     *folders, last = path.split("/")[1:]
     return "" in folders or any(part in (".", "..") for part in (*folders, last))
 
 
-def _is_safe(again: bool, error: ClientError) -> bool:
+def _is_retryable(again: bool, error: ClientError) -> bool:
     if isinstance(error, RequestError):
         return again or not error.sent
     if isinstance(error, StatusError):

@@ -1,4 +1,4 @@
-"""Services: found by name, and registered at the agent with their checks."""
+"""Service discovery: finds instances by name, and registers services with their checks at the agent."""
 
 from __future__ import annotations
 
@@ -55,19 +55,19 @@ class AsyncServices:
 
     async def find(self, name: str, *, tag: str = "", passing: bool = True) -> list[Instance]:
         """The instances of a service; by default only those whose checks all pass."""
-        return _instances(objects(await self._requests.read(*_question(name, tag, passing))))
+        return _instances(objects(await self._requests.read(*_health_request(name, tag, passing))))
 
     async def watch(self, name: str, *, tag: str = "", passing: bool = True) -> AsyncIterator[list[Instance]]:
-        """The instances now, and again whenever they change, for ever."""
+        """Yields the instances now, and again whenever they change, forever."""
         known: list[Instance] | None = None
-        async for answer in self._requests.watch(*_question(name, tag, passing)):
-            found = _instances(objects(answer))
+        async for response in self._requests.watch(*_health_request(name, tag, passing)):
+            found = _instances(objects(response))
             if found != known:
                 known = found
                 yield found
 
 
-def _question(name: str, tag: str, passing: bool) -> tuple[str, list[tuple[str, str]]]:
+def _health_request(name: str, tag: str, passing: bool) -> tuple[str, list[tuple[str, str]]]:
     query = [("passing", "")] if passing else []
     if tag:
         query.append(("tag", tag))

@@ -1,4 +1,4 @@
-"""Sessions: what holds locks, and ends when its owner is gone."""
+"""Sessions, which hold locks and expire when their owner is gone."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RETRY_S = 1.0
 
 
 def hidden_behind(raised: type[BaseException] | None) -> AbstractContextManager[object]:
-    """An error while something is given back must not take the place of what the ``with`` block has raised."""
+    """Suppresses cleanup errors if the ``with`` block has raised, so that they do not mask its exception."""
     return suppress(ClientError) if raised is not None else nullcontext()
 
 
@@ -48,8 +48,8 @@ class AsyncSession:
         requests = self._requests
         began = requests.transport.now()
         body = {"Name": self._name, "TTL": format_seconds(self._ttl_s), "Behavior": self._behavior}
-        answer = await requests.put_json("/v1/session/create", body)
-        self.id = answer.json_object()["ID"]
+        response = await requests.put_json("/v1/session/create", body)
+        self.id = response.json_object()["ID"]
         self._alive_until = began + self._ttl_s
         self._helper = requests.transport.beside(self._renew)
 
@@ -72,7 +72,9 @@ class AsyncSession:
             await self.end()
 
     async def _renew(self, transport: Transport) -> None:
-        """A server that does not answer may be cut off from those that end the session: so only time counts."""
+        """Renews the session periodically. A server that does not respond may be partitioned, so only the TTL
+        decides.
+        """
         part_s = self._ttl_s / 3
         requests = self._requests.beside(transport, part_s)
         path = f"/v1/session/renew/{self.id}"

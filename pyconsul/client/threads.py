@@ -1,4 +1,4 @@
-"""The transport that blocks the calling thread, and ``run``, which runs an operation to its end on it."""
+"""The blocking transport, and ``run``, which drives a coroutine on it to completion."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HELPER_END_S = 5.0
 
 
 class Stopped(BaseException):
-    """Ends the work of a helper, as a cancellation does on an event loop."""
+    """Stops a background thread, as a cancellation stops a task."""
 
 
 def run(operation: Awaitable[T]) -> T:
@@ -34,9 +34,9 @@ def run(operation: Awaitable[T]) -> T:
 
 
 class ThreadTransport:
-    """May be used by several threads at once: each request has a client, by ``connect``, for itself while it lasts.
+    """Thread-safe: each request has its own client, from a pool that ``connect`` fills.
 
-    There is no lock: one that another thread holds during a fork would stay closed in the child for ever.
+    There is no lock: one that another thread holds during a fork would stay locked in the child forever.
     """
 
     now = staticmethod(now)
@@ -46,7 +46,7 @@ class ThreadTransport:
         self._idle: list[Client] = []
         self._busy: set[Client] = set()
         self._stopped = threading.Event()
-        weakref.finalize(self, _close_all, self._idle)  # for those who never close a client
+        weakref.finalize(self, _close_all, self._idle)  # for callers that never close the client
 
     async def request(self, call: Call) -> Answer:
         try:
@@ -54,7 +54,7 @@ class ThreadTransport:
         except IndexError:
             client = self._connect()
         client.timeout_s = call.timeout_s
-        self._busy.add(client)  # before the look at ``_stopped``, which ``stop`` sets before it looks here
+        self._busy.add(client)  # before checking ``_stopped``, which ``stop`` sets before it reads this
         try:
             if self._stopped.is_set():
                 raise Stopped
@@ -64,7 +64,7 @@ class ThreadTransport:
                 raise Stopped from None
             with_remedy(error, client.settings)
             raise
-        except BaseException:  # such as Ctrl-C, in the middle of an answer
+        except BaseException:  # such as Ctrl-C, in the middle of a response
             client.close()
             raise
         finally:
@@ -82,7 +82,7 @@ class ThreadTransport:
         _close_all(self._idle)
 
     def stop(self) -> None:
-        """Ends what goes on here with ``Stopped``. For another thread."""
+        """Makes requests and pauses raise ``Stopped``. For another thread."""
         self._stopped.set()
         for client in list(self._busy):
             client.abort()

@@ -1,7 +1,7 @@
-"""What the operations need of their surroundings: requests, pauses, and work that goes on beside the caller.
+"""The interface between the operations and IO: requests, sleeps and background tasks.
 
 An event loop runs the operations as ordinary coroutines (``aio``). In the blocking client, no method of the transport
-ever suspends, so that an operation ends in the thread that calls it (``threads``).
+ever suspends, so an operation completes in the calling thread (``threads``).
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ Query = Sequence[tuple[str, str]]
 
 
 def now() -> float:
-    """Seconds since the host started, also those in which it was suspended: its locks may be others' by then."""
+    """Seconds since boot, including suspension: a suspended host's locks may have expired."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) if sys.platform == "linux" else time.monotonic()
 
 
 class Call(NamedTuple):
-    """A request. ``path`` is not escaped. ``timeout_s``: how long the whole answer may take."""
+    """A request. ``path`` is not escaped. ``timeout_s``: the timeout for the whole response."""
 
     method: str
     path: str
@@ -32,22 +32,22 @@ class Call(NamedTuple):
 
 
 class Helper(Protocol):
-    """Work that goes on beside the caller."""
+    """A background task or thread."""
 
     async def stop(self) -> None:
-        """Ends the work, whatever it waits for. Work that has ended is left alone."""
+        """Cancels the work, whatever it waits for. Does nothing if it has finished."""
 
 
 class Transport(Protocol):
     def now(self) -> float:
-        """Seconds of a clock that never goes back."""
+        """A monotonic clock, in seconds."""
 
     async def request(self, call: Call) -> Answer:
-        """Raises RequestError when there is no answer; any status is one."""
+        """Raises RequestError when there is no response; any status is returned."""
 
     async def pause(self, seconds: float) -> None: ...
 
     def beside(self, work: Callable[[Transport], Awaitable[None]]) -> Helper:
-        """Starts work, which gets a transport of its own."""
+        """Starts background work, and passes it a transport to use."""
 
     async def close(self) -> None: ...

@@ -1,4 +1,4 @@
-"""Transactions: several changes of keys that happen together or not at all."""
+"""Transactions: several KV operations that are applied atomically."""
 
 from __future__ import annotations
 
@@ -37,25 +37,25 @@ def put(key: str, value: Value, flags: int = 0) -> Operation:
 
 
 def cas(key: str, value: Value, index: int) -> Operation:
-    """Fails unless the key was last changed at ``index``; 0: unless there is no such key."""
+    """Fails unless the key's modify index is ``index``; 0: unless there is no such key."""
     return Operation("cas", key, {"Value": _encoded(value), "Index": index})
 
 
 def delete(key: str, index: int | None = None) -> Operation:
-    """Deletes a key. With ``index``, fails unless the key was last changed there."""
+    """Deletes a key. With ``index``, fails unless that is the key's modify index."""
     return Operation("delete", key, {}) if index is None else Operation("delete-cas", key, {"Index": index})
 
 
 def check(key: str, index: int) -> Operation:
-    """Changes nothing, and fails unless the key was last changed at ``index``; 0: unless there is no such key."""
+    """Changes nothing, and fails unless the key's modify index is ``index``; 0: unless there is no such key."""
     return Operation("check-index", key, {"Index": index}) if index else Operation("check-not-exists", key, {})
 
 
 async def transact(requests: Requests, operations: Sequence[Operation]) -> None:
     body = encode([{"KV": {"Verb": step.verb, "Key": step.key, **step.fields}} for step in operations])
-    answer = await requests.send("PUT", "/v1/txn", (), body, refused=CONFLICT)
-    if answer.status == CONFLICT:
-        errors = answer.json_object()["Errors"]
+    response = await requests.send("PUT", "/v1/txn", (), body, refused=CONFLICT)
+    if response.status == CONFLICT:
+        errors = response.json_object()["Errors"]
         raise TransactionError({error["OpIndex"]: error["What"] for error in errors})
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class SetClock:
-    """Stands where it is put."""
+    """A fake clock that stays at the time it is set to."""
 
     def __init__(self, now: float = 100.0) -> None:
         self.now = now

@@ -19,12 +19,12 @@ Settings = RuntimeConfig | HttpSettings
 
 
 def agent_config(**keys: object) -> RuntimeConfig:
-    """What an agent runs with whose configuration file has these keys."""
+    """The runtime configuration of an agent whose configuration file has these keys."""
     return read(["-bind=127.0.0.1", "-data-dir=unused", "-node=local", "-hcl", json.dumps(keys)])
 
 
 def config_of(settings: Settings | None) -> RuntimeConfig:
-    """The configuration that stands for ``settings``; None: the default one."""
+    """The runtime configuration that corresponds to ``settings``; None: the default one."""
     if isinstance(settings, RuntimeConfig):
         return settings
     config = agent_config()
@@ -55,7 +55,7 @@ def config_of(settings: Settings | None) -> RuntimeConfig:
 
 
 def apply_settings(app: App, settings: Settings) -> None:
-    """As ``App.configure``, and also sets those limits of HttpSettings that no configuration key stands for."""
+    """Like ``App.configure``, and also sets those limits of HttpSettings that have no configuration key."""
     if isinstance(settings, HttpSettings):
         app.api.other_body_max = settings.other_body_max
     App.configure(app, config_of(settings))

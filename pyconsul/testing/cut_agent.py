@@ -1,7 +1,7 @@
-"""``pyconsul agent`` whose way to other agents can be cut, for ``pyconsul.testing.cluster``.
+"""``pyconsul agent`` with simulated network partitions, for ``pyconsul.testing.cluster``.
 
-The first argument names a file with the addresses that are out of reach. It is read for each message, so that a cut
-works at once. Clients reach every agent all the time. It ends with its standard input.
+The first argument names a file with the unreachable addresses. It is read for each message, so that a partition takes
+effect at once. HTTP clients can always reach the agent. It exits when its standard input closes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def receive(self: FrameConnection, data: bytes) -> None:
 
 
 def ended(connection: FrameConnection) -> bool:
-    """A connection to an address that was cut off ends when it is next used."""
+    """Closes a connection to a partitioned address when it is next used."""
     if is_cut(connection.peer.rpartition(":")[0]):
         connection.close("cut")
     return connection.closed

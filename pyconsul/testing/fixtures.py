@@ -1,6 +1,6 @@
-"""Fixtures for pytest: whole clusters of agents as processes, for a ``conftest.py`` to import by name.
+"""Fixtures for pytest: clusters of agent processes, for a ``conftest.py`` to import by name.
 
-Those called shared live as long as a module of tests, which leave them as they found them.
+Those called shared have module scope; tests must leave them as they found them.
 """
 
 from __future__ import annotations
@@ -33,6 +33,6 @@ def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]
 
 @pytest.fixture(scope="module")
 def shared_servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three of them."""
+    """Three servers."""
     with whole_cluster(tmp_path_factory.mktemp("servers"), 3) as cluster:
         yield cluster

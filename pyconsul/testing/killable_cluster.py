@@ -21,7 +21,7 @@ from pyconsul.client.blocking import Client
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 
 ANSWER_S = 2.0
-"""A server that is silent for longer stands still."""
+"""A server that does not respond within this time counts as frozen."""
 PROGRAM = (sys.executable, "-m", "pyconsul.testing.cut_agent")
 
 
@@ -54,7 +54,7 @@ class TestedServer:
         return self._process.log()
 
     def kill(self) -> None:
-        """It is gone at once, as by a power cut."""
+        """Kills it with SIGKILL, like a crash."""
         self._process.kill9()
 
     def start(self) -> None:
@@ -62,23 +62,23 @@ class TestedServer:
         self._process.start()
 
     def restart(self) -> None:
-        """Ends it in good order if it runs, and starts it again."""
+        """Stops it gracefully if it runs, and starts it again."""
         if self.running:
             self._process.terminate()
         self.start()
 
     def freeze(self) -> None:
-        """It stands still, with its connections open, until ``resume``."""
+        """Suspends it with SIGSTOP, with its connections open, until ``resume``."""
         self._process.pause()
 
     def resume(self) -> None:
         self._process.resume()
 
     def _leader(self) -> str:
-        """The address of the leader that it knows; empty if there is none, or no answer."""
+        """The address of the leader that it knows; empty if there is none, or no response."""
         with suppress(OSError, HTTPException):
-            answer = self._process.request("GET", "/v1/status/leader", timeout_s=ANSWER_S)
-            return str(answer.json()).rpartition(":")[0] if answer.status == 200 else ""
+            response = self._process.request("GET", "/v1/status/leader", timeout_s=ANSWER_S)
+            return str(response.json()).rpartition(":")[0] if response.status == 200 else ""
         return ""
 
     def _cut_off(self, addresses: set[str]) -> None:
@@ -97,7 +97,7 @@ class TestCluster:
             raise RuntimeError("clusters for tests need Linux, where each server gets a loopback address of its own")
         self._cluster = Cluster(folder, size)
         self.servers = [TestedServer(agent, folder / f"{agent.name}.cut") for agent in self._cluster.agents]
-        self._pipe = os.pipe()  # the servers end when its other end does, however the tests end
+        self._pipe = os.pipe()  # the servers exit when it closes, however the tests end
         for agent in self._cluster.agents:
             agent.stdin = self._pipe[0]
         self.address = self.url = ""
@@ -119,12 +119,12 @@ class TestCluster:
 
     @cached_property
     def client(self) -> Client:
-        """Asks the server at ``url``."""
+        """A client of the server at ``url``."""
         return next(server.client for server in self.servers if server.url == self.url)
 
     @property
     def leader(self) -> TestedServer:
-        """The server that takes itself for the leader, with a majority; waits for an election."""
+        """The server that a quorum, itself included, names as leader; waits for an election."""
 
         def elected() -> TestedServer | None:
             named = [server._leader() for server in self.servers]
@@ -142,9 +142,9 @@ class TestCluster:
 
     @contextmanager
     def partition(self, *servers: TestedServer) -> Iterator[None]:
-        """Cuts these off from the others until the end of the block. Clients still reach all.
+        """Partitions these servers from the others until the end of the block. Clients still reach all.
 
-        The block begins when the side with a majority has a leader of its own.
+        The block begins when the side with a quorum has its own leader.
         """
         others = [server for server in self.servers if server not in servers]
         if not servers or not others:
@@ -162,7 +162,7 @@ class TestCluster:
                 server._cut_off(set())
 
     def restart(self) -> None:
-        """Ends all that run, starts all, and returns when they are one cluster again."""
+        """Stops all running servers, starts all, and returns when they are one cluster again."""
         for server in self.servers:
             if server.running:
                 server._process.terminate()
@@ -171,7 +171,7 @@ class TestCluster:
         self.wait_until_whole()
 
     def wait_until_whole(self) -> None:
-        """Returns when all that run have found each other and a leader."""
+        """Returns when all running servers have found each other and a leader."""
         for server in self.servers:
             if server.running:
                 server._process.wait_until_serving()
@@ -180,9 +180,9 @@ class TestCluster:
 
 @contextmanager
 def cluster(size: int = 3, within: Path | None = None) -> Iterator[TestCluster]:
-    """A cluster that is up, on loopback addresses of its own. It ends with the block, and its data with it.
+    """A running cluster, on its own loopback addresses. It is stopped and its data deleted at the end of the block.
 
-    ``within``: the folder for its data, which somebody empties if the process is killed.
+    ``within``: the parent folder for its data; choose one that is cleaned up even if the process is killed.
     """
     with TemporaryDirectory(prefix="pyconsul-", dir=within) as folder:
         found = TestCluster(Path(folder), size)

@@ -1,4 +1,4 @@
-"""The HTTP API over a store in memory, asked without a connection."""
+"""The HTTP API over an in-memory store, called without a connection."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """A single server in memory under the HTTP API: no Raft, no disk, no gossip.
 
-Commands are applied on the next turn of the loop, in the order in which they were submitted; sessions end by their TTL
+Commands are applied in the next iteration of the event loop, in the order of submission; sessions expire by their TTL
 and lock-delays hold as on a real server. For tests of the API and of clients:
 
     python -m pyconsul.testing.local_backend --port 8500
@@ -185,7 +185,7 @@ class LocalConsensus:
             self._timer = self._loop.call_later(max(0.0, deadline - self._clock.monotonic()), self.expire)
 
     def expire(self) -> None:
-        """Ends the sessions whose time is over."""
+        """Destroys the sessions whose TTL has expired."""
         for session_id in self.timers.expired(self._clock.monotonic()):
             self.apply(SessionDestroy(session_id))
         self._arm()
@@ -226,7 +226,7 @@ class LocalOperators:
 
 
 class LocalAgent:
-    """An agent that is alone. ``deliver`` takes the gossip events it fires (name, payload, Lamport time)."""
+    """An agent without peers. ``deliver`` takes the user events that it fires (name, payload, Lamport time)."""
 
     def __init__(self, member: MemberInfo, datacenter: str, node_id: str) -> None:
         self.member = member
@@ -316,13 +316,15 @@ SERVER_META = {
     "serf_protocol_min": "1",
     "version": CONSUL_API_VERSION,
 }
-"""What the leader tells of a server in its service."""
+"""The metadata that the leader registers for a server's ``consul`` service."""
 
 
 class LocalBackend:
     """See the module. The catalog begins with this node, its serfHealth and its service ``consul``.
-    ``management_secret``: access control is on, and a token with this secret may do everything; empty: there is none
-    yet; None: access control is off."""
+
+    ``management_secret``: ACLs are enabled, with this initial management token; empty: enabled, not bootstrapped yet;
+    None: disabled.
+    """
 
     def __init__(
         self,
@@ -380,13 +382,13 @@ class LocalBackend:
         return [self.datacenter]
 
     async def time_has_passed(self) -> None:
-        """The clock was moved: what is overdue happens now."""
+        """Call it after moving the clock: runs the timers that are overdue."""
         self.consensus.expire()
         await self.local.catch_up()
 
 
 async def tokens_of(backend: LocalBackend, management_secret: str, *, default: bool = False) -> TokenResolver:
-    """Begins access control as a new leader does. ``default``: what no rule speaks of is allowed."""
+    """Initializes ACLs as a new leader does. ``default``: whether the default policy is to allow."""
     clock = SystemClock()
     await AccessWork(backend.consensus, clock, logging.getLogger("agent.acl"), management_secret).begin()
     return TokenResolver(lambda: backend.consensus.store, clock, backend.datacenter, default=default)

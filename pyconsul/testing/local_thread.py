@@ -1,4 +1,4 @@
-"""The server in memory in a thread of its own, for tests and clients that block."""
+"""Runs the in-memory server in its own thread, for synchronous tests and clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``server()``: an empty Consul for one test, in memory, with time that can be moved and faults that can be asked for.
+"""``server()``: an empty in-memory Consul for one test, with a movable clock and fault injection.
 
 with pyconsul.testing.server() as consul:
     consul.client.kv["greeting"] = "hello"
@@ -48,7 +48,7 @@ class MovableClock(SystemClock):
 
 
 class FaultyApp(App):
-    """Notes requests, delays and refuses them as the test wants it."""
+    """Records requests, and injects latency and failures."""
 
     def __init__(self, api: Api) -> None:
         super().__init__(api)
@@ -63,9 +63,9 @@ class FaultyApp(App):
         self.asked.append(Asked(request.method.decode(), request.target.decode("latin-1"), request.body or b""))
         if self.failures:
             return self.failures.pop(0)
-        return in_task(self._late(request)) if self.delay_s else super().handle(request)
+        return in_task(self._delayed(request)) if self.delay_s else super().handle(request)
 
-    async def _late(self, request: Request) -> Response:
+    async def _delayed(self, request: Request) -> Response:
         await asyncio.sleep(self.delay_s)
         return await response_of(super().handle(request))
 
@@ -87,7 +87,7 @@ class TestServer:
         return Client(self.url)
 
     def _do(self, work: Coroutine[Any, Any, T]) -> T:
-        """Does something on the server's event loop."""
+        """Runs a coroutine on the server's event loop."""
         return asyncio.run_coroutine_threadsafe(work, self._running.loop).result()
 
     def _set(self, target: object, name: str, value: object) -> None:
@@ -102,14 +102,14 @@ class TestServer:
         return list(self._app.asked)
 
     def advance(self, seconds: float) -> None:
-        """Lets time pass at once: sessions end, checks expire."""
+        """Moves the server's clock forward: session and check TTLs expire."""
 
         self._clock.offset_s += seconds
         self._do(self._running.backend.time_has_passed())
 
     @contextmanager
     def no_leader(self) -> Iterator[None]:
-        """As while a cluster elects a leader: only stale reads and the agent's own endpoints work."""
+        """Simulates an election: only stale reads and the agent's own endpoints work."""
         consensus = self._running.backend.consensus
         self._set(consensus, "is_leader", False)
         try:
@@ -119,7 +119,7 @@ class TestServer:
 
     @contextmanager
     def slow(self, milliseconds: float) -> Iterator[None]:
-        """Every answer comes later."""
+        """Adds this latency to every response."""
         self._set(self._app, "delay_s", milliseconds / 1000)
         try:
             yield
@@ -127,7 +127,7 @@ class TestServer:
             self._set(self._app, "delay_s", 0.0)
 
     def fail_next(self, count: int = 1, status: int = 500, text: str = "rpc error making call: EOF") -> None:
-        """The next requests fail without being carried out."""
+        """The next requests fail without being executed."""
         self._app.failures.extend([text_response(status, text)] * count)
 
 

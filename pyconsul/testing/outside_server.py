@@ -1,4 +1,4 @@
-"""A Consul that runs elsewhere, for the same tests as the server in memory: ``pytest --consul=env``."""
+"""An external Consul, for the same tests as the in-memory server: ``pytest --consul=env``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyconsul.testing.memory_server import TestServer
 
 
 class OutsideServer(TestServer):
-    """Skips tests that move its time, ask for faults or look at what was asked."""
+    """Skips tests that move its clock, inject faults or inspect its requests."""
 
     def __init__(self, address: str) -> None:
         self.address = address

@@ -29,7 +29,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Refuses what would make tests fail, or disturb each other."""
+    """Rejects options with which tests would fail or interfere with each other."""
     if config.getoption("consul") == "env":
         if not os.environ.get(ADDRESS):
             raise pytest.UsageError(f"--consul=env needs the address of a Consul in {ADDRESS}")
@@ -39,7 +39,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestServer]:
-    """An empty server, by default in memory, whose time can be moved and that can be made to fail."""
+    """An empty server, by default in memory, with a movable clock and fault injection."""
     kind = request.config.getoption("consul")
     if kind == "memory":
         from pyconsul.testing.memory_server import server
@@ -58,7 +58,7 @@ def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
 
 @pytest.fixture
 def consul_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestCluster]:
-    """Three servers as processes, which can be killed, cut off and started again. Linux only."""
+    """Three servers as processes, which can be killed, partitioned and restarted. Linux only."""
     from pyconsul.testing.killable_cluster import cluster
 
     with cluster(within=tmp_path_factory.getbasetemp()) as found:

@@ -45,9 +45,9 @@ RESERVATION_PORT = 8299
 HTTP_PORT = 8500
 LOG_TAIL_LINES = 40
 BLOCKED_MS_MAX = 100
-"""Twice what an agent logs. Shorter blocks of an event loop always pass; for longer ones see ``is_too_long``."""
+"""Twice the threshold at which an agent logs a stall of its event loop. For longer stalls, see ``is_too_long``."""
 BLOCKED_SORTED_MAX = 200_000
-"""An idle machine takes about that long to make and sort so many strings."""
+"""An idle machine takes about BLOCKED_MS_MAX to create and sort this many strings."""
 PYCONSUL = (sys.executable, "-m", "pyconsul_cli")
 
 
@@ -99,7 +99,7 @@ class AddressBlock:
 
 @dataclass(frozen=True)
 class Response:
-    """An HTTP answer; header names are lower case."""
+    """An HTTP response; header names are lower case."""
 
     status: int
     headers: dict[str, str]
@@ -122,9 +122,9 @@ def request(
     connection = http.client.HTTPConnection(address, port, timeout=timeout_s)
     try:
         connection.request(method, path, body=body or None, headers={"X-Consul-Token": token} if token else {})
-        answer = connection.getresponse()
-        headers = {name.lower(): value for name, value in answer.getheaders()}
-        return Response(answer.status, headers, answer.read())
+        response = connection.getresponse()
+        headers = {name.lower(): value for name, value in response.getheaders()}
+        return Response(response.status, headers, response.read())
     finally:
         connection.close()
 
@@ -132,7 +132,7 @@ def request(
 class AgentProcess:
     """One ``pyconsul agent``; may be stopped and started again on its data any number of times.
 
-    ``arguments`` stand behind the word ``agent``; ``prefix`` before the program (for instance ``ip netns exec NAME``).
+    ``arguments`` follow the word ``agent``; ``prefix`` precedes the program (for instance ``ip netns exec NAME``).
     """
 
     def __init__(
@@ -208,7 +208,7 @@ class AgentProcess:
         os.kill(self.pid, number)
 
     def kill9(self) -> None:
-        """The process is gone at once, without a chance to do anything."""
+        """SIGKILL; waits for the exit."""
         self.signal(signal.SIGKILL)
         self.wait_exit()
 
@@ -223,7 +223,7 @@ class AgentProcess:
         return self.wait_exit()
 
     def pause(self) -> None:
-        """The process stops running but keeps its connections."""
+        """SIGSTOP: the process is suspended but keeps its connections."""
         self.signal(signal.SIGSTOP)
 
     def resume(self) -> None:
@@ -240,56 +240,56 @@ class AgentProcess:
         return request(self.address, method, path, body, timeout_s, token=self.token if token is None else token)
 
     def kv_put(self, key: str, value: bytes) -> None:
-        """Raises AssertionError with the answer unless it is ``true``."""
-        answer = self.request("PUT", f"/v1/kv/{key}", value)
-        assert (answer.status, answer.body.strip()) == (200, b"true"), f"PUT {key} at {self.name}: {answer}"
+        """Raises AssertionError with the response unless it is ``true``."""
+        response = self.request("PUT", f"/v1/kv/{key}", value)
+        assert (response.status, response.body.strip()) == (200, b"true"), f"PUT {key} at {self.name}: {response}"
 
     def kv_get(self, key: str, consistency: str = "") -> bytes | None:
-        """The value; None when there is no such key. Raises AssertionError for any other answer."""
-        answer = self.request("GET", f"/v1/kv/{key}?raw" + (f"&{consistency}" if consistency else ""))
-        if answer.status == 404:
+        """The value; None when there is no such key. Raises AssertionError for any other response."""
+        response = self.request("GET", f"/v1/kv/{key}?raw" + (f"&{consistency}" if consistency else ""))
+        if response.status == 404:
             return None
-        assert answer.status == 200, f"GET {key} at {self.name}: {answer}"
-        return answer.body
+        assert response.status == 200, f"GET {key} at {self.name}: {response}"
+        return response.body
 
     def leader_address(self) -> str:
         """host:port of the leader's RPC as this agent knows it, empty when it knows none."""
-        answer = self.request("GET", "/v1/status/leader")
-        return str(answer.json()) if answer.status == 200 else ""
+        response = self.request("GET", "/v1/status/leader")
+        return str(response.json()) if response.status == 200 else ""
 
     def wait_for_leader(self) -> str:
         return wait_for(f"{self.name} knows a leader", self.leader_address)
 
     def members(self) -> dict[str, int]:
         """Status number by name: 1 alive, 2 leaving, 3 left, 4 failed."""
-        answer = self.request("GET", "/v1/agent/members")
-        assert answer.status == 200, f"members at {self.name}: {answer}"
-        return {member["Name"]: member["Status"] for member in answer.json()}
+        response = self.request("GET", "/v1/agent/members")
+        assert response.status == 200, f"members at {self.name}: {response}"
+        return {member["Name"]: member["Status"] for member in response.json()}
 
     def voters(self) -> set[str]:
-        """Names of the servers with a vote."""
-        answer = self.request("GET", "/v1/operator/raft/configuration")
-        assert answer.status == 200, f"raft configuration at {self.name}: {answer}"
-        return {server["Node"] for server in answer.json()["Servers"] if server["Voter"]}
+        """Names of the Raft voters."""
+        response = self.request("GET", "/v1/operator/raft/configuration")
+        assert response.status == 200, f"raft configuration at {self.name}: {response}"
+        return {server["Node"] for server in response.json()["Servers"] if server["Voter"]}
 
     def catalog(self) -> set[str]:
         """Names of the registered nodes."""
-        answer = self.request("GET", "/v1/catalog/nodes")
-        assert answer.status == 200, f"catalog at {self.name}: {answer}"
-        return {node["Node"] for node in answer.json()}
+        response = self.request("GET", "/v1/catalog/nodes")
+        assert response.status == 200, f"catalog at {self.name}: {response}"
+        return {node["Node"] for node in response.json()}
 
     def healthy_nodes(self) -> set[str]:
         """Names of the nodes that the leader has registered as alive. Only these can have sessions."""
-        answer = self.request("GET", "/v1/health/state/passing")
-        assert answer.status == 200, f"checks at {self.name}: {answer}"
-        return {check["Node"] for check in answer.json() if check["CheckID"] == SERF_CHECK_ID}
+        response = self.request("GET", "/v1/health/state/passing")
+        assert response.status == 200, f"checks at {self.name}: {response}"
+        return {check["Node"] for check in response.json() if check["CheckID"] == SERF_CHECK_ID}
 
     def synced_nodes(self) -> set[str]:
         """Names of the nodes whose own agents have sent their metadata to the catalog."""
-        answer = self.request("GET", "/v1/catalog/nodes")
-        assert answer.status == 200, f"catalog at {self.name}: {answer}"
+        response = self.request("GET", "/v1/catalog/nodes")
+        assert response.status == 200, f"catalog at {self.name}: {response}"
         own = {"consul-network-segment", "consul-version"}  # a leader registers one: ours the first, Consul's the other
-        return {node["Node"] for node in answer.json() if own <= set(node["Meta"] or ())}
+        return {node["Node"] for node in response.json() if own <= set(node["Meta"] or ())}
 
     def close(self) -> None:
         """Ends the process, whatever state it is in."""
@@ -371,8 +371,8 @@ class Cluster:
         for agent in self.agents:
             agent.wait_until_serving()
         for agent in () if self.token else self.agents[1:]:
-            answer = agent.request("PUT", f"/v1/agent/join/{self.agents[0].address}")
-            assert answer.status == 200, f"{agent.name} joins {self.agents[0].address}: {answer}"
+            response = agent.request("PUT", f"/v1/agent/join/{self.agents[0].address}")
+            assert response.status == 200, f"{agent.name} joins {self.agents[0].address}: {response}"
         self.wait_until_whole()
 
     def wait_until_whole(self) -> None:
@@ -388,7 +388,7 @@ class Cluster:
         wait_for(f"{sorted(names)} are in the catalog", lambda: first.healthy_nodes() >= names)
 
     def leader(self) -> AgentProcess:
-        """The running agent that all running ones take for the leader."""
+        """The running agent that all running ones name as leader."""
 
         def agreed() -> AgentProcess | None:
             running = [agent for agent in self.agents if agent.running]
@@ -408,7 +408,7 @@ class Cluster:
 
 @contextlib.contextmanager
 def closing_agents(agents: Sequence[AgentProcess]) -> Iterator[None]:
-    """Ends them with the block, whatever state they are in; when it is left well, no log may hold a traceback."""
+    """Kills them at the end of the block. Unless the block raised, no log may hold a traceback."""
     try:
         yield
     finally:
@@ -429,9 +429,9 @@ def assert_never_blocked(agents: Sequence[AgentProcess]) -> None:
 
 
 def is_too_long(ms: float) -> bool:
-    """Whether a block of an event loop took more processor time than a fixed piece of work takes here and now.
+    """Whether a stall of an event loop took more CPU time than a fixed workload takes on this machine now.
 
-    On a slow or busy machine, the same work takes several times as much of it.
+    On a slow or busy machine, the same work takes several times as long.
     """
     if ms <= BLOCKED_MS_MAX:
         return False
@@ -441,13 +441,13 @@ def is_too_long(ms: float) -> bool:
 
 
 def blocked_ms(line: str) -> int:
-    """The milliseconds in a line of the log that tells of a blocked event loop."""
+    """The milliseconds in a log line about a blocked event loop."""
     return int(line.partition(" ms=")[2].partition(" ")[0])
 
 
 @contextlib.contextmanager
 def whole_cluster(folder: Path, size: int = 3, extra: Sequence[str] = (), token: str = "") -> Iterator[Cluster]:
-    """A cluster that is started and joined; when the block is left well, no log may hold a traceback."""
+    """A cluster that is started and joined. Unless the block raised, no log may hold a traceback."""
     with Cluster(folder, size, extra, token=token) as cluster:
         cluster.start()
         yield cluster
@@ -455,7 +455,7 @@ def whole_cluster(folder: Path, size: int = 3, extra: Sequence[str] = (), token:
 
 
 def sees(agent: AgentProcess, names: set[str]) -> bool:
-    """Whether ``agent`` takes all of these for alive."""
+    """Whether ``agent`` sees all of these as alive."""
     return {name for name, status in agent.members().items() if status == ALIVE} >= names
 
 

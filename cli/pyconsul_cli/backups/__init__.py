@@ -1,1 +1,4 @@
-"""Snapshots that are taken by themselves, and where they are kept."""
+"""Scheduled snapshots (``snapshot agent``) and restore drills (``snapshot drill``).
+
+The interface: ``snapshot_agent.SnapshotAgent`` and ``drill.run``.
+"""

@@ -1,4 +1,4 @@
-"""A restore that is only tried: in a server that nobody else can reach, and that is gone afterwards."""
+"""A restore drill: restores a snapshot into a temporary server on loopback, and checks the result."""
 
 from __future__ import annotations
 
@@ -50,23 +50,23 @@ def _count(contents: Contents, kind: str) -> int:
 
 
 def _fetch(context: Context, file: BinaryIO) -> str:
-    """The name of the snapshot that the file holds then."""
+    """Copies the snapshot into the file and returns its name."""
     if context.args:
         [path, *more] = context.args
         if more:
             raise CommandError(f"Too many arguments (expected 1, got {len(context.args)})")
         Folder(os.path.dirname(path)).read(os.path.basename(path), file)
         return path
-    place = chosen(context)
-    names = ours(place.names())
+    storage = chosen(context)
+    names = ours(storage.names())
     if not names:
-        raise CommandError(f"There is no snapshot in {place.name}")
-    place.read(names[-1], file)
+        raise CommandError(f"There is no snapshot in {storage.name}")
+    storage.read(names[-1], file)
     return names[-1]
 
 
 def _restored(folder: Path, file: BinaryIO, progress: Progress) -> Contents:
-    """What a server saves after the restore. Its HTTP API is a socket in our own folder."""
+    """The contents of a snapshot saved after the restore. The server's HTTP API is a Unix socket in ``folder``."""
     address = f"unix://{folder}/http.sock"
     with ExitStack() as stack:
         free = [stack.enter_context(socket.create_server((LOOPBACK, 0))) for _ in range(2)]
@@ -75,9 +75,9 @@ def _restored(folder: Path, file: BinaryIO, progress: Progress) -> Contents:
     with (
         Server(folder, bind=LOOPBACK, server_port=server_port, serf_port=serf_port, config=config),
         Client(Settings(address)) as client,
-        scratch_file() as again,
+        scratch_file() as resaved,
     ):
         upload(client, file, progress)
-        download(client, again, progress)
-        again.seek(0)
-        return read(again)
+        download(client, resaved, progress)
+        resaved.seek(0)
+        return read(resaved)

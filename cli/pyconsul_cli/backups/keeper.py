@@ -1,4 +1,4 @@
-"""Takes snapshots again and again. Of several such processes one works, and the others wait for its lock."""
+"""Takes snapshots periodically. Several such processes elect a leader by a lock; the others are standbys."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from pyconsul_cli.progress import Progress, shown_size
 
 SECOND_NS = 1_000_000_000
 RETRY_S = 60.0
-"""After a failure. An interval that is shorter counts instead."""
+"""The retry delay after a failure, unless the interval is shorter."""
 SLACK_S = 60
-SIGN_OFF_S = 2.0
-"""For each thing that the agent is still asked at the end. It may have been stopped first."""
+SHUTDOWN_S = 2.0
+"""The timeout of each request at shutdown. The agent may have been stopped first."""
 
 
 class Keeper:
-    """``interval_s``: between two snapshots."""
+    """``interval_s``: the time between two snapshots."""
 
     def __init__(self, context: Context, interval_s: float) -> None:
         """Raises CommandError."""
@@ -37,20 +37,20 @@ class Keeper:
         self._retain = flags.integer("retain")
         self._lock_key = flags.string("lock-key")
         self._deregister_after = flags.string("deregister-after")
-        self._place: Place = chosen(context)
-        self._place.names()  # a wrong setting is told at once
+        self._storage: Place = chosen(context)
+        self._storage.names()  # fail early on wrong settings
         self._blocking = context.client()
 
     def take(self) -> Taken:
         """Raises CommandError."""
         with Progress(self._context.io.stderr) as progress:
-            taken = take(self._blocking, self._place, progress)
+            taken = take(self._blocking, self._storage, progress)
         self._log("INFO", f"Saved snapshot: name={taken.name} index={taken.index} size={shown_size(taken.size)}")
         try:
-            for name in too_many(self._place.names(), self._retain, time.time()):
-                self._place.delete(name)
+            for name in too_many(self._storage.names(), self._retain, time.time()):
+                self._storage.delete(name)
                 self._log("INFO", f"Deleted old snapshot: name={name}")
-        except CommandError as error:  # the new one is there
+        except CommandError as error:  # the new one is saved
             self._log("ERROR", f"Old snapshots stay: {error}")
         return taken
 
@@ -64,7 +64,7 @@ class Keeper:
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
         while not working.done():
             working.cancel()
-            await asyncio.wait({working}, timeout=SIGN_OFF_S)
+            await asyncio.wait({working}, timeout=SHUTDOWN_S)
         if not working.cancelled():
             working.result()
 
@@ -75,36 +75,36 @@ class Keeper:
                 try:
                     self._log("INFO", f"Waiting for the lock: key={self._lock_key}")
                     async with client.lock(self._lock_key, on_lost=lost.set):
-                        await self._keep(client, lost)
+                        await self._lead(client, lost)
                 except (ClientError, CommandError) as error:
                     self._log("ERROR", str(error))
                     await asyncio.sleep(min(RETRY_S, self._interval_s))
 
-    async def _keep(self, client: AsyncClient, lost: asyncio.Event) -> None:
+    async def _lead(self, client: AsyncClient, lost: asyncio.Event) -> None:
         """Takes snapshots until the lock is ``lost``."""
-        self._log("INFO", f"Taking snapshots: place={self._place.name} interval={self._interval_s:g}s")
-        names = ours(await asyncio.to_thread(self._place.names))
+        self._log("INFO", f"Taking snapshots: place={self._storage.name} interval={self._interval_s:g}s")
+        names = ours(await asyncio.to_thread(self._storage.names))
         good_at = (taken_at(names[-1]) if names else None) or time.time()
         pause_s = wait_s(names, self._interval_s, time.time())
         try:
-            await self._tell(client, names[-1] if names else "", "")
-            while not await _within(lost, pause_s):
+            await self._report(client, names[-1] if names else "", "")
+            while not await _is_set_within(lost, pause_s):
                 try:
                     taken = await asyncio.to_thread(self.take)
-                    await self._tell(client, taken.name, f", index {taken.index}, {shown_size(taken.size)}")
+                    await self._report(client, taken.name, f", index {taken.index}, {shown_size(taken.size)}")
                     good_at, pause_s = time.time(), self._interval_s
                 except CommandError as error:
                     self._log("ERROR", str(error))
                     pause_s = min(RETRY_S, self._interval_s)
                     status = "critical" if is_old(good_at, self._interval_s, time.time()) else "warning"
                     await client.services.report(SNAPSHOT_SERVICE, status, str(error))
-        except asyncio.CancelledError:  # after any other end, the check is to turn critical
+        except asyncio.CancelledError:  # on any other exit, the check must turn critical
             if not lost.is_set():
                 await client.services.deregister(SNAPSHOT_SERVICE)
             raise
 
-    async def _tell(self, client: AsyncClient, name: str, about: str) -> None:
-        """The newest good snapshot. The check turns critical when nothing more is told, whatever the reason."""
+    async def _report(self, client: AsyncClient, name: str, about: str) -> None:
+        """Reports the newest good snapshot. The TTL check turns critical when reports stop, for whatever reason."""
         at = taken_at(name)
         text = "" if at is None else format_time(int(at) * SECOND_NS)
         check: dict[str, Any] = {
@@ -114,14 +114,14 @@ class Keeper:
             "DeregisterCriticalServiceAfter": self._deregister_after,
         }
         await client.services.register(SNAPSHOT_SERVICE, meta={LAST_SNAPSHOT: text}, check=check)
-        status, output = ("passing", f"{name} in {self._place.name}{about}") if name else ("warning", "none yet")
+        status, output = ("passing", f"{name} in {self._storage.name}{about}") if name else ("warning", "none yet")
         await client.services.report(SNAPSHOT_SERVICE, status, output)
 
     def _log(self, level: str, text: str) -> None:
         self._context.log(level, text)
 
 
-async def _within(event: asyncio.Event, seconds: float) -> bool:
+async def _is_set_within(event: asyncio.Event, seconds: float) -> bool:
     try:
         async with asyncio.timeout(seconds):
             await event.wait()

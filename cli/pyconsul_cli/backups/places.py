@@ -1,4 +1,4 @@
-"""Where snapshots are kept: a folder, or a bucket of an S3-compatible store."""
+"""Snapshot storage: a local folder, or a bucket of an S3-compatible object store."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ from pyconsul_cli.unfinished import UNFINISHED, new_file
 
 T = TypeVar("T")
 
-LEFT_S = 3600
-"""After so long without a change, nobody writes an unfinished file any more."""
+ABANDONED_S = 3600
+"""A temporary file that is unchanged for this long counts as abandoned."""
 
 
 class Place(Protocol):
-    """All methods raise CommandError. ``name``: for people."""
+    """All methods raise CommandError. ``name``: for messages."""
 
     name: str
 
     def names(self) -> list[str]: ...
 
     def write(self, name: str, file: BinaryIO) -> None:
-        """From the beginning of the file. Nothing has this name until all of it is there."""
+        """Copies the file from its start, atomically: the name appears only when the upload is complete."""
 
     def read(self, name: str, file: BinaryIO) -> None: ...
 
@@ -39,7 +39,7 @@ class Place(Protocol):
 
 
 def chosen(context: Context) -> Place:
-    """The place that the flags name."""
+    """The storage that the flags select."""
     flags = context.flags
     if not flags.string("aws-s3-bucket"):
         return Folder(flags.string("local-path"))
@@ -64,7 +64,7 @@ class Folder:
     def write(self, name: str, file: BinaryIO) -> None:
         path = os.path.join(self.name, name)
         for left in ours(each.removesuffix(UNFINISHED) for each in self.names() if each.endswith(UNFINISHED)):
-            self._forget(os.path.join(self.name, left + UNFINISHED))
+            self._remove_if_abandoned(os.path.join(self.name, left + UNFINISHED))
         file.seek(0)
         try:
             with new_file(path) as copy:
@@ -80,13 +80,13 @@ class Folder:
         except OSError as error:
             raise _failed("open", path, error) from error
 
-    def _forget(self, unfinished: str) -> None:
-        """Deletes what a killed process has left behind, but not what another one writes at this moment."""
+    def _remove_if_abandoned(self, unfinished: str) -> None:
+        """Deletes a temporary file left by a killed process, but not one that is still being written."""
         try:
-            if time.time() - os.stat(unfinished).st_mtime > LEFT_S:
+            if time.time() - os.stat(unfinished).st_mtime > ABANDONED_S:
                 os.unlink(unfinished)
         except FileNotFoundError:
-            pass  # it has got its name
+            pass  # it was completed and renamed
         except OSError as error:
             raise _failed("remove", unfinished, error) from error
 
@@ -103,7 +103,7 @@ def _failed(verb: str, path: str, error: OSError) -> CommandError:
 
 
 class Bucket:
-    """Credentials come from where all programs for S3 look: variables, ``~/.aws``, the role of the machine."""
+    """Credentials come from boto3's usual chain: environment variables, ``~/.aws``, the instance role."""
 
     def __init__(self, bucket: str, prefix: str, region: str, endpoint: str) -> None:
         """Raises CommandError."""
@@ -119,8 +119,8 @@ class Bucket:
         try:
             connect = partial(boto3.client, "s3", region_name=region or None, endpoint_url=endpoint or None)
             self._client: Any = connect()
-            if not _is_amazon(self._client.meta.endpoint_url):  # variables and profiles can name a store, too
-                self._client = connect(config=_plain())
+            if not _is_amazon(self._client.meta.endpoint_url):  # variables and profiles can set the endpoint, too
+                self._client = connect(config=_without_checksums())
         except (errors.BotoCoreError, ValueError) as error:
             raise CommandError(f"Error in the settings for {self.name}: {error}") from error
 
@@ -129,19 +129,19 @@ class Bucket:
             pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix)
             return [found["Key"].removeprefix(self._prefix) for page in pages for found in page.get("Contents", ())]
 
-        return self._asked(listed)
+        return self._request(listed)
 
     def write(self, name: str, file: BinaryIO) -> None:
         file.seek(0)
-        self._asked(lambda: self._client.upload_fileobj(file, self._bucket, self._prefix + name))
+        self._request(lambda: self._client.upload_fileobj(file, self._bucket, self._prefix + name))
 
     def read(self, name: str, file: BinaryIO) -> None:
-        self._asked(lambda: self._client.download_fileobj(self._bucket, self._prefix + name, file))
+        self._request(lambda: self._client.download_fileobj(self._bucket, self._prefix + name, file))
 
     def delete(self, name: str) -> None:
-        self._asked(lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
+        self._request(lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
-    def _asked(self, request: Callable[[], T]) -> T:
+    def _request(self, request: Callable[[], T]) -> T:
         try:
             return request()
         except self._errors as error:
@@ -152,11 +152,11 @@ def _is_amazon(endpoint: str) -> bool:
     return (urlsplit(endpoint).hostname or "").endswith((".amazonaws.com", ".amazonaws.com.cn", ".api.aws"))
 
 
-def _plain() -> Any:
-    """Many stores refuse the checksums behind a body that boto3 adds for Amazon's own, from 1.36 on."""
+def _without_checksums() -> Any:
+    """Many stores reject the trailing checksums that boto3 sends from 1.36 on."""
     from botocore.config import Config
 
     try:
         return Config(request_checksum_calculation="when_required", response_checksum_validation="when_required")
-    except TypeError:  # an older one, which adds none
+    except TypeError:  # an older boto3, which sends none
         return None

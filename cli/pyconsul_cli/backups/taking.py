@@ -1,4 +1,4 @@
-"""Takes one snapshot and puts it where it is kept."""
+"""Takes one snapshot, stores it and verifies it."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ from pyconsul_cli.snapshot_file import verify
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """``index``: the last change that is in it."""
+    """``index``: the last Raft index in it."""
 
     name: str
     index: int
     size: int
 
 
-def take(client: Client, place: Place, progress: Progress) -> Taken:
-    """Reads it again from its place: one that is damaged there is deleted. Raises CommandError."""
-    with scratch_file() as file, scratch_file() as again:
+def take(client: Client, storage: Place, progress: Progress) -> Taken:
+    """Reads the snapshot back from storage, and deletes it if it is corrupt there. Raises CommandError."""
+    with scratch_file() as file, scratch_file() as read_back:
         with failing("Error saving snapshot"):
             download(client, file, progress)
             meta = verify(file)
         name, size = name_at(time.time()), file.seek(0, 2)
-        place.write(name, file)
-        place.read(name, again)
+        storage.write(name, file)
+        storage.read(name, read_back)
         try:
-            same = verify(again) == meta
+            same = verify(read_back) == meta
         except DecodeError:
             same = False
         if not same:
-            place.delete(name)
-            raise CommandError(f"{name} was damaged when it was read again from {place.name}: it is deleted")
+            storage.delete(name)
+            raise CommandError(f"{name} was damaged when it was read again from {storage.name}: it is deleted")
     return Taken(name, meta.index, size)

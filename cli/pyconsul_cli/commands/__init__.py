@@ -1,1 +1,3 @@
-"""One module per command, or per few that belong together; each has ``COMMANDS`` by name."""
+"""One module per command, or per group of related commands. Each exports ``COMMANDS``, which ``registry.load``
+reads.
+"""

@@ -1,4 +1,4 @@
-"""``pyconsul acl auth-method …``: ways to log in."""
+"""``pyconsul acl auth-method …``."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def create(context: Context) -> int:
     for name in ("type", "name"):
         if not flags.string(name):
             raise CommandError(f"Missing required '-{name}' flag", with_help=True)
-    method = {"Name": flags.string("name"), "Type": flags.string("type"), **_given(context)}
+    method = {"Name": flags.string("name"), "Type": flags.string("type"), **_fields_from_flags(context)}
     with failing("Failed to create new auth method"):
         AUTH_METHODS.show(context, context.client().put(PATH, (), json_body(method)).json_object())
     return 0
@@ -37,12 +37,12 @@ def read(context: Context) -> int:
 def update(context: Context) -> int:
     client = context.client()
     old = _existing(context, client)
-    kept = {name: old[name] for name in ("Name", "Type")} if context.flags.boolean("no-merge") else old
-    given = _given(context)
-    if "Config" in given and "Config" in kept:
-        given["Config"] = {**(kept["Config"] or {}), **given["Config"]}
+    base = {name: old[name] for name in ("Name", "Type")} if context.flags.boolean("no-merge") else old
+    given = _fields_from_flags(context)
+    if "Config" in given and "Config" in base:
+        given["Config"] = {**(base["Config"] or {}), **given["Config"]}
     with failing(f'Error updating auth method "{old["Name"]}"'):
-        body = json_body({**kept, **given})
+        body = json_body({**base, **given})
         AUTH_METHODS.show(context, client.put(f"{PATH}/{old['Name']}", (), body).json_object())
     return 0
 
@@ -71,14 +71,13 @@ def _name(context: Context) -> str:
 def _existing(context: Context, client: Client) -> dict[str, Any]:
     name = _name(context)
     with failing(f'Error reading auth method "{name}"'):
-        answer = client.request("GET", f"{PATH}/{name}")
-        if answer.status == 404:
+        response = client.request("GET", f"{PATH}/{name}")
+        if response.status == 404:
             raise CommandError(f'Auth method not found with name "{name}"')
-        return answer.expect_ok().json_object()
+        return response.expect_ok().json_object()
 
 
-def _given(context: Context) -> dict[str, Any]:
-    """The fields that flags set."""
+def _fields_from_flags(context: Context) -> dict[str, Any]:
     flags = context.flags
     texts = {"DisplayName": "display-name", "Description": "description", "TokenLocality": "token-locality"}
     found: dict[str, Any] = {field: flags.string(flag) for field, flag in texts.items() if flags.string(flag)}

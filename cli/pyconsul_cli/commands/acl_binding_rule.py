@@ -1,4 +1,4 @@
-"""``pyconsul acl binding-rule …``: what those get who log in."""
+"""``pyconsul acl binding-rule …``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def create(context: Context) -> int:
     for name in ("method", "bind-name"):
         if not flags.string(name):
             raise CommandError(f"Missing required '-{name}' flag", with_help=True)
-    rule = {"AuthMethod": flags.string("method"), "BindType": "service", **_given(context)}
+    rule = {"AuthMethod": flags.string("method"), "BindType": "service", **_fields_from_flags(context)}
     with failing("Failed to create new binding rule"):
         BINDING_RULES.show(context, context.client().put(PATH, (), json_body(rule)).json_object())
     return 0
@@ -38,9 +38,9 @@ def update(context: Context) -> int:
     client = context.client()
     id_ = _id(context, client, "Cannot update a binding rule without specifying the -id parameter")
     old = _existing(client, id_)
-    kept = {name: old[name] for name in ("ID", "AuthMethod")} if context.flags.boolean("no-merge") else old
+    base = {name: old[name] for name in ("ID", "AuthMethod")} if context.flags.boolean("no-merge") else old
     with failing(f'Error updating binding rule "{id_}"'):
-        body = json_body({**kept, **_given(context)})
+        body = json_body({**base, **_fields_from_flags(context)})
         BINDING_RULES.show(context, client.put(f"{PATH}/{id_}", (), body).json_object())
     return 0
 
@@ -70,14 +70,13 @@ def _id(context: Context, client: Client, missing: str) -> str:
 
 def _existing(client: Client, id_: str) -> dict[str, Any]:
     with failing(f'Error reading binding rule "{id_}"'):
-        answer = client.request("GET", f"{PATH}/{id_}")
-        if answer.status == 404:
+        response = client.request("GET", f"{PATH}/{id_}")
+        if response.status == 404:
             raise CommandError(f'Binding rule not found with ID "{id_}"')
-        return answer.expect_ok().json_object()
+        return response.expect_ok().json_object()
 
 
-def _given(context: Context) -> dict[str, str]:
-    """The fields that flags set."""
+def _fields_from_flags(context: Context) -> dict[str, str]:
     fields = {"Description": "description", "Selector": "selector", "BindType": "bind-type", "BindName": "bind-name"}
     return {field: context.flags.string(flag) for field, flag in fields.items() if context.flags.string(flag)}
 

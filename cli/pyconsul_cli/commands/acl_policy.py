@@ -1,4 +1,4 @@
-"""``pyconsul acl policy …``: rules under a name."""
+"""``pyconsul acl policy …``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def create(context: Context) -> int:
     name = context.flags.string("name")
     if not name:
         raise CommandError("Missing require '-name' flag", with_help=True)
-    policy = {"Name": name, **_given(context)}
+    policy = {"Name": name, **_fields_from_flags(context)}
     with failing("Failed to create new policy"):
         POLICIES.show(context, context.warn(context.client().put(PATH, (), json_body(policy))).json_object())
     return 0
@@ -38,10 +38,10 @@ def read(context: Context) -> int:
     else:
         path, what = f"{PATH}/name/{name}", f"name:{name}"
     with failing(f'Error reading policy "{what}"'):
-        answer = client.request("GET", path)
-        if answer.status == 404 and not id_:
+        response = client.request("GET", path)
+        if response.status == 404 and not id_:
             raise CommandError(f"Error policy not found: {name}")
-        POLICIES.show(context, answer.expect_ok().json_object())
+        POLICIES.show(context, response.expect_ok().json_object())
     return 0
 
 
@@ -50,9 +50,9 @@ def update(context: Context) -> int:
     id_ = _id(context, client)
     with failing(f'Error reading policy "{id_}"'):
         old = client.get(f"{PATH}/{id_}").json_object()
-    kept = {} if context.flags.boolean("no-merge") else old
-    given = _given(context)
-    policy = {**kept, **given, "ID": id_, "Name": context.flags.string("name") or old["Name"]}
+    base = {} if context.flags.boolean("no-merge") else old
+    given = _fields_from_flags(context)
+    policy = {**base, **given, "ID": id_, "Name": context.flags.string("name") or old["Name"]}
     with failing("Error updating policy"):
         POLICIES.show(context, context.warn(client.put(f"{PATH}/{id_}", (), json_body(policy))).json_object())
     return 0
@@ -73,8 +73,7 @@ def list_all(context: Context) -> int:
     return 0
 
 
-def _given(context: Context) -> dict[str, Any]:
-    """The fields that flags set."""
+def _fields_from_flags(context: Context) -> dict[str, Any]:
     flags = context.flags
     found: dict[str, Any] = {}
     if description := flags.string("description"):

@@ -1,4 +1,4 @@
-"""``pyconsul acl role …``: policies and identities under a name."""
+"""``pyconsul acl role …``."""
 
 from __future__ import annotations
 
@@ -55,10 +55,10 @@ def read(context: Context) -> int:
         raise CommandError("Must specify either the -id or -name parameters")
     path = f"{PATH}/{whole_id(client, id_, LIST, 'role')}" if id_ else f"{PATH}/name/{name}"
     with failing("Error reading role"):
-        answer = client.request("GET", path)
-        if answer.status == 404:
+        response = client.request("GET", path)
+        if response.status == 404:
             raise CommandError(f'Role not found with ID "{id_}"' if id_ else f'Role not found with name "{name}"')
-        ROLES.show(context, answer.expect_ok().json_object())
+        ROLES.show(context, response.expect_ok().json_object())
     return 0
 
 
@@ -94,10 +94,10 @@ def delete(context: Context) -> int:
         id_ = whole_id(client, id_, LIST, "role")
     else:
         with failing("Error determining role ID"):
-            answer = client.request("GET", f"{PATH}/name/{name}")
-            if answer.status == 404:
+            response = client.request("GET", f"{PATH}/name/{name}")
+            if response.status == 404:
                 raise CommandError(f"Error determining role ID: No such role with name {name}")
-            id_ = str(answer.expect_ok().json_object()["ID"])
+            id_ = str(response.expect_ok().json_object()["ID"])
     with failing(f'Error deleting role "{id_}"'):
         client.delete(f"{PATH}/{id_}")
     context.out(f'Role "{id_}" deleted successfully')

@@ -1,4 +1,4 @@
-"""``pyconsul acl token …``: what requests carry to get their rights."""
+"""``pyconsul acl token …``."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def update(context: Context) -> int:
     for field, new in _grants(context, client).items():
         old_flag = _MERGE_FLAGS.get(field)
         if old_flag and flags.boolean(f"merge-{old_flag}"):
-            context.err(_merge_is_old(old_flag))
+            context.err(_merge_deprecation(old_flag))
             more[field] += new
         elif new:
             token[field] = new
@@ -119,7 +119,7 @@ def list_all(context: Context) -> int:
 
 
 def _accessor(context: Context, client: Client, use_accessor: str, missing: str) -> str:
-    """The accessor ID that flags name, perhaps by its beginning or the old flag."""
+    """The accessor ID from -accessor-id or the deprecated -id; a prefix is expanded."""
     given = context.flags.string("accessor-id")
     if not given and context.flags.string("id"):
         context.err(use_accessor)
@@ -146,14 +146,14 @@ _MERGE_FLAGS = {
 }
 
 
-def _merge_is_old(what: str) -> str:
+def _merge_deprecation(what: str) -> str:
     new = {"policies": "policy", "roles": "role"}.get(what)
     use = f"`append-{new}-name` or `append-{new}-id`" if new else f"`append-{what.removesuffix('ies')}y`"
     return f"merge-{what} is deprecated and will be removed in a future Consul version. Use {use} instead."
 
 
 def _expanded(token: dict[str, Any]) -> str:
-    """The token with the rules of all its policies, and what holds where none of them says anything."""
+    """The token with the rules of all its policies, the default policy and the down policy."""
     policies = {policy["ID"]: policy for policy in token.get("ExpandedPolicies") or ()}
     roles = {role["ID"]: role for role in token.get("ExpandedRoles") or ()}
     lines = [TOKENS.text({name: value for name, value in token.items() if name not in ("Policies", "Roles")})]

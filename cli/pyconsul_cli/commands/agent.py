@@ -1,4 +1,4 @@
-"""``pyconsul agent``: everything about it is in ``pyconsul.agent``; here it is only called."""
+"""``pyconsul agent``: only calls ``pyconsul.agent``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ REPEAT = "==> error parsing flags: {}"
 
 
 def run(context: Context) -> int:
-    gc.disable()  # nothing that is loaded is garbage; see spare_the_loop
+    gc.disable()  # imports create no garbage; the agent enables collection again
     from pyconsul.agent.main import run as run_agent
 
     try:

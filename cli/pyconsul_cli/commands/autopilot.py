@@ -120,7 +120,7 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
             ("Last Index:", server.get("LastIndex", 0)),
         )
         lines += [f"      {label:<17}{value}" for label, value in fields]
-        if server.get("DataFormat"):  # a leader before 0.2.0 does not tell it
+        if server.get("DataFormat"):  # a leader before 0.2.0 does not report it
             lines.append(f"      {'Data Format:':<17}{server['DataFormat']}")
             lines.append(f"      {'Pyconsul:':<17}{server.get('PyconsulVersion', '')}")
         meta = server.get("Meta") or {}

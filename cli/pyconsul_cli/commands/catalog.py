@@ -76,8 +76,8 @@ def services(context: Context) -> int:
     found: dict[str, set[str]] = {}
     with failing("Error listing services for node" if node else "Error listing services"):
         if node:
-            answer = client.get(f"/v1/catalog/node/{node}", query).json()
-            of_node = (answer.get("Services") or {}) if isinstance(answer, dict) else {}
+            node_services = client.get(f"/v1/catalog/node/{node}", query).json()
+            of_node = (node_services.get("Services") or {}) if isinstance(node_services, dict) else {}
             for service in of_node.values():
                 found.setdefault(str(service.get("Service", "")), set()).update(service.get("Tags") or [])
         else:

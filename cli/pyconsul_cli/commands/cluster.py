@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 SIZE_DEFAULT, SIZE_MAX = 3, 100
 PORTS = {"server RPC": 8300, "LAN gossip": 8301, "WAN gossip": 8302, "HTTP": 8500, "HTTPS": 8501, "DNS": 8600}
 SECURED = "secured"
-"""The folder for what ``pyconsul secure`` makes."""
+"""The subfolder for the output of ``pyconsul secure``."""
 KEYRINGS = "node*/serf/local.keyring"
 """Only agents of a secured cluster have these files."""
 POLL_S = 0.1
@@ -38,12 +38,11 @@ SECOND_NS = 1_000_000_000
 
 
 class Stopped(Exception):
-    """Somebody asked for the end: Ctrl-C, SIGTERM, or the terminal is gone."""
+    """A signal stops the cluster: SIGINT, SIGTERM or SIGHUP."""
 
 
 class StopSignal:
-    """Turns signals into Stopped, but not while ``armed`` is off: a process that is just being made must not be
-    forgotten."""
+    """Turns signals into Stopped, but only once ``armed``: a process that is being spawned must not be leaked."""
 
     def __init__(self) -> None:
         self.armed = False
@@ -72,9 +71,9 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
         self.url = f"http://{self.address}:{PORTS['HTTP']}"
         self.environ = {"CONSUL_HTTP_ADDR": self.url}
-        """With these variables, commands ask this agent."""
+        """The environment variables that point commands at this agent."""
         self.configuration = ""
-        """Folder that the agent starts in and is configured by, if the cluster is a secured one."""
+        """In a secured cluster, the agent's working directory and configuration folder."""
 
     def secure(self, folder: SecuredFolder) -> None:
         from pyconsul_cli.secured_files import CONFIG_FOLDER
@@ -96,13 +95,13 @@ class Node:
         return flags if first is self else [*flags, f"-retry-join={first.address}", "-retry-interval=1s"]
 
     def start(self, expect: int, first: Node, datacenter: str) -> None:
-        """Raises CommandError when the log file or the process cannot be made."""
+        """Raises CommandError when the log file or the process cannot be created."""
         words = [*own_program(), "agent", f"-data-dir={self.data_dir}"]
         words += self._flags(expect, first, datacenter)
         try:
             with open(self.log_path, "wb") as log:
-                # A session of its own: Ctrl-C at the terminal reaches this program only, which then ends the agents.
-                # They end, too, when it is killed.
+                # In their own session, the agents do not get the terminal's Ctrl-C: this program stops them. They also
+                # die when it is killed.
                 self.process = subprocess.Popen(
                     words,
                     stdin=subprocess.DEVNULL,
@@ -144,7 +143,7 @@ def run(context: Context) -> int:
         _secure(context, nodes, directory)
     stop = StopSignal()
     numbers = [signal.SIGINT, signal.SIGTERM]
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup leaves it
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
         numbers.append(signal.SIGHUP)
     before = {number: signal.signal(number, stop) for number in numbers}
     try:
@@ -154,13 +153,13 @@ def run(context: Context) -> int:
     finally:
         for number in before:
             signal.signal(number, signal.SIG_IGN)
-        _end_all(context, nodes)
+        _stop_all(context, nodes)
         for number, handler in before.items():
             signal.signal(number, handler)
 
 
 def _is_secure(context: Context, nodes: list[Node], directory: str) -> bool:
-    """With -secure, and ever after in the same directory. Raises CommandError rather than open a secured cluster."""
+    """True with -secure, and ever after in the same directory. Raises CommandError rather than drop the security."""
     from pathlib import Path
 
     from pyconsul_cli.secured import CLUSTER, SecuredFolder
@@ -182,7 +181,7 @@ def _is_secure(context: Context, nodes: list[Node], directory: str) -> bool:
 
 
 def _secure(context: Context, nodes: list[Node], directory: str) -> None:
-    """Makes what is not there from an earlier start. Raises CommandError."""
+    """Generates the files that are missing from an earlier start. Raises CommandError."""
     from pathlib import Path
 
     from pyconsul_cli.commands.secure import token_text
@@ -259,7 +258,7 @@ def _alive(node: Node) -> int:
 
 
 def _wait(context: Context, nodes: list[Node], what: str, deadline: float, done: Callable[[], bool]) -> None:
-    """Raises CommandError when an agent ends or the time is up."""
+    """Raises CommandError when an agent exits or the deadline passes."""
     show = context.io.stdout.isatty()
     began = time.monotonic()
     if not show:
@@ -302,13 +301,13 @@ def _say_hello(context: Context, nodes: list[Node]) -> None:
     context.out("==> Ctrl-C stops all agents; their data stays")
 
 
-def _end_all(context: Context, nodes: list[Node]) -> None:
+def _stop_all(context: Context, nodes: list[Node]) -> None:
     processes = [(node, node.process) for node in nodes if node.process is not None]
     running = [(node, process) for node, process in processes if process.poll() is None]
     for _, process in running:
         process.send_signal(signal.SIGTERM)
     if running:
-        with suppress(OSError):  # nobody may read it any more
+        with suppress(OSError):  # the terminal may be gone
             context.out(f"\n==> Stopping {len(running)} {'agent' if len(running) == 1 else 'agents'}")
     deadline = time.monotonic() + STOP_S
     for node, process in running:

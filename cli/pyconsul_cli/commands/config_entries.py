@@ -25,8 +25,8 @@ def write(context: Context) -> int:
         raise CommandError("Must provide exactly one positional argument to specify the config entry to write")
     entry, name = _entry(context, context.args[0])
     with failing(f"Error writing config entry {name}"):
-        answer = context.client().put(PATH, _cas(context), to_bytes(to_json(entry, indent=None)))
-    if answer.body.strip() != b"true":
+        response = context.client().put(PATH, _cas(context), to_bytes(to_json(entry, indent=None)))
+    if response.body.strip() != b"true":
         raise CommandError(f"Config entry not updated: {name}")
     context.out(f"Config entry written: {name}")
     return 0
@@ -60,8 +60,8 @@ def delete(context: Context) -> int:
     if context.flags.boolean("cas") and not context.flags.integer("modify-index"):
         raise CommandError("Must specify a -modify-index greater than 0 with -cas")
     with failing(f"Error deleting config entry {kind}/{name}"):
-        answer = context.client().delete(f"{PATH}/{kind}/{name}", _cas(context))
-    if answer.body.strip() == b"false":
+        response = context.client().delete(f"{PATH}/{kind}/{name}", _cas(context))
+    if response.body.strip() == b"false":
         raise CommandError(f"Config entry not deleted: {kind}/{name}")
     context.out(f"Config entry deleted: {kind}/{name}")
     return 0

@@ -1,4 +1,4 @@
-"""``pyconsul connect ca …``: the certificate authority for services."""
+"""``pyconsul connect ca …``: the service mesh's CA."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ def run(context: Context) -> int:
 
 
 def _check(client: Client, duration_ns: int, interval_ns: int, targets: list[str], output: str) -> str:
-    """The agent's version; makes the output directory. Raises CommandError."""
+    """Validates the flags, creates the output directory, and returns the agent's version. Raises CommandError."""
 
     def refuse(reason: str) -> CommandError:
         return CommandError(f"==> Capture validation failed: {reason}")
@@ -124,12 +124,12 @@ def _capture_intervals(
 
 
 def _capture(context: Context, client: Client, path: str, file: str) -> None:
-    """An error is shown and is no reason to stop: what can be had is wanted."""
+    """Best effort: an error is printed, and the capture continues."""
     try:
-        answer = client.get(path)
-        body = answer.body
+        response = client.get(path)
+        body = response.body
         if file.endswith(".json"):
-            body = to_bytes(to_json(answer.json(), indent="\t"))
+            body = to_bytes(to_json(response.json(), indent="\t"))
         _write(file, body)
     except ClientError as error:
         context.err(f"==> Error encountered during collection: {error}")
@@ -144,8 +144,8 @@ def _capture_log(context: Context, file: str, seconds: float) -> None:
     timer.start()
     try:
         with open(file, "wb") as log:
-            for piece in client.stream("GET", "/v1/agent/monitor", [("loglevel", "DEBUG")]):
-                log.write(piece)
+            for chunk in client.stream("GET", "/v1/agent/monitor", [("loglevel", "DEBUG")]):
+                log.write(chunk)
     except ClientError as error:
         if time.monotonic() < deadline:
             context.err(f"==> Error encountered during collection: {error}")

@@ -1,4 +1,4 @@
-"""``pyconsul docker check``: says what is damaged in the networks that Docker keeps in the store, and cures it."""
+"""``pyconsul docker check``: finds and repairs inconsistencies in libnetwork's keys in the KV store."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def run(context: Context) -> int:
     if not damages:
         context.out(f"Nothing is damaged below {root}")
         return 0
-    _show(context, damages)
+    _print(context, damages)
     if not context.flags.boolean("fix"):
         context.out("\nTo cure this: pyconsul docker check -fix")
         return DAMAGED
@@ -35,60 +35,60 @@ def run(context: Context) -> int:
         if not context.flags.boolean("yes") and not context.agreed():
             context.out("Nothing was changed")
             return DAMAGED
-        cured = _cure(client, root, damages)
-        if not cured:
+        repaired = _repair(client, root, damages)
+        if not repaired:
             raise CommandError("These keys have changed meanwhile. Nothing was done: try again", DAMAGED)
-        context.out(f"\nCured: {cured} of {len(damages)}")
-        damages = _find(context, client, root)  # a cure may bring to light what the damage had hidden
-        _show(context, damages)
+        context.out(f"\nCured: {repaired} of {len(damages)}")
+        damages = _find(context, client, root)  # a repair may reveal further damage
+        _print(context, damages)
     return 0
 
 
 def _find(context: Context, client: Client, root: str) -> list[Damage]:
-    """Waits and looks again only when something seems to be wrong."""
+    """If a scan finds damage, waits and scans again, to rule out transient states."""
     from pyconsul.docker.rules import find_damages
 
-    before = _look(client, root)
+    before = _scan(client, root)
     if not find_damages(before, before):
         return []
     time.sleep(context.flags.integer("wait") / SECOND_NS)
-    return find_damages(before, _look(client, root))
+    return find_damages(before, _scan(client, root))
 
 
-def _look(client: Client, root: str) -> Look:
+def _scan(client: Client, root: str) -> Look:
     from pyconsul.docker.look import NETWORK_KEYS, Look, decode_entries
     from pyconsul.errors import DecodeError
 
     root += NETWORK_KEYS
-    answer = read_keys(client, root, [("recurse", "")])
+    response = read_keys(client, root, [("recurse", "")])
     try:
-        return Look(root, [] if answer is None else decode_entries(answer.body))
+        return Look(root, [] if response is None else decode_entries(response.body))
     except DecodeError as error:
         raise CommandError(f"Error querying Consul agent: {error}") from error
 
 
-def _cure(client: Client, root: str, damages: list[Damage]) -> int:
-    """How many were cured: those that are still as they were shown."""
+def _repair(client: Client, root: str, damages: list[Damage]) -> int:
+    """Repairs the damage that is unchanged since it was printed. Returns the number of repairs."""
     from msgspec import json
 
     from pyconsul.docker.rules import find_damages
 
-    now = _look(client, root)
+    now = _scan(client, root)
     still = find_damages(now, now)
-    cured = 0
+    repaired = 0
     for damage in damages:
         if damage not in still:
             continue
         body = json.encode([change.operation() for change in damage.changes])
         with failing("Error writing to Consul agent"):
-            answer = client.request("PUT", "/v1/txn", body=body)
-            if answer.status != 409:
-                answer.expect_ok()
-                cured += 1
-    return cured
+            response = client.request("PUT", "/v1/txn", body=body)
+            if response.status != 409:
+                response.expect_ok()
+                repaired += 1
+    return repaired
 
 
-def _show(context: Context, damages: list[Damage]) -> None:
+def _print(context: Context, damages: list[Damage]) -> None:
     for number, damage in enumerate(damages, 1):
         context.lines(["", f"{number}. {damage.what}", f"   {damage.harm}"])
         for change in damage.changes:
@@ -96,7 +96,7 @@ def _show(context: Context, damages: list[Damage]) -> None:
 
 
 def _lines(change: Change) -> list[str]:
-    """What happens to a key: its end, or the lines of its value that differ."""
+    """The key's deletion, or a diff of its value."""
     from difflib import unified_diff
 
     if change.after is None:

@@ -27,15 +27,15 @@ def install(context: Context) -> int:
 
     from pyconsul.errors import ConfigError
 
-    with needing_extra():  # of the plugin: without them, it could not run
+    with needing_extra():  # fail now if the plugin's dependencies are missing
         import pyconsul_cli.docker_network.helper  # noqa: F401
     from pyconsul_cli.docker_network.host_resolver import resolver_for_containers
     from pyconsul_cli.docker_network.installation import SERVICE, changes_to_install
 
     context.no_arguments()
-    kept = sorted(context.flags.given - {flag.name for flag in _COMMON})
+    given = sorted(context.flags.given - {flag.name for flag in _COMMON})
     program = [*own_program(), "docker-network"]
-    program += [f"-{name}={_text(name, context.flags.optional(name))}" for name in kept]
+    program += [f"-{name}={_text(name, context.flags.optional(name))}" for name in given]
     root = context.flags.string("root")
     is_here = root == "/"
     if is_here:
@@ -48,7 +48,7 @@ def install(context: Context) -> int:
         _check_with_docker(change)
     commands = [["enable", SERVICE]]
     undo: _Undo = [], []
-    if is_here:  # a restart loses no packets, and is how it hears of new flags
+    if is_here:  # a restart applies new flags, and loses no packets
         commands = [["daemon-reload"], *commands, ["restart", SERVICE]]
         is_new = any(change.path.name == f"{SERVICE}.service" and change.before is None for change in changes)
         undo = (
@@ -56,7 +56,7 @@ def install(context: Context) -> int:
             if is_new
             else ([], [["daemon-reload"], ["restart", SERVICE]])
         )
-    if _carry_out(context, changes, [], commands, undo):
+    if _apply(context, changes, [], commands, undo):
         context.out(
             "\nRestart Docker when it suits you (systemctl restart docker). From then on, containers find those of"
         )
@@ -65,7 +65,7 @@ def install(context: Context) -> int:
 
 
 def _check_host(engine: str) -> None:
-    """Whether the service could run here at all."""
+    """Raises CommandError if the service cannot run on this host."""
     import shutil
 
     if os.geteuid() != 0:
@@ -82,14 +82,14 @@ def _check_with_docker(change: FileChange) -> None:
     """Raises CommandError if the engine could not start with this file."""
     if change.path.name != "daemon.json" or change.after is None:
         return
-    reason = _refusal(change.after)
-    # Older engines cannot tell, and some find their own parts only with the flags of their service.
-    if reason and not _refusal(b"{}"):
+    reason = _validation_error(change.after)
+    # Older engines cannot validate, and some find their components only with the flags of their service.
+    if reason and not _validation_error(b"{}"):
         raise CommandError(f"Docker would not start with {change.path}: {reason}")
 
 
-def _refusal(config: bytes) -> str:
-    """What the engine has against such a file; "" if it takes it."""
+def _validation_error(config: bytes) -> str:
+    """The error of ``dockerd --validate`` for this file; "" if it is valid."""
     import shutil
     import subprocess
     from tempfile import NamedTemporaryFile
@@ -107,14 +107,14 @@ def _refusal(config: bytes) -> str:
 
 
 def _text(name: str, value: object) -> str:
-    """The value as the service needs it, which starts in another directory."""
+    """A flag's value for the unit file. Paths become absolute, since the service starts in another directory."""
     if isinstance(value, bool):
         return str(value).lower()
     return os.path.abspath(str(value)) if value and name in _PATHS else str(value)
 
 
 def uninstall(context: Context) -> int:
-    """Needs nothing of what the plugin needs: perhaps that is why it is not wanted."""
+    """Works without the plugin's dependencies, whose absence may be the reason to uninstall."""
     import asyncio
     from pathlib import Path
 
@@ -133,7 +133,7 @@ def uninstall(context: Context) -> int:
         before, after = [["disable", SERVICE]], []
         if is_here:
             before, after = [["disable", "--now", SERVICE]], [["daemon-reload"]]
-        if _carry_out(context, changes, before, after) and is_here:
+        if _apply(context, changes, before, after) and is_here:
             _leave(context, engine, Path(flags.string("socket")), data_dir)
             context.out("\nThe shared networks are gone from this host. Others keep them.")
             context.out("Restart Docker when it suits you: systemctl restart docker")
@@ -163,17 +163,17 @@ def _refuse_if_used(networks: list[LocalNetwork]) -> None:
         )
 
 
-def _carry_out(
+def _apply(
     context: Context,
     changes: list[FileChange],
     before: Sequence[list[str]],
     after: Sequence[list[str]],
     undo: _Undo | None = None,
 ) -> bool:
-    """Shows everything first, and asks. False: there is nothing to do, or it is not wanted.
+    """Prints all changes, asks for confirmation, and applies them. False: nothing to do, or declined.
 
-    ``undo``: if a command fails, the files become again what they were, and before and after that these commands are
-    run. None: the files stay changed, and the failure is told.
+    ``undo``: if a command fails, the files are rolled back, between these two lists of commands. None: the files stay
+    changed, and the failure is printed.
     """
     if not changes:
         context.out("Nothing has to be changed")
@@ -181,7 +181,7 @@ def _carry_out(
     root = context.flags.string("root")
     systemctl = ["systemctl"] if root == "/" else ["systemctl", f"--root={root}"]
     for change in changes:
-        context.out("\n".join(_difference(change)))
+        context.out("\n".join(_diff(change)))
     for arguments in [*before, *after]:
         context.out(f"run {' '.join([*systemctl, *arguments])}")
     if not context.flags.boolean("yes") and not context.agreed():
@@ -214,7 +214,7 @@ def _carry_out(
     return True
 
 
-def _difference(change: FileChange) -> list[str]:
+def _diff(change: FileChange) -> list[str]:
     from difflib import unified_diff
 
     from pyconsul.codec.text import text_of

@@ -35,13 +35,13 @@ def status(context: Context) -> int:
     if len(networks) > 1:
         context.out("")
         context.table(networks)
-    problems = [*_problems_here(context), *find_problems(view)]
+    problems = [*_local_problems(context), *find_problems(view)]
     context.lines(["", *([f"- {problem}." for problem in problems] or ["All is well"])])
     return PROBLEMS if problems else 0
 
 
-def _problems_here(context: Context) -> list[str]:
-    """What is wrong on this host, as far as others cannot see it."""
+def _local_problems(context: Context) -> list[str]:
+    """The problems of this host that other hosts cannot see."""
     import socket
     from pathlib import Path
 
@@ -58,12 +58,12 @@ def _problems_here(context: Context) -> list[str]:
             f"Containers of this host do not find those of others by name: /{DAEMON} does not say where to ask. "
             "Run pyconsul docker-network install"
         )
-    elif os.geteuid() == 0:  # who may enter the networks of containers
-        problems += _problems_with_names(context)
+    elif os.geteuid() == 0:  # entering containers' namespaces needs root
+        problems += _dns_problems(context)
     return problems
 
 
-def _problems_with_names(context: Context) -> list[str]:
+def _dns_problems(context: Context) -> list[str]:
     import asyncio
 
     from pyconsul.errors import PyconsulError
@@ -74,7 +74,7 @@ def _problems_with_names(context: Context) -> list[str]:
     try:
         return find_problems_with_names(*asyncio.run(look_at_places(context.flags.string("engine"))))
     except EngineAwayError:
-        return []  # nor are there containers
+        return []  # no engine, no containers
     except PyconsulError as error:
         return [f"It cannot be tried whether containers find names: {error}"]
 
@@ -93,9 +93,11 @@ def forget(context: Context) -> int:
         except Refused as error:
             raise CommandError(str(error)) from error
         with failing("Error writing to Consul agent"):
-            answer = client.request("PUT", "/v1/txn", body=json.encode([change.operation() for change in transaction]))
-            if answer.status != 409:  # else somebody has changed something meanwhile
-                answer.expect_ok()
+            response = client.request(
+                "PUT", "/v1/txn", body=json.encode([change.operation() for change in transaction])
+            )
+            if response.status != 409:  # 409: a concurrent change; retry
+                response.expect_ok()
                 context.out(f"{context.args[0]} is forgotten, and the addresses of its containers are free")
                 return 0
 
@@ -105,9 +107,9 @@ def _read(client: Client) -> View:
     from pyconsul.errors import DecodeError
     from pyconsul_cli.docker_network.overlay.view import PREFIX, View
 
-    answer = read_keys(client, PREFIX, [("recurse", "")])
+    response = read_keys(client, PREFIX, [("recurse", "")])
     try:
-        return View(() if answer is None else decode_entries(answer.body))
+        return View(() if response is None else decode_entries(response.body))
     except DecodeError as error:
         raise CommandError(f"Error querying Consul agent: {error}") from error
 

@@ -1,4 +1,4 @@
-"""``pyconsul doctor``: asks a running cluster, and says what is open and how to close it."""
+"""``pyconsul doctor``: audits the security of a running cluster, and prints findings with remedies."""
 
 from __future__ import annotations
 
@@ -16,14 +16,16 @@ if TYPE_CHECKING:
     from pyconsul_cli.checkup import Datacenters, Seen
 
 OPEN = 2
-PATIENCE_S = 3.0
-"""How long each agent may take for an answer."""
-AT_ONCE = 16
+TIMEOUT_S = 3.0
+"""Per request to an agent."""
+CONCURRENCY = 16
 HTTP_PORT, HTTPS_PORT = 8500, 8501
 SERVER_PORT, TLS_FOLLOWS = 8300, b"\x03"
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
-RIGHTS = "key:read key:write node:read node:write service:read service:write session:write agent:write event:write "
-RIGHTS += "query:write keyring:write operator:write acl:write"
+PERMISSIONS = (
+    "key:read key:write node:read node:write service:read service:write session:write agent:write event:write "
+)
+PERMISSIONS += "query:write keyring:write operator:write acl:write"
 
 
 def run(context: Context) -> int:
@@ -53,12 +55,12 @@ def run(context: Context) -> int:
         raise CommandError(f"Error querying agent: {error}") from error
     members.sort(key=lambda member: str(member["Name"]))
     alive = [member for member in members if member["Status"] == ALIVE]
-    with ThreadPoolExecutor(AT_ONCE) as threads:
-        agents = list(threads.map(lambda member: _look(client.settings, member, told), alive))
+    with ThreadPoolExecutor(CONCURRENCY) as threads:
+        agents = list(threads.map(lambda member: _probe(client.settings, member, told), alive))
     if failed := [member["Name"] for member in members if member["Status"] == FAILED]:
         notes.append(f"Not checked, as they have failed: {', '.join(failed)}.")
-    if silent := [agent.name for agent in agents if agent.told is None]:
-        notes.append(f"Not asked for their settings, as that works only there: {', '.join(silent)}.")
+    if unreachable := [agent.name for agent in agents if agent.told is None]:
+        notes.append(f"Not asked for their settings, as that works only there: {', '.join(unreachable)}.")
     own = str(told["DebugConfig"].get("Datacenter", ""))
     datacenters = _datacenters(client, own) if not why else {}
     if others := [name for name in datacenters if name != own]:
@@ -77,7 +79,7 @@ def run(context: Context) -> int:
 
 
 def _gossip_keys(client: Client, told: Mapping[str, Any]) -> tuple[list[dict[str, Any]], list[str]]:
-    """Which keys the agents have, by pool, or a note why that cannot be told: all members must answer."""
+    """The keyrings by gossip pool, or a note that they are unavailable: all members must respond."""
     if told["Stats"]["serf_lan"]["encrypted"] != "true":
         return [], []
     try:
@@ -89,7 +91,7 @@ def _gossip_keys(client: Client, told: Mapping[str, Any]) -> tuple[list[dict[str
 
 
 def _datacenters(client: Client, own: str) -> Datacenters:
-    """What each tells of its copy of the rights. One without others, or without access control, tells nothing."""
+    """Each datacenter's ACL replication status, or the error. It is empty where ACLs are disabled."""
     found: dict[str, Mapping[str, Any] | str] = {}
     try:
         names = client.get("/v1/catalog/datacenters").json_strings()
@@ -100,7 +102,7 @@ def _datacenters(client: Client, own: str) -> Datacenters:
         try:
             found[name] = client.get(path, () if name == own else [("dc", name)]).json_object()
         except StatusError as error:
-            if error.code == 401:  # there is no access control
+            if error.code == 401:  # ACLs are disabled
                 found[name] = {}
             else:
                 found[name] = error.body.decode(errors="replace").strip()
@@ -108,38 +110,38 @@ def _datacenters(client: Client, own: str) -> Datacenters:
 
 
 def _anonymous(client: Client) -> list[str]:
-    """Names of what gives the anonymous token rights."""
+    """The names of the anonymous token's policies, roles and identities."""
     token = client.get(f"/v1/acl/token/{ANONYMOUS}").json_object()
     kinds = {"Policies": "Name", "Roles": "Name", "ServiceIdentities": "ServiceName", "NodeIdentities": "NodeName"}
     return [str(each.get(name)) for kind, name in kinds.items() for each in token.get(kind) or ()]
 
 
-def _look(settings: Settings, member: Mapping[str, Any], asked: Mapping[str, Any]) -> Seen:
-    """``asked``: what the agent that is asked for all this tells of itself."""
+def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> Seen:
+    """Probes one member. ``local_info``: ``/v1/agent/self`` of the agent that the command talks to."""
     from pyconsul.formats import RELEASE_TAG
     from pyconsul_cli.checkup import Seen
 
     name, address, tags = member["Name"], member["Addr"], member.get("Tags") or {}
-    told = dict(asked) if name == asked["Member"]["Name"] else _ask(settings, address)
-    ports = (told or asked).get("DebugConfig", {})
+    told = dict(local_info) if name == local_info["Member"]["Name"] else _self_info_of(settings, address)
+    ports = (told or local_info).get("DebugConfig", {})
     https = _port(ports.get("HTTPSPort"), HTTPS_PORT)
-    strangers = {"http": _allowed("http", address, _port(ports.get("HTTPPort"), HTTP_PORT))}
-    strangers["https"] = _allowed("https", address, https)
-    ends = {https: _end_of_certificate(address, https)}
+    anonymous_access = {"http": _allowed("http", address, _port(ports.get("HTTPPort"), HTTP_PORT))}
+    anonymous_access["https"] = _allowed("https", address, https)
+    expiries = {https: _certificate_expiry(address, https)}
     if tags.get("role") == "consul":
         server = int(tags.get("port", SERVER_PORT))
-        ends[server] = _end_of_certificate(address, server, TLS_FOLLOWS)
+        expiries[server] = _certificate_expiry(address, server, TLS_FOLLOWS)
     return Seen(
         name,
         tags.get(RELEASE_TAG, ""),
         told,
-        {scheme: rights for scheme, rights in strangers.items() if rights is not None},
-        {port: end for port, end in ends.items() if end is not None},
+        {scheme: permissions for scheme, permissions in anonymous_access.items() if permissions is not None},
+        {port: end for port, end in expiries.items() if end is not None},
     )
 
 
 def _port(configured: object, default: int) -> int:
-    """Where it is off, the usual one is tried: another agent may have it."""
+    """If it is disabled, the default port is probed: another agent may have it open."""
     return configured if isinstance(configured, int) and configured > 0 else default
 
 
@@ -150,12 +152,12 @@ def _client(address: str, scheme: str, port: int, token: str = "") -> Client:
 
     client = Client(Settings(f"{scheme}://{join_host_port(address, port)}", token))
     client.settings.verify = False
-    client.timeout_s = PATIENCE_S
+    client.timeout_s = TIMEOUT_S
     return client
 
 
-def _ask(settings: Settings, address: str) -> dict[str, Any] | None:
-    """What another agent tells of itself, at the same port. The token goes only to those that prove who they are."""
+def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
+    """Another agent's ``/v1/agent/self``, at the same port. The token is sent only over verified TLS."""
     encrypted = settings.scheme == "https"
     with _client(address, settings.scheme, settings.connect_port, settings.token if encrypted else "") as client:
         client.settings.tls_context = settings.tls_context
@@ -171,13 +173,15 @@ def _allowed(scheme: str, address: str, port: int) -> Sequence[str] | None:
     from pyconsul_cli.checkup import EVERYTHING
     from pyconsul_cli.output import to_json
 
-    questions = [dict(zip(("Resource", "Access"), right.split(":"), strict=True)) for right in RIGHTS.split()]
+    checks = [
+        dict(zip(("Resource", "Access"), permission.split(":"), strict=True)) for permission in PERMISSIONS.split()
+    ]
     with _client(address, scheme, port) as client:
         try:
-            answer = client.request("POST", "/v1/internal/acl/authorize", body=to_bytes(to_json(questions)))
-            if answer.status == 401:  # there is no access control
+            response = client.request("POST", "/v1/internal/acl/authorize", body=to_bytes(to_json(checks)))
+            if response.status == 401:  # ACLs are disabled
                 return EVERYTHING
-            allowed = answer.expect_ok().json_objects()
+            allowed = response.expect_ok().json_objects()
         except StatusError:
             return ()
         except ClientError:
@@ -185,8 +189,8 @@ def _allowed(scheme: str, address: str, port: int) -> Sequence[str] | None:
     return [f"{each['Resource']}:{each['Access']}" for each in allowed if each.get("Allow")]
 
 
-def _end_of_certificate(address: str, port: int, first: bytes = b"") -> datetime.datetime | None:
-    """``first``: sent before the handshake. None if there is no TLS."""
+def _certificate_expiry(address: str, port: int, first: bytes = b"") -> datetime.datetime | None:
+    """``first``: the protocol byte to send before the handshake. None if there is no TLS."""
     import ssl
 
     from cryptography import x509
@@ -198,7 +202,7 @@ def _end_of_certificate(address: str, port: int, first: bytes = b"") -> datetime
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     try:
-        with connect_tcp(address, port, PATIENCE_S) as plain:
+        with connect_tcp(address, port, TIMEOUT_S) as plain:
             plain.sendall(first)
             with context.wrap_socket(plain) as wrapped:
                 data = wrapped.getpeercert(binary_form=True)

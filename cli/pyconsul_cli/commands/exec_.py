@@ -21,7 +21,7 @@ NODE_FAILED = 2
 
 
 class Job:
-    """One remote execution: what the nodes have said so far."""
+    """One remote execution, with the nodes' results so far."""
 
     def __init__(self, context: Context, client: Client, prefix: str, session: str) -> None:
         self.context = context
@@ -36,7 +36,7 @@ class Job:
         self._renewed_at = time.monotonic()
 
     def collect(self, wait_s: float) -> bool:
-        """Waits for answers, shows the new ones; False when none came in time. Raises CommandError."""
+        """Waits for new results and prints them; False on timeout. Raises CommandError."""
         deadline = time.monotonic() + wait_s
         index = 0
         with failing("Failed to read results"):
@@ -46,22 +46,22 @@ class Job:
                 query = [("keys", "")]
                 if index and left_ms > 0:
                     query += [("index", str(index)), ("wait", f"{min(left_ms, SESSION_TTL_S * 500)}ms")]
-                answer = self.client.request("GET", f"/v1/kv/{self.folder}", query)
-                names = answer.expect_ok().json_strings() if answer.status != 404 else []
+                response = self.client.request("GET", f"/v1/kv/{self.folder}", query)
+                names = response.expect_ok().json_strings() if response.status != 404 else []
                 new = [name for name in names if name not in self._seen]
                 self._seen.update(new)
                 for name in sorted(new, key=lambda name: name.endswith("/exit")):  # after the output
-                    self._show(name)
-                if new or left_ms <= 0:  # the last look is at the end: this process may have stood still
+                    self._print_result(name)
+                if new or left_ms <= 0:  # read once more at the deadline: this process may have stalled
                     return bool(new)
-                index = answer.index
+                index = response.index
 
     def _renew(self) -> None:
         if time.monotonic() - self._renewed_at > SESSION_TTL_S / 2:
             self.client.put(f"/v1/session/renew/{self.session}")
             self._renewed_at = time.monotonic()
 
-    def _show(self, key: str) -> None:
+    def _print_result(self, key: str) -> None:
         node, _, kind = one_line(key.removeprefix(self.folder)).partition("/")
         if kind == "ack":
             self.acknowledged += 1
@@ -166,7 +166,7 @@ def _run_job(
 
 
 def _clean_up(client: Client, prefix: str, session: str) -> None:
-    """What fails here goes away with the session's TTL."""
+    """Best effort: the session's TTL cleans up the rest."""
     try:
         client.put(f"/v1/session/destroy/{session}")
         client.delete(f"/v1/kv/{prefix}/{session}", [("recurse", "")])

@@ -45,11 +45,11 @@ def _from_file(context: Context, file: str) -> dict[str, Any]:
 
 
 _FIELDS = ("SourceName", "DestinationName", "Action", "Permissions", "Meta")
-"""Those that this command looks at. Any case of letters will do in a file."""
+"""The fields that this command reads. They are case-insensitive in a file."""
 
 
 def _replaced(context: Context, rule: dict[str, Any], body: bytes) -> bool:
-    """Whether there was an intention for the same services. It keeps its ID."""
+    """Replaces an existing intention for the same services, keeping its ID. False if there is none."""
     client = context.client()
     exact = f"{PATH}/exact"
     services = [("source", str(rule.get("SourceName", ""))), ("destination", str(rule.get("DestinationName", "")))]
@@ -91,10 +91,10 @@ def match(context: Context) -> int:
 def get(context: Context) -> int:
     path, query, missing = _one(context)
     with failing("Error reading the intention"):
-        answer = context.client().request("GET", path, query)
-        if answer.status == 404:
+        response = context.client().request("GET", path, query)
+        if response.status == 404:
             raise CommandError(missing)
-        rule = answer.expect_ok().json_object()
+        rule = response.expect_ok().json_object()
     rows = [("Source:", rule["SourceName"]), ("Destination:", rule["DestinationName"]), ("Action:", _action(rule))]
     rows += [(f"{field}:", rule[field]) for field in ("ID", "Description") if rule.get(field)]
     rows += [(f"Meta[{name}]:", value) for name, value in sorted((rule.get("Meta") or {}).items())]
@@ -136,7 +136,7 @@ def _action(rule: dict[str, Any]) -> str:
 
 
 def _one(context: Context) -> tuple[str, list[tuple[str, str]], str]:
-    """Path and query of the intention that the arguments name, and what to say if it does not exist."""
+    """Path and query of the intention that the arguments name, and the message if it does not exist."""
     if len(context.args) == 1:
         return f"{PATH}/{context.args[0]}", [], f'Intention not found with ID "{context.args[0]}"'
     if len(context.args) != 2:

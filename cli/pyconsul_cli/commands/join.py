@@ -11,23 +11,23 @@ def run(context: Context) -> int:
     if not context.args:
         raise CommandError("At least one address to join must be specified.", with_help=True)
     client = context.client()
-    hindrances: list[str] = []
+    warnings: list[str] = []
     wan = [("wan", "1")] if context.flags.boolean("wan") else []
-    joined, refused = 0, None
+    joined, last_error = 0, None
     for address in context.args:
         try:
-            answer = client.put(f"/v1/agent/join/{address}", wan)
+            response = client.put(f"/v1/agent/join/{address}", wan)
         except ClientError as error:
-            refused = error
+            last_error = error
             context.err(f"Error joining address '{address}': {error}")
         else:
             joined += 1
-            hindrances += answer.warnings
+            warnings += response.warnings
     if not joined:
-        raise CommandError("Failed to join any nodes.") from refused
+        raise CommandError("Failed to join any nodes.") from last_error
     context.out(f"Successfully joined cluster by contacting {joined} nodes.")
-    for hindrance in dict.fromkeys(hindrances):
-        context.hint(f"But the others do not know this agent. {hindrance}.")
+    for warning in dict.fromkeys(warnings):
+        context.hint(f"But the others do not know this agent. {warning}.")
     return 0
 
 

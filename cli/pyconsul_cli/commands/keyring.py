@@ -73,10 +73,11 @@ def _change(client: Client, change: str, key: str, query: Sequence[tuple[str, st
 
 
 def replace_keys(clients: Sequence[Client], new: str, installed: Callable[[], None]) -> None:
-    """Gives all agents the new key, and takes all others from them. ``installed`` is called as soon as all have it.
+    """Rotates the gossip key: installs the new one, makes it primary, and removes all others. ``installed`` is called
+    as soon as all agents have it.
 
-    ``clients``: one for each datacenter. Raises ClientError; then the agents may have several keys, and still
-    understand each other.
+    ``clients``: one for each datacenter. Raises ClientError; then the agents may have several keys, and can still
+    communicate.
     """
     old = [
         {key for pool in client.get(PATH).json_objects() for key in pool.get("Keys") or () if key != new}

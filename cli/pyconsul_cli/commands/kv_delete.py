@@ -26,7 +26,7 @@ def run(context: Context) -> int:
     query = [("recurse", "")] if recurse else [("cas", str(index))] if cas else []
     client = context.client()
     if recurse and not key and context.io.stdin.isatty() and context.io.stdout.isatty():
-        _ask(context, client)
+        _confirm_delete_all(context, client)
     with failing(f"Error! Did not delete prefix {key}" if recurse else f"Error deleting key {key}"):
         deleted = client.delete(f"/v1/kv/{key}", query).body.strip() == b"true"
     if cas and not deleted:
@@ -35,11 +35,11 @@ def run(context: Context) -> int:
     return 0
 
 
-def _ask(context: Context, client: Client) -> None:
-    """A person may have got here by an empty variable. Raises CommandError unless they want it."""
-    answer = read_keys(client, "", [("keys", "")])
+def _confirm_delete_all(context: Context, client: Client) -> None:
+    """An empty prefix may come from an unset variable. Raises CommandError unless the user confirms."""
+    response = read_keys(client, "", [("keys", "")])
     with failing("Error querying Consul agent"):
-        count = len(answer.json_strings()) if answer is not None else 0
+        count = len(response.json_strings()) if response is not None else 0
     if count and not context.agreed(f"This deletes all {count:,} keys."):
         raise CommandError("Nothing was deleted.")
 

@@ -28,15 +28,15 @@ def one_key_argument(context: Context) -> str:
 def read_keys(client: Client, key: str, query: Query = ()) -> Answer | None:
     """None when there is no such key. Raises CommandError."""
     with failing("Error querying Consul agent"):
-        answer = client.request("GET", f"/v1/kv/{key}", query)
-        return None if answer.status == 404 else answer.expect_ok()
+        response = client.request("GET", f"/v1/kv/{key}", query)
+        return None if response.status == 404 else response.expect_ok()
 
 
 def read_former_keys(client: Client, key: str, query: Query, at: str) -> Answer | None:
-    """``read_keys`` of a moment in the past."""
+    """Like ``read_keys``, at a point in the KV history."""
     with failing("Error querying Consul agent"):
-        answer = client.request("GET", f"/v1/history/{key}", [*query, ("at", at)])
-        return None if answer.status == 404 and not answer.body else answer.expect_ok()
+        response = client.request("GET", f"/v1/history/{key}", [*query, ("at", at)])
+        return None if response.status == 404 and not response.body else response.expect_ok()
 
 
 def value_of(entry: dict[str, Any]) -> bytes:
@@ -58,10 +58,10 @@ def run(context: Context) -> int:
         return _print_keys(context, client, key, as_json)
     with failing("Error querying Consul agent"):
         query = [("recurse", "")] if recurse else []
-        answer = read_former_keys(client, key, query, at) if at else read_keys(client, key, query)
-        if at and answer is not None:
-            context.warn(answer)
-        entries = answer.json_objects() if answer is not None else []
+        response = read_former_keys(client, key, query, at) if at else read_keys(client, key, query)
+        if at and response is not None:
+            context.warn(response)
+        entries = response.json_objects() if response is not None else []
     if not recurse and not entries:
         raise CommandError(f"Error! No key exists at: {key}")
     if as_json:
@@ -73,9 +73,11 @@ def run(context: Context) -> int:
         context.write(b"\n".join(_detailed(context, entry) for entry in entries))
     elif recurse:
         for entry in entries:
-            context.write(to_bytes(f"{_name(context, entry.get('Key', ''))}:") + _shown(context, entry) + b"\n")
+            context.write(
+                to_bytes(f"{_name(context, entry.get('Key', ''))}:") + _printable_value(context, entry) + b"\n"
+            )
     else:
-        shown = _shown(context, entries[0])
+        shown = _printable_value(context, entries[0])
         context.out(shown)
         if not flags.boolean("base64") and shown != value_of(entries[0]):
             context.hint(EXACT.format(key))
@@ -84,9 +86,9 @@ def run(context: Context) -> int:
 
 def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) -> int:
     separator = "" if context.flags.boolean("recurse") else context.flags.string("separator")
-    answer = read_keys(client, prefix, [("keys", ""), ("separator", separator)])
+    response = read_keys(client, prefix, [("keys", ""), ("separator", separator)])
     with failing("Error querying Consul agent"):
-        names = answer.json_strings() if answer is not None else []
+        names = response.json_strings() if response is not None else []
     if as_json:
         from pyconsul_cli.output import to_json
 
@@ -97,12 +99,12 @@ def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) ->
 
 
 def _name(context: Context, key: str) -> str:
-    """Scripts get it as it is."""
+    """Escaped on a terminal; scripts get it unchanged."""
     return one_line(key) if not key.isprintable() and context.io.stdout.isatty() else key
 
 
-def _shown(context: Context, entry: dict[str, Any]) -> bytes:
-    """The value as the command prints it. On a terminal, one that is no text is only described."""
+def _printable_value(context: Context, entry: dict[str, Any]) -> bytes:
+    """The value to print. On a terminal, a binary value is only described."""
     if context.flags.boolean("base64"):
         return to_bytes(entry.get("Value") or "")
     value = value_of(entry)
@@ -121,7 +123,7 @@ def _detailed(context: Context, entry: dict[str, Any]) -> bytes:
         ("Session", entry.get("Session") or "-"),
     ]
     head = to_bytes("".join(f"{label:<{LABEL_WIDTH}}{value}\n" for label, value in lines))
-    value = _shown(context, entry)
+    value = _printable_value(context, entry)
     return head + (b"Value".ljust(LABEL_WIDTH) + value if value else b"Value") + b"\n"
 
 

@@ -26,7 +26,7 @@ MOMENT = "an index, a duration ago (2h, 3d) or a time (2026-12-23, 2026-12-23T14
 
 
 def _key_and_query(context: Context) -> tuple[str, list[tuple[str, str]]]:
-    """A folder, which ends with a slash, stands for all that is in it."""
+    """A key that ends with a slash is a prefix."""
     key = one_key_argument(context)
     recurse = context.flags.boolean("recurse")
     if not key and not recurse:
@@ -36,7 +36,7 @@ def _key_and_query(context: Context) -> tuple[str, list[tuple[str, str]]]:
 
 @contextmanager
 def _failing(prefix: str, key: str) -> Iterator[None]:
-    """As ``failing``, with the cause of a refusal that agents do not explain."""
+    """Like ``failing``, and explains the empty 400 response to a key with an unprintable character."""
     with failing(prefix):
         try:
             yield
@@ -52,7 +52,7 @@ def _failing(prefix: str, key: str) -> Iterator[None]:
             ) from error
 
 
-# What happened
+# History
 
 
 def history(context: Context) -> int:
@@ -69,7 +69,7 @@ def history(context: Context) -> int:
     elif not found:
         context.out(f"No changes of {one_line(key) or 'any key'} are known")
     elif flags.boolean("diff"):
-        context.write(b"\n".join(map(_with_difference, found)))
+        context.write(b"\n".join(map(_with_diff, found)))
     else:
         rows = [["Time", "Index", "By", "Key", "Change"]]
         rows += [[_time(each), str(each["Index"]), _by(each), each["Key"], _what(each)] for each in found]
@@ -92,9 +92,9 @@ def _changes(context: Context, key: str, query: list[tuple[str, str]]) -> list[d
         if following:
             part.append(("before", following))
         with _failing(FAILED, key):
-            answer = client.get(f"/v1/history/{key}", [*query, *part]).json_object()
-        found += answer["Changes"]
-        following = answer["Next"]
+            page = client.get(f"/v1/history/{key}", [*query, *part]).json_object()
+        found += page["Changes"]
+        following = page["Next"]
         if not following:
             break
     return found
@@ -132,8 +132,8 @@ def _what(change: dict[str, Any]) -> str:
         text = f"changed, {before['Size']:,} to {_bytes(after)}"
         if before["Flags"] != after["Flags"]:
             text += f", flags {before['Flags']} to {after['Flags']}"
-    ways = {"txn": " by a transaction", "session": " with a session", "undo": " by an undo"}
-    text += ways.get(change["Way"], "")
+    causes = {"txn": " by a transaction", "session": " with a session", "undo": " by an undo"}
+    text += causes.get(change["Way"], "")
     if change["Count"] > 1:
         text += f", {change['Count']:,} times since {_time(change['First'])}"
     return text
@@ -143,13 +143,13 @@ def _bytes(known: dict[str, Any]) -> str:
     return f"{known['Size']:,} byte" if known["Size"] == 1 else f"{known['Size']:,} bytes"
 
 
-def _with_difference(change: dict[str, Any]) -> bytes:
+def _with_diff(change: dict[str, Any]) -> bytes:
     head = f"{change['Key']}  {_time(change)}  index {change['Index']}  by {_by(change)}: {_what(change)}"
-    return to_bytes(f"{one_line(head)}\n") + visible(b"".join(_difference(change["Before"], change["After"])))
+    return to_bytes(f"{one_line(head)}\n") + visible(b"".join(_diff(change["Before"], change["After"])))
 
 
-def _difference(before: dict[str, Any] | None, after: dict[str, Any] | None) -> Iterator[bytes]:
-    """The lines that differ, with three lines around them."""
+def _diff(before: dict[str, Any] | None, after: dict[str, Any] | None) -> Iterator[bytes]:
+    """A unified diff of the values."""
     from difflib import unified_diff
 
     values = []
@@ -166,7 +166,7 @@ def _difference(before: dict[str, Any] | None, after: dict[str, Any] | None) -> 
         yield to_bytes(f"{line}\n")
 
 
-# Undoing
+# Undo
 
 
 def undo(context: Context) -> int:

@@ -54,7 +54,7 @@ def _arguments(context: Context) -> tuple[str, bytes]:
     from pyconsul.codec.base64 import decode_base64
 
     encoded = read_text(context, text, "Error! Failed to read file")
-    # Consul says so, too, but writes what it could decode until there.
+    # Consul prints the same error, but writes the part that it could decode.
     with failing("Error! Cannot base 64 decode data"):
         return context.args[0], decode_base64("".join(encoded.split()))
 

@@ -29,11 +29,11 @@ class Entry(NamedTuple):
 
 UINT64_MAX = (1 << 64) - 1
 TYPED_MAX = 24
-"""Letters of a value that somebody may have typed. Only such ones are looked at."""
+"""The longest value that is checked for being plain text instead of base64."""
 TYPED = "([A-Z]?[a-z]*|[A-Z]*)[0-9]*|[0-9]+[a-z]*"
 _FIELDS = ("key", "flags", "value", "namespace", "partition")
-_PLACES = {"namespace": "ns", "partition": "partition"}
-"""Fields of Consul Enterprise, and the query parameters in which the agent gets and refuses them."""
+_SCOPES = {"namespace": "ns", "partition": "partition"}
+"""Fields of Consul Enterprise, with their query parameters, which the agent rejects."""
 EXPECTED = '\tan export is a list of objects, with values in base64: [{"key": "a", "flags": 0, "value": "eA=="}]'
 
 
@@ -42,9 +42,9 @@ def export(context: Context) -> int:
 
     prefix = one_key_argument(context)
     client = context.client()
-    answer = read_keys(client, prefix, [("recurse", "")])
+    response = read_keys(client, prefix, [("recurse", "")])
     with failing("Error querying Consul agent"):
-        entries = answer.json_objects() if answer is not None else []
+        entries = response.json_objects() if response is not None else []
     context.out(to_json([_exported(entry) for entry in entries], indent="\t"))
     return 0
 
@@ -73,7 +73,7 @@ def import_(context: Context) -> int:
         context.err(f'Warning: the value of {key}, "{text}", was read as base64. If it is plain text, encode it first')
     prefix = context.flags.string("prefix")
     written = [(clean_path(f"{prefix}/{entry.key}" if prefix else entry.key), entry) for entry in entries]
-    for key in _lost(written):
+    for key in _overwritten(written):
         context.err(f"Warning: {key} is there several times with different values, and the last one counts")
     client = context.client()
     with Progress(context.io.stderr) as progress:
@@ -81,13 +81,13 @@ def import_(context: Context) -> int:
             with failing(f"Error! Failed writing data for key {key}"):
                 client.put(path_to_write(key), entry.query, entry.value)
             context.lines([f"Imported: {key}"])
-            if not context.io.stdout.isatty():  # there the list of keys shows it
+            if not context.io.stdout.isatty():  # on a terminal, the list of keys shows the progress
                 progress(f"{done} of {len(entries)} keys")
     return 0
 
 
 def clean_path(path: str) -> str:
-    """Doubled slashes, ``.`` and ``..`` are taken out; a slash at the end stays, since it is part of a key."""
+    """Resolves doubled slashes, ``.`` and ``..``. A trailing slash stays, since it is part of a key."""
     if not path:
         return ""
     rooted = path.startswith("/")
@@ -106,44 +106,48 @@ def clean_path(path: str) -> str:
 
 
 def _entries(document: str) -> list[Entry]:
-    """All of them, before the first is written. Raises CommandError with Go's words for data of another shape."""
+    """Parses all entries before any is written. Raises CommandError with Go's messages for malformed data."""
     from pyconsul.codec.json_text import parse_json
 
     try:
         found = parse_json(document)
     except ConfigError as error:
         expected = "" if document.lstrip().startswith("[") else f"\n{EXPECTED}"
-        raise _refusal(f"{error}{expected}") from error
+        raise _unmarshal_error(f"{error}{expected}") from error
     if found is None:
         return []
     if not isinstance(found, list):
-        raise _refusal(f"json: cannot unmarshal {_kind(found)} into Go value of type []*impexp.Entry\n{EXPECTED}")
+        raise _unmarshal_error(
+            f"json: cannot unmarshal {_kind(found)} into Go value of type []*impexp.Entry\n{EXPECTED}"
+        )
     return [_entry(item, number) for number, item in enumerate(found, 1)]
 
 
-def _refusal(reason: str) -> CommandError:
+def _unmarshal_error(reason: str) -> CommandError:
     return CommandError(f"Cannot unmarshal data: {reason}")
 
 
 def _entry(item: object, number: int) -> Entry:
     """Raises CommandError. ``number``: counted from 1."""
     if not isinstance(item, dict):
-        raise _refusal(f"json: cannot unmarshal {_kind(item)} into Go value of type impexp.Entry\n{EXPECTED}")
+        raise _unmarshal_error(f"json: cannot unmarshal {_kind(item)} into Go value of type impexp.Entry\n{EXPECTED}")
     fields = {name.lower(): value for name, value in item.items()}
     texts = {}
-    for name in ("key", "value", *_PLACES):
+    for name in ("key", "value", *_SCOPES):
         text = fields.get(name)
         if text is not None and not isinstance(text, str):
-            raise _refusal(f"json: cannot unmarshal {_kind(text)} into Go struct field Entry.{name} of type string")
+            raise _unmarshal_error(
+                f"json: cannot unmarshal {_kind(text)} into Go struct field Entry.{name} of type string"
+            )
         texts[name] = text or ""
     unknown = [name for name in item if name.lower() not in _FIELDS]
     if "value" not in fields and unknown:
-        raise _refusal(f'entry {number} ({texts["key"]}) has no "value", but "{unknown[0]}"\n{EXPECTED}')
+        raise _unmarshal_error(f'entry {number} ({texts["key"]}) has no "value", but "{unknown[0]}"\n{EXPECTED}')
     with failing(f"Error base 64 decoding value for key {texts['key']}"):
         content = decode_base64(texts["value"])
     flags = _flags(fields.get("flags"))
     query = [("flags", str(flags))] if flags else []
-    query += [(parameter, texts[name]) for name, parameter in _PLACES.items() if texts[name]]
+    query += [(parameter, texts[name]) for name, parameter in _SCOPES.items() if texts[name]]
     return Entry(texts["key"], query, content)
 
 
@@ -154,22 +158,22 @@ def _flags(value: object) -> int:
     if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= UINT64_MAX:
         return value
     shown = f"number {value}" if isinstance(value, int | float) and not isinstance(value, bool) else _kind(value)
-    raise _refusal(f"json: cannot unmarshal {shown} into Go struct field Entry.flags of type uint64")
+    raise _unmarshal_error(f"json: cannot unmarshal {shown} into Go struct field Entry.flags of type uint64")
 
 
-def _lost(written: list[tuple[str, Entry]]) -> list[str]:
-    """Keys of which another entry comes later. Places of the Enterprise version hold keys of their own."""
+def _overwritten(written: list[tuple[str, Entry]]) -> list[str]:
+    """Keys that occur again with a different value. Each namespace and partition has its own keys."""
     found: dict[tuple[object, ...], Entry] = {}
     lost = {}
     for key, entry in written:
-        place = (key, *(pair for pair in entry.query if pair[0] != "flags"))
-        if found.setdefault(place, entry)[1:] != entry[1:]:
+        scoped_key = (key, *(pair for pair in entry.query if pair[0] != "flags"))
+        if found.setdefault(scoped_key, entry)[1:] != entry[1:]:
             lost[key] = True
     return list(lost)
 
 
 def _plain_texts(entries: list[Entry]) -> Iterator[tuple[str, str]]:
-    """Keys whose values look as if somebody had typed them, such as 8080 or user1234, and give no text as base64."""
+    """Keys whose values look like plain text, such as 8080 or user1234, and decode from base64 to binary data."""
     import re
     from base64 import b64encode
 

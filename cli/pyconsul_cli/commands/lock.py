@@ -27,18 +27,18 @@ if TYPE_CHECKING:
     Events = queue.SimpleQueue[tuple[str, int]]
 
 HANDLER_FAILED = 2
-ANSWER_S = 60.0
-"""How long an agent may be silent before it is given up."""
+TIMEOUT_S = 60.0
+"""The timeout of a request to the agent."""
 SECOND_NS = 1_000_000_000
 NOT_ACQUIRED = "Shutdown triggered or timeout during lock acquisition"
 
 
 class Interrupted(BaseException):
-    """Ends the wait for the lock, wherever it is."""
+    """Interrupts the wait for the lock."""
 
 
 class Signals:
-    """SIGINT and SIGTERM are events like others, but the first one while ``waiting`` ends the wait for the lock."""
+    """Queues SIGINT and SIGTERM as events. The first one while ``waiting`` also interrupts the wait for the lock."""
 
     def __init__(self, events: Events) -> None:
         self._events = events
@@ -70,13 +70,13 @@ def run(context: Context) -> int:
     lock = _set_up(context, limit, events)
     signals = Signals(events)
     with on_end_signals(signals.on):
-        _say(context, "Attempting lock acquisition")
+        _verbose(context, "Attempting lock acquisition")
         if not _acquire(lock, timeout_ns / SECOND_NS if timeout_ns else None, signals, events):
             raise CommandError(NOT_ACQUIRED)
         try:
             failed = _run_child(context, events)
         finally:
-            _give_back(context, lock)
+            _release(context, lock)
     return HANDLER_FAILED if failed and flags.boolean("child-exit-code") else 0
 
 
@@ -89,12 +89,12 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
         "errors_max": context.flags.integer("monitor-retry"),
         "on_lost": lambda: events.put(("lost", signal.SIGTERM)),
     }
-    requests = Requests(ThreadTransport(context.client), timeout_s=ANSWER_S, retry_s=0)
+    requests = Requests(ThreadTransport(context.client), timeout_s=TIMEOUT_S, retry_s=0)
     if limit == 1:
         key = f"{prefix.rstrip('/')}/.lock" if prefix else ".lock"
-        _say(context, f"Setting up lock at path: {key}")
+        _verbose(context, f"Setting up lock at path: {key}")
         return Lock(AsyncLock(requests, key, **more))
-    _say(context, f"Setting up semaphore (limit {limit}) at prefix: {prefix}")
+    _verbose(context, f"Setting up semaphore (limit {limit}) at prefix: {prefix}")
     return Lock(AsyncSemaphore(requests, prefix, limit, **more))
 
 
@@ -111,19 +111,19 @@ def _acquire(lock: Lock, timeout_s: float | None, signals: Signals, events: Even
     except ClientError as error:
         raise CommandError(f"Lock acquisition failed: {step}{error}") from error
     if not held:
-        with contextlib.suppress(ClientError):  # the session ends by its TTL
+        with contextlib.suppress(ClientError):  # the session's TTL will expire
             lock.release()
     return held
 
 
-def _say(context: Context, text: str) -> None:
+def _verbose(context: Context, text: str) -> None:
     if context.flags.boolean("verbose"):
         context.out(text)
 
 
 def _run_child(context: Context, events: Events) -> bool:
     """True when the child failed or could not be started."""
-    _say(context, "Starting handler")
+    _verbose(context, "Starting handler")
     environ = {**context.environ, "CONSUL_LOCK_HELD": "true"}
     stdin = context.io.stdin if context.flags.boolean("pass-stdin") else subprocess.DEVNULL
     others = children()
@@ -137,16 +137,16 @@ def _run_child(context: Context, events: Events) -> bool:
     if event == "child":
         code = value
     else:
-        _say(context, "Shutdown triggered, killing child" if event == "signal" else "Lock lost, killing child")
-        code = end(child, value, others, lambda text: _say(context, text))
+        _verbose(context, "Shutdown triggered, killing child" if event == "signal" else "Lock lost, killing child")
+        code = end(child, value, others, lambda text: _verbose(context, text))
     if code:
         context.err(f"Error running handler: {ending(code, ' '.join(context.args[1:]))}")
     if event == "child":
-        _say(context, "Child terminated, releasing lock")
+        _verbose(context, "Child terminated, releasing lock")
     return code != 0
 
 
-def _give_back(context: Context, lock: Lock) -> None:
+def _release(context: Context, lock: Lock) -> None:
     """Raises CommandError when the lock cannot be released."""
     try:
         lock.release()
@@ -155,11 +155,11 @@ def _give_back(context: Context, lock: Lock) -> None:
     try:
         lock.remove()
     except InUseError:
-        _say(context, "Cleanup aborted, lock in use")
+        _verbose(context, "Cleanup aborted, lock in use")
     except ClientError as error:
         raise CommandError(f"Lock cleanup failed: {error}") from error
     else:
-        _say(context, "Cleanup succeeded")
+        _verbose(context, "Cleanup succeeded")
 
 
 COMMANDS = {

@@ -1,4 +1,4 @@
-"""``pyconsul login`` and ``logout``: a token in exchange for that of somebody else."""
+"""``pyconsul login`` and ``logout``: exchanges a bearer token for an ACL token, through an auth method."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def logout(context: Context) -> int:
 
 
 def _write_secret(path: str, secret: str) -> None:
-    """Readable by the user alone, from its first moment."""
+    """The file has mode 0600 from its creation."""
     import os
 
     temporary = f"{path}.tmp"

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 STATUS_WORDS = ("none", "alive", "leaving", "left", "failed")
 ALL_SEGMENTS = "_all"
 ANY_STATUS = ".*"
-NOBODY = 2
-"""Exit code when no member is left to be shown."""
+NO_MEMBERS = 2
+"""The exit code when no member matches."""
 
 HEADER = ("Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment")
 DETAILED_HEADER = ("Node", "Address", "Status", "Tags")
@@ -83,7 +83,7 @@ def run(context: Context) -> int:
     if matches is not None:
         members = [pair for pair in members if matches(pair[0].status)]
     if not members:
-        return NOBODY
+        return NO_MEMBERS
     if as_json:
         from pyconsul_cli.output import to_json
 

@@ -1,4 +1,4 @@
-"""``pyconsul migrate``: moves keys from Consul to pyconsul, or back, while both work."""
+"""``pyconsul migrate``: moves data from Consul to pyconsul, or back, while both run."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def run(context: Context) -> int:
 
 
 def _remote(context: Context, address: str) -> Settings:
-    """The variables CONSUL_… are about the agent here only."""
+    """The remote cluster's settings. The CONSUL_… variables apply only to the local agent."""
     from pyconsul.client.http.environment import resolve
 
     texts = {flag.name: context.flags.string(f"remote-{flag.name}") for flag in REMOTE}

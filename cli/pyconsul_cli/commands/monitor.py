@@ -31,9 +31,9 @@ def run(context: Context) -> int:
             failing("Error starting JSON monitor" if as_json else "Error starting monitor"),
         ):
             rest = b""
-            for piece in client.stream("GET", "/v1/agent/monitor", query):
+            for chunk in client.stream("GET", "/v1/agent/monitor", query):
                 started = True
-                lines, newline, rest = (rest + piece).rpartition(b"\n")
+                lines, newline, rest = (rest + chunk).rpartition(b"\n")
                 context.write(lines + newline)
                 context.io.stdout.flush()
             context.write(rest)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     Usage = Mapping[str, Mapping[str, Any]]
-    """What each datacenter has."""
+    """By datacenter."""
 
 
 def run(context: Context) -> int:
@@ -23,8 +23,8 @@ def run(context: Context) -> int:
     everywhere, billable, connect = (flags.boolean(name) for name in ("all-datacenters", "billable", "connect"))
     client = context.client()
     with failing("Error fetching usage information"):
-        answer = client.get("/v1/operator/usage", [("global", "")] if everywhere else [])
-        usage: Usage = answer.json_object().get("Usage") or {}
+        response = client.get("/v1/operator/usage", [("global", "")] if everywhere else [])
+        usage: Usage = response.json_object().get("Usage") or {}
     if as_json:
         context.out(to_json(usage))
         return 0
@@ -61,7 +61,7 @@ def _connect(usage: Usage, everywhere: bool) -> str:
 
 
 def _table(header: Sequence[str], rows: Sequence[Sequence[Any]], by_datacenter: bool) -> str:
-    """Rows begin with their datacenter, which is shown, with totals below, if there may be several."""
+    """Rows begin with their datacenter. With ``by_datacenter``, that column and the totals are printed."""
     if not by_datacenter:
         return tabs([header, *(_texts(row[1:]) for row in rows)])
     columns = list(zip(*rows, strict=True))[1:]

@@ -64,8 +64,8 @@ def distance_s(one: dict[str, Any], other: dict[str, Any]) -> float:
     """Serf's estimate of the round-trip time in seconds: Euclidean distance, heights, then the adjustments unless they
     would make it negative."""
     pairs = zip(one.get("Vec") or [], other.get("Vec") or [], strict=False)
-    far = math.hypot(*(float(a) - float(b) for a, b in pairs))
-    plain = far + float(one.get("Height", 0)) + float(other.get("Height", 0))
+    euclidean = math.hypot(*(float(a) - float(b) for a, b in pairs))
+    plain = euclidean + float(one.get("Height", 0)) + float(other.get("Height", 0))
     adjusted = plain + float(one.get("Adjustment", 0)) + float(other.get("Adjustment", 0))
     return adjusted if adjusted > 0 else plain
 

@@ -1,4 +1,4 @@
-"""``pyconsul secure``: everything that the hosts of an encrypted cluster with access control need, in one folder."""
+"""``pyconsul secure``: generates the files for a cluster with TLS, gossip encryption and ACLs, in one folder."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ acl      = "write"
 operator = "write"
 service_prefix "" { policy = "read"  intentions = "read" }
 """
-"""What servers need to follow the primary datacenter."""
+"""The policy of the replication token."""
 EXAMPLE = "-host docker1=192.168.10.80"
 
 
@@ -37,9 +37,9 @@ def run(context: Context) -> int:
     hosts, clients = _hosts(flags, "host"), _hosts(flags, "client")
     folder = SecuredFolder.open(path)
     if flags.boolean("renew"):
-        return _renew(context, _made(folder, path))
+        return _renew(context, _existing(folder, path))
     if flags.boolean("rotate"):
-        return _rotate(context, _made(folder, path))
+        return _rotate(context, _existing(folder, path))
     if folder is None:
         if not hosts:
             raise CommandError(f"Name the hosts of the cluster, each as {EXAMPLE}")
@@ -47,7 +47,7 @@ def run(context: Context) -> int:
             raise CommandError("Make and start the servers first. Then run this command again with -client")
         folder = SecuredFolder.new(path, flags.string("datacenter"), hosts)
         folder.write()
-        _tell_new(context, folder)
+        _print_new_cluster(context, folder)
         return 0
     return _add(context, folder, hosts, clients)
 
@@ -68,12 +68,12 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
         return 0
     folder.write(_tokens(context, folder, missing))
     context.out(f"Made in {folder.path}: {', '.join(missing)}. What was there is as it was.\n")
-    _tell_copies(context, folder, missing)
+    _print_copy_steps(context, folder, missing)
     return 0
 
 
 def _datacenter(context: Context, cluster: Cluster, hosts: Mapping[str, str]) -> Datacenter:
-    """The one that new hosts are for. If it is new, too, these hosts start its cluster. Raises CommandError."""
+    """The datacenter of the new hosts. If it is new, too, they bootstrap it. Raises CommandError."""
     from pyconsul_cli.secured import Datacenter
 
     wanted = context.flags.string("datacenter") if "datacenter" in context.flags.given else cluster.datacenter
@@ -87,8 +87,9 @@ def _datacenter(context: Context, cluster: Cluster, hosts: Mapping[str, str]) ->
 
 
 def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> dict[str, str]:
-    """New tokens of the running cluster: for agents that are no servers, so that they can register their hosts, and for
-    the servers of other datacenters. Raises CommandError."""
+    """Creates tokens in the running cluster: agent tokens for client agents, and replication tokens for the servers of
+    secondary datacenters. Raises CommandError.
+    """
     from pyconsul_cli.acl_flags import json_body
 
     cluster = folder.cluster
@@ -114,7 +115,7 @@ def _tokens(context: Context, folder: SecuredFolder, names: Iterable[str]) -> di
 
 
 def is_host_name(name: str) -> bool:
-    """Whether ``-host`` and ``-client`` take it. A shell takes such a name for one word."""
+    """Whether ``-host`` and ``-client`` accept it. Such a name needs no quoting in a shell."""
     letters = name.replace("-", "")
     return letters.isascii() and letters.isalnum() and len(name) <= NAME_MAX and name[0] != "-"
 
@@ -146,7 +147,7 @@ def _check_free(flag: str, name: str, address: str, hosts: Mapping[str, str]) ->
         raise CommandError(f"-{flag} {name}={address}: {name} has the address {hosts[name]}")
 
 
-def _made(folder: SecuredFolder | None, path: object) -> SecuredFolder:
+def _existing(folder: SecuredFolder | None, path: object) -> SecuredFolder:
     if folder is None:
         raise CommandError(f"There is no cluster in {path} yet. Make one with: pyconsul secure {path} {EXAMPLE}")
     return folder
@@ -193,8 +194,9 @@ def _rotate(context: Context, folder: SecuredFolder) -> int:
 
 
 def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> list[str]:
-    """Who will come back, or may: members that failed, and all ``hosts`` that do not run, even if gossip has forgotten
-    them."""
+    """The nodes that may come back: failed members, and all ``hosts`` that are not alive, even if gossip has reaped
+    them.
+    """
     from pyconsul.gossip.member import ALIVE, FAILED
 
     status = {str(member["Name"]): member["Status"] for member in members}
@@ -203,7 +205,7 @@ def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> li
 
 
 def _agent(context: Context, folder: SecuredFolder, part: Datacenter | None = None) -> Client:
-    """The first server that answers, by default of the primary datacenter. Raises CommandError."""
+    """A client for the first reachable server, by default of the primary datacenter. Raises CommandError."""
     from pyconsul.client.http.client import Client
     from pyconsul.client.http.environment import resolve
     from pyconsul.client.http.errors import ClientError
@@ -221,10 +223,10 @@ def _agent(context: Context, folder: SecuredFolder, part: Datacenter | None = No
     raise CommandError("\n".join(["No agent of the cluster can be asked. Nothing was changed.", *errors]))
 
 
-def _tell_new(context: Context, folder: SecuredFolder) -> None:
+def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
     hosts = folder.cluster.hosts
     context.out(f"Made {folder.path}, with a folder for each host. It holds the keys of the cluster: keep it secret.\n")
-    _tell_copies(context, folder, hosts)
+    _print_copy_steps(context, folder, hosts)
     context.out(f"\n{token_text(folder)}\n")
     context.out(f"To use the cluster from here:  . {folder.path}/use.sh")
     context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
@@ -236,7 +238,7 @@ def token_text(folder: SecuredFolder) -> str:
     return f"This token may do everything. It is also in {folder.path}/{TOKEN}:\n\n    {folder.token}"
 
 
-def _tell_copies(context: Context, folder: SecuredFolder, names: Iterable[str]) -> None:
+def _print_copy_steps(context: Context, folder: SecuredFolder, names: Iterable[str]) -> None:
     from pyconsul_cli.secured_files import CONFIG_FOLDER
 
     context.out("Copy each folder onto its host:\n")
@@ -247,7 +249,7 @@ def _tell_copies(context: Context, folder: SecuredFolder, names: Iterable[str]) 
 
 
 def _copies(folder: SecuredFolder, names: Iterable[str], what: str) -> str:
-    """A line for each host that copies ``what`` to the same place there."""
+    """An scp command for each host, which copies ``what`` to the same path there."""
     from shlex import quote
 
     lines = []

@@ -1,4 +1,4 @@
-"""``pyconsul services …``: by flags, or as agent configuration files say."""
+"""``pyconsul services …``: from flags, or from agent configuration files."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def register(context: Context) -> int:
         services = [_from_flags(context)]
     elif context.args:
         definitions = _from_files(context, "-name")
-        if len(definitions) > 1:  # the agent checks each when it is registered
+        if len(definitions) > 1:  # the agent validates each only when it is registered
             _check(definitions)
         services = [api_form(definition) for definition in definitions]
     else:
@@ -110,7 +110,7 @@ def _from_files(context: Context, flag: str) -> list[Mapping[str, Any]]:
 
 
 def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
-    """Nothing is registered if one of them is wrong. Raises CommandError."""
+    """Validates all definitions, so that nothing is registered if one is invalid. Raises CommandError."""
     from pyconsul.agent.configured import given_service
     from pyconsul.api.agent.service_definitions import service_definitions
 
@@ -120,14 +120,14 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
 
 
 def api_form(definition: Mapping[str, Any]) -> dict[str, Any]:
-    """A service with a configuration file's names (``tls_server_name``) in the API's (``TLSServerName``)."""
+    """Converts a service from a configuration file's names (``tls_server_name``) to the API's (``TLSServerName``)."""
     from pyconsul.api.catalog.service_kinds import PROXIES
     from pyconsul.model.catalog import AGENT_SERVICE
 
     found = _renamed(AGENT_SERVICE, definition)
-    if found.get("Kind") not in PROXIES:  # only over HTTP are there others
+    if found.get("Kind") not in PROXIES:  # other kinds exist only in the HTTP API
         found.pop("Kind", None)
-    if "Check" in found:  # it comes last, and over HTTP it would be the first
+    if "Check" in found:  # last in a file, but the HTTP API would put it first
         found["Checks"] = [*found.get("Checks", []), found.pop("Check")]
     if "Weights" in found:
         found["Weights"] = {"Passing": 1, "Warning": 1, **found["Weights"]}

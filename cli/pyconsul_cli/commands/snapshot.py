@@ -39,9 +39,9 @@ def download(client: Client, file: BinaryIO, progress: Progress) -> None:
 
     size = 0
     write = GentleWriter(file).write
-    for piece in client.stream("GET", PATH):
-        write(piece)
-        size += len(piece)
+    for chunk in client.stream("GET", PATH):
+        write(chunk)
+        size += len(chunk)
         progress(f"{shown_size(size)} saved")
 
 
@@ -50,18 +50,18 @@ def upload(client: Client, file: BinaryIO, progress: Progress) -> Answer:
     from pyconsul.client.http.http1 import FileBody
     from pyconsul_cli.progress import shown_size
 
-    def told(sent: int) -> None:
+    def on_sent(sent: int) -> None:
         if sent < len(body):
             progress(f"{shown_size(sent)} of {shown_size(len(body))} sent")
         else:
             progress(f"{shown_size(sent)} sent; the servers read it and replace their state", at_once=True)
 
-    body = FileBody(file, told)
+    body = FileBody(file, on_sent)
     return client.put(PATH, body=body)
 
 
 def save(context: Context) -> int:
-    """The file gets its name when it is complete and has been read again."""
+    """Writes to a temporary file, which is renamed once it is verified."""
     from pyconsul_cli.snapshot_file import verify
     from pyconsul_cli.unfinished import UNFINISHED, new_file
 
@@ -86,8 +86,8 @@ def restore(context: Context) -> int:
         failing("Error restoring snapshot"),
         Progress(context.io.stderr) as progress,
     ):
-        answer = upload(context.client(), file, progress)
-    context.warn(answer)
+        response = upload(context.client(), file, progress)
+    context.warn(response)
     context.out("Restored snapshot")
     return 0
 

@@ -1,4 +1,4 @@
-"""``pyconsul snapshot agent`` takes snapshots regularly, and ``snapshot drill`` tries the newest one."""
+"""``pyconsul snapshot agent`` takes snapshots periodically, and ``snapshot drill`` test-restores the newest one."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pyconsul.codec.go_flags import DURATION, INT, STRING, Flag
 from pyconsul_cli.command import Command, CommandError, Context
 
 SECOND_NS = 1_000_000_000
-PLACE_FLAGS = (
+STORAGE_FLAGS = (
     Flag("local-path", STRING, "Folder for the snapshots.", ".", value_name="folder"),
     Flag("aws-s3-bucket", STRING, "Keep them in this bucket instead; needs the package boto3.", value_name="name"),
     Flag("aws-s3-key-prefix", STRING, "Folder in the bucket.", "consul-snapshot", value_name="prefix"),
@@ -24,11 +24,11 @@ def agent(context: Context) -> int:
     interval_s = context.flags.integer("interval") / SECOND_NS
     if interval_s < 0 or context.flags.integer("retain") < 0:
         raise CommandError("-interval and -retain must not be negative")
-    keeper = Keeper(context, interval_s)
+    snapshot_agent = Keeper(context, interval_s)
     if interval_s:
-        asyncio.run(keeper.run())
+        asyncio.run(snapshot_agent.run())
     else:
-        keeper.take()
+        snapshot_agent.take()
     return 0
 
 
@@ -45,7 +45,7 @@ COMMANDS = {
         flags=(
             Flag("interval", DURATION, "Time between two snapshots; 0: take one and end.", 3600 * SECOND_NS),
             Flag("retain", INT, "How many to keep; 0: all.", 30, value_name="count"),
-            *PLACE_FLAGS,
+            *STORAGE_FLAGS,
             Flag("lock-key", STRING, "Key whose lock decides who works.", "consul-snapshot/lock", value_name="key"),
             Flag("deregister-after", STRING, "When a lost process is forgotten.", "72h", value_name="duration"),
         ),
@@ -60,7 +60,7 @@ COMMANDS = {
     "snapshot drill": Command(
         drill,
         usage="[FILE]",
-        flags=PLACE_FLAGS,
+        flags=STORAGE_FLAGS,
         about="Restores the newest snapshot, or FILE, in a server that exists only for that, and tells what is in it. "
         "Your cluster is not touched.",
         examples=("snapshot drill -local-path=/var/backups/consul", "snapshot drill backup.snap"),

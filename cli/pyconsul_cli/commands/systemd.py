@@ -8,7 +8,7 @@ from pyconsul_cli.command import Command, Context
 from pyconsul_cli.own_program import own_program
 
 PROGRAM = "/usr/bin/pyconsul"
-"""In the unit file; replaced by the program that runs now, which needs no search path."""
+"""The placeholder in the unit file for the absolute path of the running program."""
 
 HOMES = ("/home/", "/root/")
 

@@ -26,17 +26,17 @@ def run(context: Context) -> int:
     if flags.string("node") and kind != "server":
         raise CommandError("-node requires -server")
     domain, datacenter = flags.string("domain"), flags.string("dc")
-    authority = flags.string("ca").replace("#DOMAIN#", domain)
-    authority_key = flags.string("key").replace("#DOMAIN#", domain)
-    if not authority:
+    ca_path = flags.string("ca").replace("#DOMAIN#", domain)
+    ca_key_path = flags.string("key").replace("#DOMAIN#", domain)
+    if not ca_path:
         raise CommandError("Please provide the ca")
-    if not authority_key:
+    if not ca_key_path:
         raise CommandError("Please provide the key")
-    certificate_pem = _read(authority, "Error reading CA")
-    key_pem = _read(authority_key, "Error reading CA key")
+    certificate_pem = _read(ca_path, "Error reading CA")
+    key_pem = _read(ca_key_path, "Error reading CA key")
     if kind == "server":
         context.out(WARNING)
-    context.out(f"==> Using {authority} and {authority_key}")
+    context.out(f"==> Using {ca_path} and {ca_key_path}")
     from pyconsul_cli.certificates import CertificateError, create_certificate, names_of_agent, write_key, write_public
 
     more, addresses = ([text for text in flags.strings(name) if text] for name in ("additional-dnsname", ADDRESSES))

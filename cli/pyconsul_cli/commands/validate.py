@@ -14,7 +14,7 @@ def run(context: Context) -> int:
     if not context.args:
         raise CommandError("Must specify at least one config file or directory")
     if config_format not in ("", *FORMATS):
-        # The quote that is missing is missing in Consul's text too.
+        # Consul's message lacks the closing quote, too.
         raise CommandError("-config-format must be either 'hcl' or 'json")
     from pyconsul.agent.start_rules import check_all
     from pyconsul.config.build import validate_files

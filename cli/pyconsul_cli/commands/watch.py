@@ -1,4 +1,4 @@
-"""``pyconsul watch``: one piece of the state, shown once, or given to a command at each change."""
+"""``pyconsul watch``: prints a query's result once, or passes it to a handler command at each change."""
 
 from __future__ import annotations
 
@@ -28,35 +28,36 @@ UNSUPPORTED = ("agent_service", "connect_leaf", "connect_proxy_config", "connect
 
 
 class _Interrupted(Exception):
-    """SIGINT or SIGTERM: the orderly end. Its argument is the number."""
+    """SIGINT or SIGTERM: a graceful stop. Its argument is the signal's number."""
 
 
 class _Signals:
-    """The first ends the watch at once; while its command is being started, as soon as there is a process that can be
-    told. Further ones do not keep us from ending the command."""
+    """The first signal stops the watch at once; while the handler is being spawned, it is deferred until the process
+    exists. Further signals do not interrupt the handler's termination.
+    """
 
     def __init__(self) -> None:
-        self._holding = False
-        self._held: int | None = None
+        self._deferring = False
+        self._deferred: int | None = None
 
     def on(self, number: int, frame: FrameType | None) -> None:
-        if not self._holding:
-            self.hold()
+        if not self._deferring:
+            self.defer()
             raise _Interrupted(number)
-        self._held = number
+        self._deferred = number
 
-    def hold(self) -> None:
-        self._holding = True
+    def defer(self) -> None:
+        self._deferring = True
 
     def release(self) -> None:
         """Raises _Interrupted."""
-        self._holding = False
-        if self._held is not None:
-            self.on(self._held, None)
+        self._deferring = False
+        if self._deferred is not None:
+            self.on(self._deferred, None)
 
 
 def _watch_of(context: Context) -> Watch:
-    """What the flags ask for. Raises CommandError."""
+    """The watch that the flags describe. Raises CommandError."""
     flags = context.flags
     given: dict[str, Any] = {
         name: flags.string(name)
@@ -96,8 +97,8 @@ def run(context: Context) -> int:
 def _watch(context: Context, client: Client, watch: Watch, signals: _Signals) -> int:
     while True:
         try:
-            answer = client.request("GET", watch.path, watch.query)
-            result = watch.news(answer) if context.args else watch.result(answer)
+            response = client.request("GET", watch.path, watch.query)
+            result = watch.news(response) if context.args else watch.result(response)
         except ClientError as error:
             pause_s = watch.failed()
             retry = format_duration(pause_s * SECOND_NS)
@@ -108,16 +109,16 @@ def _watch(context: Context, client: Client, watch: Watch, signals: _Signals) ->
             context.out(to_json(result))
             return 0
         if result is not NO_NEWS:
-            _run_handler(context, result, answer.index, signals)
+            _run_handler(context, result, response.index, signals)
 
 
 def _run_handler(context: Context, result: Any, index: int, signals: _Signals) -> None:
-    """Raises CommandError when the command fails: it ends the watch."""
+    """Raises CommandError when the handler fails, which ends the watch."""
     import subprocess
 
     environ = {**context.environ, "CONSUL_INDEX": str(index)}
     others = children()
-    signals.hold()
+    signals.defer()
     try:
         child = start(context.args, context.flags.boolean("shell"), context.io, environ, subprocess.PIPE)
     except StartError as error:

@@ -1,1 +1,5 @@
-"""Docker's network plugin: one process for each host, which joins the engine, the agent and the kernel."""
+"""A libnetwork plugin (network driver and IPAM driver) for multi-host overlay networks: one process per host.
+
+It keeps its state in the KV store, and connects containers by VXLAN, optionally inside WireGuard. The commands use
+``daemon`` to run it, ``installation`` and ``cleanup`` to install and remove it, and ``dns_probe`` for its status.
+"""

@@ -1,6 +1,6 @@
-"""Frames by which a host tells the others that a container's address is here now.
+"""Gratuitous ARP and unsolicited neighbour advertisements for a container's address.
 
-They may have learned another place for it.
+Other hosts may have learned an earlier location of it.
 """
 
 from __future__ import annotations
@@ -12,24 +12,24 @@ ARP, IPV6 = 0x0806, 0x86DD
 ICMP6 = 58
 ADVERTISEMENT = 136
 OVERRIDE = 0x20000000
-"""Flag: what was known before does not count any more."""
+"""Flag: replace the cached entry."""
 ALL_NODES = IPv6Address("ff02::1").packed
 
 
 def announcement(address: str, mac: str) -> bytes:
-    """An Ethernet frame to everybody."""
+    """A broadcast or multicast Ethernet frame."""
     source, parsed = bytes.fromhex(mac.replace(":", "")), ip_address(address)
     return _for_ipv4(parsed, source) if isinstance(parsed, IPv4Address) else _for_ipv6(parsed, source)
 
 
 def _for_ipv4(address: IPv4Address, source: bytes) -> bytes:
-    """A request for the own address (RFC 5227)."""
+    """An ARP announcement (RFC 5227)."""
     head = struct.pack(">6s6sHHHBBH", b"\xff" * 6, source, ARP, 1, 0x0800, 6, 4, 1)
     return head + source + address.packed + bytes(6) + address.packed
 
 
 def _for_ipv6(address: IPv6Address, source: bytes) -> bytes:
-    """An advertisement that nobody has asked for (RFC 4861)."""
+    """An unsolicited neighbour advertisement (RFC 4861)."""
     body = struct.pack(">I16sBB6s", OVERRIDE, address.packed, 2, 1, source)
     ends = address.packed + ALL_NODES
     size = len(body) + 4

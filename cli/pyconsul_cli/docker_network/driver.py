@@ -1,7 +1,7 @@
-"""What the engine asks of its drivers for networks and for addresses, call by call.
+"""The calls of libnetwork's remote network driver and IPAM driver.
 
-A network's pool of IPv4 addresses has the network's number as its id. That of IPv6 addresses has its subnet, since the
-engine asks for it without telling for which network. It never tells a network's name here.
+The ID of a network's IPv4 pool is its VNI. That of its IPv6 pool is the subnet, since the engine requests it without
+naming the network. No call includes a network's name.
 """
 
 from __future__ import annotations
@@ -35,19 +35,19 @@ UNCHANGING: dict[str, Body] = {
     "NetworkDriver.DiscoverNew": {},
     "NetworkDriver.DiscoverDelete": {},
 }
-"""Answers that depend on nothing."""
+"""The calls with a constant response."""
 
 
 class Driver:
-    """Raises PyconsulError with a text for the user of ``docker``."""
+    """Raises PyconsulError with a message for the user of ``docker``."""
 
-    def __init__(self, keeper: Keeper, known: KnownNetworks, paths: Paths, random: Random) -> None:
+    def __init__(self, controller: Keeper, known: KnownNetworks, data_plane: Paths, random: Random) -> None:
         self._random = random
-        self._keeper = keeper
+        self._controller = controller
         self._known = known
-        self._paths = paths
+        self._data_plane = data_plane
         self._routes: dict[str, tuple[str, int]] = {}
-        """By endpoint: its container, and the length of its route to the name server, which no other one has."""
+        """By endpoint: its sandbox, and the prefix length of its route to the name server, unique in that sandbox."""
         self.calls = {
             "IpamDriver.RequestPool": self._request_pool,
             "IpamDriver.ReleasePool": self._release_pool,
@@ -68,34 +68,36 @@ class Driver:
                 raise Refused("pyconsul networks have no --ip-range for IPv6 addresses")
             subnet = subnet6(wanted, random)
             return {"PoolID": subnet, "Pool": subnet, "Data": {}}
-        network = await (self._keeper.network(int(join)) if join else self._keeper.add_network(random, wanted, part))
+        network = await (
+            self._controller.network(int(join)) if join else self._controller.add_network(random, wanted, part)
+        )
         return {"PoolID": str(network.vni), "Pool": network.subnet, "Data": {}}
 
     async def _release_pool(self, body: Body) -> Body:
         if not _is_ipv6(body):
-            await self._keeper.network_given_up(int(body["PoolID"]))
+            await self._controller.network_given_up(int(body["PoolID"]))
         return {}
 
     async def _request_address(self, body: Body) -> Body:
         is_ipv6, pool, address = _is_ipv6(body), body["PoolID"], body.get("Address", "")
         is_gateway = (body.get("Options") or {}).get("RequestAddressType") == "com.docker.network.gateway"
         if not is_gateway:
-            vni = await self._keeper.find_network(pool) if is_ipv6 else int(pool)
-            address = await self._keeper.add_endpoint(vni, address, is_ipv6)
-        subnet = ip_network(pool) if is_ipv6 else (await self._keeper.network(int(pool))).addresses()
+            vni = await self._controller.find_network(pool) if is_ipv6 else int(pool)
+            address = await self._controller.add_endpoint(vni, address, is_ipv6)
+        subnet = ip_network(pool) if is_ipv6 else (await self._controller.network(int(pool))).addresses()
         if is_gateway:
             address = address or str(subnet[1])
             if not is_ipv6:
-                await self._keeper.set_gateway(int(pool), address)
+                await self._controller.set_gateway(int(pool), address)
         return {"Address": f"{address}/{subnet.prefixlen}", "Data": {}}
 
     async def _release_address(self, body: Body) -> Body:
         pool = body["PoolID"]
         try:
-            vni = await self._keeper.find_network(pool) if _is_ipv6(body) else int(pool)
+            vni = await self._controller.find_network(pool) if _is_ipv6(body) else int(pool)
         except Refused:
-            return {}  # it is gone with all its addresses
-        await self._keeper.remove_endpoint(vni, body["Address"])
+            return {}  # the network is gone, with all its addresses
+        await self._controller.remove_endpoint(vni, body["Address"])
         return {}
 
     async def _create_network(self, body: Body) -> Body:
@@ -112,11 +114,11 @@ class Driver:
         unknown = set(options) - {ENCRYPTED}
         if unknown:
             raise Refused(f"pyconsul networks have no option {', '.join(sorted(unknown))}, only {ENCRYPTED}")
-        vni = await self._keeper.find_network(pools[0]["Pool"])
+        vni = await self._controller.find_network(pools[0]["Pool"])
         for pool in pools6:
-            await self._keeper.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
-        network = await self._keeper.made_network(vni, options)
-        await self._paths.make(vni, _is_encrypted(network))
+            await self._controller.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
+        network = await self._controller.made_network(vni, options)
+        await self._data_plane.make(vni, _is_encrypted(network))
         await asyncio.to_thread(self._known.add, body["NetworkID"], network)
         return {}
 
@@ -124,8 +126,8 @@ class Driver:
         network = self._known.networks.get(body["NetworkID"])
         if network is not None:
             await asyncio.to_thread(self._known.remove, body["NetworkID"])
-            await self._paths.remove(network.vni)
-            await self._keeper.network_removed(network.vni)
+            await self._data_plane.remove(network.vni)
+            await self._controller.network_removed(network.vni)
         return {}
 
     async def _create_endpoint(self, body: Body) -> Body:
@@ -133,15 +135,15 @@ class Driver:
         network = self._network(body)
         address = interface["Address"].partition("/")[0]
         mac = interface.get("MacAddress") or mac_of(address)
-        await self._paths.make(network.vni, _is_encrypted(network))
+        await self._data_plane.make(network.vni, _is_encrypted(network))
         address6 = interface.get("AddressIPv6", "").partition("/")[0]
-        await self._paths.segments.connect(network.vni, _link(body), mac, [address, *filter(None, [address6])])
+        await self._data_plane.segments.connect(network.vni, _link(body), mac, [address, *filter(None, [address6])])
         return {"Interface": {} if interface.get("MacAddress") else {"MacAddress": mac}}
 
     async def _join(self, body: Body) -> Body:
         container = body["SandboxKey"]
         used = {bits for other, bits in self._routes.values() if other == container}
-        used |= await self._paths.segments.routes(container)
+        used |= await self._data_plane.segments.routes(container)
         bits = next(bits for bits in range(32, 0, -1) if bits not in used)
         self._routes[body["EndpointID"]] = (container, bits)
         route = {"Destination": str(IPv4Interface(f"{ADDRESS}/{bits}").network), "RouteType": 1, "NextHop": ""}
@@ -153,7 +155,7 @@ class Driver:
 
     async def _delete_endpoint(self, body: Body) -> Body:
         self._routes.pop(body["EndpointID"], None)
-        await self._paths.segments.disconnect(self._network(body).vni, _link(body))
+        await self._data_plane.segments.disconnect(self._network(body).vni, _link(body))
         return {}
 
     def _network(self, body: Body) -> Network:
@@ -164,7 +166,7 @@ class Driver:
 
 
 def _is_ipv6(body: Body) -> bool:
-    """What a call about addresses is about."""
+    """Whether an IPAM call is for an IPv6 pool."""
     return ":" in body["PoolID"]
 
 
@@ -174,5 +176,5 @@ def _is_encrypted(network: Network) -> bool:
 
 
 def _link(body: Body) -> str:
-    """The container's interface until the engine renames it."""
+    """The name of the container's interface until the engine renames it."""
     return f"pc{body['EndpointID'][:12]}"

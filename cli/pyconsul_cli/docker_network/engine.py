@@ -1,4 +1,4 @@
-"""The Docker Engine of this host, by its HTTP API."""
+"""The networks and containers of this host's Docker Engine."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from pyconsul_cli.docker_network.overlay.view import View
 
 DRIVER = "pyconsul"
 JOIN = "vni"
-"""Option for the driver's addresses: the engine is to make a network that other hosts have already."""
+"""The IPAM option with which the engine creates a network that other hosts already have."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
 
 
@@ -29,55 +29,61 @@ class DockerEngine(EngineApi):
         super().__init__(socket_path)
         self._known = known
         self._containers: dict[tuple[str, str], Container] = {}
-        """By endpoint and name, which can change."""
+        """A cache, by endpoint ID and name, since a container can be renamed."""
 
     async def networks(self, view: View) -> list[LocalNetwork]:
         listed = await self.ask("GET", f"/networks?filters={_filters({'driver': [DRIVER]})}")
         details = [await self.ask("GET", f"/networks/{network['Id']}", missing=True) for network in listed]
         found = []
         containers: dict[tuple[str, str], Container] = {}
-        for said in filter(None, details):
-            network = await self._recognise(said, view)
+        for inspected in filter(None, details):
+            network = await self._identify(inspected, view)
             if network is None:
-                continue  # still being made
+                continue  # still being created
             endpoints = {}
-            for container, endpoint in (said["Containers"] or {}).items():
+            for container, endpoint in (inspected["Containers"] or {}).items():
                 key = (endpoint["EndpointID"], endpoint["Name"])
-                its = self._containers.get(key) or await self._look_at(container, network.name)
-                if its is not None:
-                    containers[key] = its
+                found_container = self._containers.get(key) or await self._inspect_container(container, network.name)
+                if found_container is not None:
+                    containers[key] = found_container
                 for address in filter(None, (endpoint["IPv4Address"], endpoint["IPv6Address"])):
-                    endpoints[address.partition("/")[0]] = its or Container("", [])
+                    endpoints[address.partition("/")[0]] = found_container or Container("", [])
             found.append(LocalNetwork(network, endpoints))
         self._containers = containers
         return found
 
-    async def _recognise(self, said: dict[str, Any], view: View) -> Network | None:
-        """With what the engine has not told before."""
-        known, stored = self._known.networks.get(said["Id"]), view.named(said["Name"])
+    async def _identify(self, inspected: dict[str, Any], view: View) -> Network | None:
+        """Identifies an inspected network, and completes it with the name and labels, which driver calls lack."""
+        known, stored = self._known.networks.get(inspected["Id"]), view.named(inspected["Name"])
         if known is None and stored is not None:
-            subnets = {config.get("Subnet") for config in said["IPAM"]["Config"] or ()}
+            subnets = {config.get("Subnet") for config in inspected["IPAM"]["Config"] or ()}
             known = stored if stored.subnet in subnets else None
         if known is None:
             return None
-        named = replace(known, name=said["Name"], internal=said["Internal"], labels=said["Labels"] or {})
-        if named != self._known.networks.get(said["Id"]):
-            await asyncio.to_thread(self._known.add, said["Id"], named)
+        named = replace(known, name=inspected["Name"], internal=inspected["Internal"], labels=inspected["Labels"] or {})
+        if named != self._known.networks.get(inspected["Id"]):
+            await asyncio.to_thread(self._known.add, inspected["Id"], named)
         return named
 
     async def network(self, vni: int) -> Network | None:
-        if self._known.named(vni) is None:  # the engine tells its name only after it was made
+        if self._known.named(vni) is None:  # the name is available only after creation
             await self.networks(View(()))
         return self._known.named(vni)
 
-    async def _look_at(self, container: str, network: str) -> Container | None:
-        """With the names that Docker's own DNS has for it in this network. None while it is still being connected: the
-        engine shows its endpoint by another id then."""
-        said = await self.ask("GET", f"/containers/{container}/json", missing=True)
-        if not said:
+    async def _inspect_container(self, container: str, network: str) -> Container | None:
+        """A container with the names that Docker's embedded DNS has for it in this network.
+
+        None while it is being connected: the engine lists its endpoint under another ID then.
+        """
+        inspected = await self.ask("GET", f"/containers/{container}/json", missing=True)
+        if not inspected:
             return None
-        endpoint = said["NetworkSettings"]["Networks"].get(network) or {}
-        names = {said["Name"].removeprefix("/"), *(endpoint.get("Aliases") or ()), *(endpoint.get("DNSNames") or ())}
+        endpoint = inspected["NetworkSettings"]["Networks"].get(network) or {}
+        names = {
+            inspected["Name"].removeprefix("/"),
+            *(endpoint.get("Aliases") or ()),
+            *(endpoint.get("DNSNames") or ()),
+        }
         return Container(container[:12], sorted({name.lower() for name in names}))
 
     async def make(self, network: Network) -> None:
@@ -101,13 +107,15 @@ class DockerEngine(EngineApi):
             await self.ask("DELETE", f"/networks/{network}", missing=True)
 
     def events(self) -> AsyncIterator[None]:
-        """One for each thing that may change what ``networks`` returns; first, one when it listens. Ends or raises
-        EngineAwayError when the engine ends."""
+        """Yields once when subscribed, then for each event that may change what ``networks`` returns.
+
+        Ends, or raises EngineAwayError, when the engine stops.
+        """
         return self.follow(f"/events?filters={_filters(EVENTS)}")
 
 
 async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwork]:
-    """Those of this host's engine; none if there is no engine."""
+    """The overlay networks of this host's engine; none if it is not running."""
     engine = DockerEngine(engine_socket, KnownNetworks(data_dir))
     try:
         return await engine.networks(View(()))

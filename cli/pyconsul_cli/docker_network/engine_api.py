@@ -1,4 +1,4 @@
-"""Requests to the Docker Engine of this host."""
+"""A minimal client of the Docker Engine API on this host."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ TIMEOUT_S = 30.0
 
 
 class EngineApi:
-    """Must be made in the event loop. Raises EngineError, and EngineAwayError if nobody is there."""
+    """Must be created in the event loop. Raises EngineError, or EngineAwayError if the engine is unreachable."""
 
     def __init__(self, socket_path: str) -> None:
         self._session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path))
         self._versions: Versions | None = None
-        """What the engine that runs now can do."""
+        """The versions of the running engine, cached."""
 
     async def close(self) -> None:
         await self._session.close()
@@ -33,39 +33,39 @@ class EngineApi:
         return self._versions
 
     async def ask(self, method: str, path: str, body: object = None, missing: bool = False) -> Any:
-        """``missing``: that something is not there is an answer, too: None."""
+        """``missing``: return None for 404 instead of raising."""
         try:
             async with (
                 asyncio.timeout(TIMEOUT_S),
-                self._session.request(method, await self._url(path), json=body) as answer,
+                self._session.request(method, await self._url(path), json=body) as response,
             ):
-                text = await answer.text()
-                if answer.status == 404 and missing:
+                text = await response.text()
+                if response.status == 404 and missing:
                     return None
-                if answer.status >= 400:
+                if response.status >= 400:
                     raise EngineError(f"the engine refuses it: {_message(text)}")
                 return json.loads(text) if text else None
         except TimeoutError as error:
             raise EngineError("the engine does not answer") from error
         except (aiohttp.ClientError, OSError) as error:
-            raise self._away(error) from error
+            raise self._unreachable(error) from error
 
     async def follow(self, path: str) -> AsyncIterator[None]:
-        """One when it listens, and one for each thing that it tells, until the engine ends."""
+        """Yields once when connected, then for each line of the stream, until the engine stops."""
         try:
-            async with self._session.get(await self._url(path), timeout=aiohttp.ClientTimeout(total=None)) as answer:
+            async with self._session.get(await self._url(path), timeout=aiohttp.ClientTimeout(total=None)) as response:
                 yield None
-                async for _ in answer.content:
+                async for _ in response.content:
                     yield None
         except (aiohttp.ClientError, OSError) as error:
-            raise self._away(error) from error
+            raise self._unreachable(error) from error
         self._versions = None
 
     async def _url(self, path: str) -> str:
         return f"{BASE}{(await self.versions()).prefix}{path}"
 
-    def _away(self, error: Exception) -> EngineAwayError:
-        self._versions = None  # the next one may be another
+    def _unreachable(self, error: Exception) -> EngineAwayError:
+        self._versions = None  # it may come back as another version
         return EngineAwayError(f"the engine cannot be reached: {error}")
 
 

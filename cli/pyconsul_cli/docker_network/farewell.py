@@ -1,4 +1,4 @@
-"""Removes from a host what the plugin has made there. The other hosts keep their networks."""
+"""Removes everything that the plugin has created on this host. The other hosts keep their networks."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ from pyconsul_cli.docker_network.segments import Segments
 
 
 async def leave(engine_socket: str, plugin_socket: Path, data_dir: Path) -> None:
-    """The plugin must have ended. Something still has to answer the engine, which would wait for a minute otherwise; it
-    removes a network whatever the answer is."""
-    logging.getLogger("docker-network").setLevel(logging.ERROR)  # it refuses everything
+    """The plugin must have stopped. A stub answers the engine's calls, because it would wait for a minute otherwise.
+
+    The engine removes a network whatever the driver replies.
+    """
+    logging.getLogger("docker-network").setLevel(logging.ERROR)  # the stub rejects every call
     known = KnownNetworks(data_dir)
     engine = DockerEngine(engine_socket, known)
     plugin = Plugin(plugin_socket, lambda: None)

@@ -1,4 +1,4 @@
-"""The process: starts the plugin, and keeps engine, agent and kernel in step until it is told to end."""
+"""The plugin's process: serves the engine, and reconciles engine, KV store and kernel until it is signalled."""
 
 from __future__ import annotations
 
@@ -36,24 +36,26 @@ from pyconsul_cli.docker_network.segments import Segments
 RETRY_S = 1.0
 REGISTER_S = SESSION_TTL_S / 6
 SILENT_S = 3 * REGISTER_S
-"""It does not reach us, or we do not reach it."""
+"""A host that has answered no ping for this long counts as unreachable."""
 KEY_S = 24 * 3600.0
-"""So long packets for this host are encrypted with the same key of its own."""
+"""The rotation interval of this host's WireGuard key."""
 START_S = 120.0
-"""So long the engine's start may wait for the store, which its containers need: an engine does not try again. After a
-power cut, the other servers may take longer than this host. The service's time to start must be longer."""
-COMPARE_S = 60.0
-"""What no event has told is found after so long."""
+"""How long the engine's start may wait for the store. Its containers need it, and the engine does not retry. After a
+power cut, the other servers may boot later than this host. The unit's ``TimeoutStartSec`` must be longer.
+"""
+RECONCILE_S = 60.0
+"""The interval of a full reconciliation, which catches missed events."""
 UNUSED_S = 120.0
-"""Longer than an engine takes from asking for an address until its container has it."""
+"""Longer than an engine takes from requesting an address until its container has it."""
 
 logger = logging.getLogger("docker-network")
 
 
 @dataclass(frozen=True)
 class Options:
-    """``agent``: where it is, and the credentials for it. ``pool``: what networks without a subnet get a part of.
-    ``encrypts``: all networks that are made here. ``resolves``: containers may ask for all names that this host knows.
+    """``agent``: its address and credentials. ``pool``: the default address pool, for networks without a subnet.
+
+    ``encrypts``: encrypt all networks created here. ``resolves``: forward other DNS questions to the host's resolver.
     """
 
     agent: Settings
@@ -80,12 +82,12 @@ class Helper:
         self._segments = Segments("", ADDRESS)
         resolver = HostResolver(system_random(), ADDRESS) if options.resolves else None
         self._names = NameServers(self._segments, lambda: self._view, resolver, SystemClock(), system_random())
-        self._keeper: Keeper | None = None
+        self._controller: Keeper | None = None
         self._session = ""
 
     async def run(self) -> None:
-        """Until a signal comes. Traffic between containers does not need this process."""
-        raise_limit()  # each question that the host's resolver does not answer keeps a descriptor for seconds
+        """Runs until SIGTERM or SIGINT. Traffic between containers does not depend on this process."""
+        raise_limit()  # each unanswered DNS question holds a descriptor for seconds
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -110,28 +112,28 @@ class Helper:
             work.result()
 
     async def _work(self) -> None:
-        name, address = await self._meet_agent()
+        name, address = await self._wait_for_agent()
         if ":" in address:
             raise ConfigError(f"hosts reach each other by IPv4 here, but the agent of {name} has the address {address}")
         random = system_random()
         self._segments.address = address
-        paths = Paths(self._segments, self._names, SystemClock())
-        await paths.start()
+        data_plane = Paths(self._segments, self._names, SystemClock())
+        await data_plane.start()
         chosen = {ENCRYPTED: "true"} if self._options.encrypts else {}
-        self._keeper = Keeper(name, self._options.pool, self._store, self._engine, logger.warning, chosen)
-        self._plugin.driver = Driver(self._keeper, self._known, paths, random)
-        await self._meet_leader(name, address, paths)
+        self._controller = Keeper(name, self._options.pool, self._store, self._engine, logger.warning, chosen)
+        self._plugin.driver = Driver(self._controller, self._known, data_plane, random)
+        await self._wait_for_leader(name, address, data_plane)
         self._systemd.ready()
         logger.info("Ready", extra=pairs(host=name, address=address))
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._stay_registered(name, address, paths))
-            tasks.create_task(self._follow_store(address, paths))
-            tasks.create_task(self._renew_key(paths))
+            tasks.create_task(self._stay_registered(name, address, data_plane))
+            tasks.create_task(self._watch_store(address, data_plane))
+            tasks.create_task(self._renew_key(data_plane))
             tasks.create_task(self._follow_engine())
-            tasks.create_task(self._compare(self._keeper))
-            tasks.create_task(self._free_unused(self._keeper))
+            tasks.create_task(self._reconcile(self._controller))
+            tasks.create_task(self._free_unused(self._controller))
 
-    async def _meet_agent(self) -> tuple[str, str]:
+    async def _wait_for_agent(self) -> tuple[str, str]:
         while True:
             try:
                 return await self._store.self_info()
@@ -139,29 +141,31 @@ class Helper:
                 logger.warning("Waiting for the agent", extra=pairs(error=error))
             await asyncio.sleep(RETRY_S)
 
-    async def _meet_leader(self, name: str, address: str, paths: Paths) -> None:
+    async def _wait_for_leader(self, name: str, address: str, data_plane: Paths) -> None:
         while True:
-            if await self._register(name, address, paths):
+            if await self._register(name, address, data_plane):
                 return
             await asyncio.sleep(RETRY_S)
 
     def _engine_started(self) -> None:
-        if self._keeper is not None:
-            self._keeper.engine_started()
+        if self._controller is not None:
+            self._controller.engine_started()
         self._changed.set()
 
-    async def _stay_registered(self, name: str, address: str, paths: Paths) -> None:
+    async def _stay_registered(self, name: str, address: str, data_plane: Paths) -> None:
         while True:
-            is_known = await self._register(name, address, paths)
-            paths.tunnels.ask(self._view.peers(address))
-            await paths.new_key(REGISTER_S if is_known and paths.tunnels.reached(SILENT_S) else RETRY_S)
+            is_known = await self._register(name, address, data_plane)
+            data_plane.tunnels.ask(self._view.peers(address))
+            await data_plane.new_key(REGISTER_S if is_known and data_plane.tunnels.reached(SILENT_S) else RETRY_S)
 
-    async def _register(self, name: str, address: str, paths: Paths) -> bool:
-        """Tells the others where this host is, that it is alive, and whom it reaches. Goes on with the session of the
-        helper before, so that nobody notices a new start. False: not yet."""
-        reached = paths.tunnels.reached(SILENT_S)
+    async def _register(self, name: str, address: str, data_plane: Paths) -> bool:
+        """Publishes this host's address, liveness and reachable peers. Returns whether that succeeded.
+
+        Takes over the previous process's session, so that a restart goes unnoticed.
+        """
+        reached = data_plane.tunnels.reached(SILENT_S)
         reaches = sorted(other for other, host in self._view.hosts.items() if host.address in reached and other != name)
-        host = msgspec.json.encode(Host(address, paths.key, reaches))
+        host = msgspec.json.encode(Host(address, data_plane.key, reaches))
         try:
             known, holder = await self._store.held_host()
             self._session = holder or self._session
@@ -172,26 +176,26 @@ class Helper:
             logger.warning("Cannot register this host", extra=pairs(error=error))
             return False
 
-    async def _renew_key(self, paths: Paths) -> None:
-        """Every day, and after each SIGHUP."""
+    async def _renew_key(self, data_plane: Paths) -> None:
+        """Rotates the key daily, and on SIGHUP."""
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(KEY_S):
                     await self._wants_new_key.wait()
             self._wants_new_key.clear()
             try:
-                await self._store.read()  # others could not hear of the new one without it
-                await paths.renew_key()
+                await self._store.read()  # without the store, peers could not learn the new key
+                await data_plane.renew_key()
             except PyconsulError as error:
                 logger.warning("The key for encrypted networks stays", extra=pairs(error=error))
 
-    async def _follow_store(self, address: str, paths: Paths) -> None:
+    async def _watch_store(self, address: str, data_plane: Paths) -> None:
         index = 0
         while True:
             try:
                 self._view, new = await self._store.wait(index)
                 index = new if new >= index else 0
-                await paths.set_peers(self._view.peers(address))
+                await data_plane.set_peers(self._view.peers(address))
                 self._changed.set()
             except PyconsulError as error:
                 logger.warning("Cannot follow the changes of others", extra=pairs(error=error))
@@ -206,27 +210,27 @@ class Helper:
                 logger.debug("Waiting for the engine", extra=pairs(error=error))
             await asyncio.sleep(RETRY_S)
 
-    async def _free_unused(self, keeper: Keeper) -> None:
+    async def _free_unused(self, controller: Keeper) -> None:
         while True:
             await asyncio.sleep(UNUSED_S)
-            keeper.time_passes()
+            controller.time_passes()
             self._changed.set()
 
-    async def _compare(self, keeper: Keeper) -> None:
-        pause = 0.0
+    async def _reconcile(self, controller: Keeper) -> None:
+        backoff = 0.0
         while True:
             try:
-                async with asyncio.timeout(pause or COMPARE_S):
+                async with asyncio.timeout(backoff or RECONCILE_S):
                     await self._changed.wait()
             except TimeoutError:
                 logger.debug("Nothing has changed for a while")
             self._changed.clear()
             try:
-                await keeper.compare()
-                pause = 0.0
+                await controller.compare()
+                backoff = 0.0
             except EngineAwayError:
-                logger.debug("Nothing can be compared before the engine is back")  # _follow_engine tells of that
+                logger.debug("Nothing can be compared before the engine is back")  # _follow_engine notices its return
             except PyconsulError as error:
                 logger.warning("Not everything is as it should be", extra=pairs(error=error))
                 await asyncio.sleep(RETRY_S)
-                pause = min(max(RETRY_S, 2 * pause), COMPARE_S)  # an engine may refuse the same for ever
+                backoff = min(max(RETRY_S, 2 * backoff), RECONCILE_S)  # an engine may keep rejecting the same request

@@ -1,7 +1,8 @@
-"""What this host's own resolver knows: names that are none of containers, such as those of a VPN or of ``consul``.
+"""Forwards DNS questions to the host's own resolvers, for names that are not containers', such as a VPN's or
+``consul``.
 
-The host may change its servers at any time, so /etc/resolv.conf is read again whenever it changes. A server on the
-host's own loopback is as good as any other here, while no container could ask it.
+/etc/resolv.conf is reloaded whenever it changes. A resolver on the host's loopback works here, although no container
+could reach it directly.
 """
 
 from __future__ import annotations
@@ -21,21 +22,21 @@ from pyconsul.system.clock import Random
 RESOLV_CONF = Path("/etc/resolv.conf")
 PORT = 53
 SERVERS_MAX = 3
-"""The C library asks no more either."""
+"""The C library's limit, too."""
 TIMEOUT_S = 3.6
-"""For all servers together. Docker waits for 4 seconds before it asks its next one."""
+"""For all servers together. Docker waits 4 seconds before it tries its next one."""
 OWN_S = 1.0
-"""For an answer from this host itself, which may ask others."""
+"""The timeout for a name server on this host, which may recurse."""
 
 
 def name_servers(resolv_conf: str) -> list[str]:
-    """Addresses, as they are written: one that is only valid on a link has the interface behind a ``%``."""
+    """The addresses as written: a link-local one has its interface after a ``%``."""
     lines = [line.split() for line in resolv_conf.splitlines()]
     return [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
 
 
 class HostResolver:
-    """``own``: the address at which we answer, which must not be asked."""
+    """``own``: the plugin's own DNS address, which must not be queried."""
 
     def __init__(self, random: Random, own: str, path: Path = RESOLV_CONF) -> None:
         self._recursors = Recursors(random)
@@ -43,35 +44,35 @@ class HostResolver:
         self._path = path
         self._version: tuple[int, int, int] | None = None
         self._settings = DnsSettings()
-        self._asked: dict[tuple[bool, bytes], asyncio.Task[bytes | None]] = {}
+        self._in_flight: dict[tuple[bool, bytes], asyncio.Task[bytes | None]] = {}
 
     async def ask(self, message: bytes, over_tcp: bool) -> bytes | None:
-        """The answer to a whole question, None if nobody knows.
+        """The answer to a DNS message; None if no server gives one.
 
-        Equal questions wait for the same answer. So one that comes back to us ends here: the host's resolver may be a
-        container, which asks us itself.
+        Identical questions share one query. That also breaks forwarding loops: the host's resolver may be a container,
+        which queries us in turn.
         """
         key = (over_tcp, message[2:])
-        task = self._asked.get(key)
+        task = self._in_flight.get(key)
         if task is None:
-            task = self._asked[key] = asyncio.create_task(self._recursors.ask(self._servers(), message, over_tcp))
-            task.add_done_callback(lambda _: self._asked.pop(key))
+            task = self._in_flight[key] = asyncio.create_task(self._recursors.ask(self._servers(), message, over_tcp))
+            task.add_done_callback(lambda _: self._in_flight.pop(key))
         answer = await asyncio.shield(task)
         return answer and message[:2] + answer[2:]
 
     async def stop(self) -> None:
-        for task in self._asked.values():
+        for task in self._in_flight.values():
             task.cancel()
 
     def _servers(self) -> DnsSettings:
-        """Those of this moment."""
+        """The current servers."""
         try:
             state = self._path.stat()
             version = (state.st_ino, state.st_mtime_ns, state.st_size)
             if version != self._version:
                 self._settings = self._read()
                 self._version = version
-        except OSError:  # it is being replaced: the last ones stay
+        except OSError:  # it is being replaced; keep the last servers
             self._version = None
         return self._settings if self._settings.recursors else _settings(["127.0.0.1"])
 
@@ -86,32 +87,34 @@ def _settings(servers: list[str]) -> DnsSettings:
 
 
 def resolver_for_containers() -> str | None:
-    """An address of this host that containers reach, and at which its own name server answers. That of Docker's bridge
-    comes first, as it never changes."""
-    addresses = [str(found.ip) for found in sorted(host_interfaces(), key=_bridge_first) if _is_reached(found)]
+    """An address of this host that containers can reach and at which its own name server answers.
+
+    Docker's bridge address is preferred, as it never changes.
+    """
+    addresses = [str(found.ip) for found in sorted(host_interfaces(), key=_bridge_first) if _is_reachable(found)]
     question = wire.write_question("", wire.NS)
     with ExitStack() as stack:
-        asked = {}
+        sockets = {}
         for address in addresses:
-            asker = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
-            asker.settimeout(OWN_S)
-            asker.connect((address, PORT))
-            asker.send(question)
-            asked[address] = asker
-        return next((address for address, asker in asked.items() if _answers(asker)), None)
+            sock = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+            sock.settimeout(OWN_S)
+            sock.connect((address, PORT))
+            sock.send(question)
+            sockets[address] = sock
+        return next((address for address, sock in sockets.items() if _answers(sock)), None)
 
 
 def _bridge_first(interface: InterfaceAddress) -> bool:
     return interface.name != "docker0"
 
 
-def _is_reached(interface: InterfaceAddress) -> bool:
+def _is_reachable(interface: InterfaceAddress) -> bool:
     return interface.ip.version == 4 and interface.up and not interface.loopback
 
 
-def _answers(asker: socket.socket) -> bool:
+def _answers(sock: socket.socket) -> bool:
     try:
-        answer = asker.recv(wire.MESSAGE_MAX)
+        answer = sock.recv(wire.MESSAGE_MAX)
     except OSError:
         return False
     return len(answer) >= wire.HEAD_BYTES and answer[3] & 0xF != wire.REFUSED

@@ -1,4 +1,4 @@
-"""What has to change on a host so that the plugin runs before the engine, and the engine asks it for names."""
+"""The file changes that start the plugin before the engine, and make the engine use it as DNS server."""
 
 from __future__ import annotations
 
@@ -20,19 +20,20 @@ SERVICE = "pyconsul-docker-network"
 UNIT = f"etc/systemd/system/{SERVICE}.service"
 DAEMON = "etc/docker/daemon.json"
 BEFORE = f"{DAEMON}.before-pyconsul"
-"""What DAEMON was; empty if there was none."""
+"""A backup of DAEMON; empty if there was none."""
 RESOLVERS = (
     "etc/resolv.conf",
     "run/systemd/resolve/resolv.conf",
     "run/NetworkManager/no-stub-resolv.conf",
     "run/dnsmasq/resolv.conf",
 )
-"""The first one that names servers which containers can ask counts: a host may have a name server of its own before
-them."""
+"""The first file with servers that containers can reach is used: a host may have a local stub resolver in front of
+them.
+"""
 OTHERS_MAX = 2
-"""Docker asks three servers, of which we are one."""
+"""Docker uses three servers, and the plugin is one."""
 RESOLVE = "-resolve"
-"""Flag of the plugin: it knows what the host knows."""
+"""The plugin's flag for forwarding to the host's resolver."""
 
 UNIT_TEXT = """\
 [Unit]
@@ -62,7 +63,7 @@ WantedBy=multi-user.target docker.service
 
 
 class FileChange(NamedTuple):
-    """None: there is no such file."""
+    """None: the file does not exist."""
 
     path: Path
     before: bytes | None
@@ -84,23 +85,24 @@ def _replace(path: Path, data: bytes | None) -> None:
 
 
 def names_are_asked_for(root: Path) -> bool:
-    """Whether the engine is told of our name server."""
+    """Whether daemon.json lists the plugin's name server."""
     return ADDRESS in _servers(_parse(root / DAEMON, _read(root / DAEMON)))
 
 
 def changes_to_install(
     root: Path, command: Sequence[str], own_resolver: Callable[[], str | None] = lambda: None
 ) -> list[FileChange]:
-    """``command`` runs the plugin. Nothing, if all is as it should be. Raises ConfigError for a file that is wrong.
+    """``command`` runs the plugin. Empty if nothing has to change. Raises ConfigError for an invalid file.
 
-    Containers ask the plugin for all names, and it asks the host's resolver. Behind it, daemon.json has other servers
-    for the time in which it does not run; ``own_resolver`` finds the host's own one at an address that containers
-    reach. If somebody has chosen servers for containers, these answer for all other names, which the plugin refuses.
+    Containers send all DNS questions to the plugin, which forwards them to the host's resolver. daemon.json lists
+    fallback servers for when the plugin is down; ``own_resolver`` finds the host's own at an address that containers
+    can reach. If the administrator has configured servers for containers, the plugin refuses other names and those
+    servers answer.
     """
     daemon = _read(root / DAEMON)
     config = _parse(root / DAEMON, daemon)
-    chosen = _chosen(root, config)
-    others = chosen or _other_servers(root, own_resolver)
+    chosen = _configured_servers(root, config)
+    others = chosen or _fallback_servers(root, own_resolver)
     if not any(word.partition("=")[0] == RESOLVE for word in command):
         command = [*command, f"{RESOLVE}={'false' if chosen else 'true'}"]
     unit = UNIT_TEXT.format(command=command_line(command), servers="" if chosen else " ".join(others))
@@ -113,12 +115,12 @@ def changes_to_install(
 
 
 def changes_to_uninstall(root: Path) -> list[FileChange]:
-    """daemon.json becomes what it was, or, if somebody has changed it since, loses only what we have put into it."""
+    """Restores daemon.json, or, if it was edited since, removes only what the installation added."""
     daemon, before = _read(root / DAEMON), _read(root / BEFORE)
     config = _parse(root / DAEMON, daemon)
     wanted = [_change(root / UNIT, None), _change(root / BEFORE, None)]
     if ADDRESS in _servers(config):
-        chosen = _chosen(root, config)
+        chosen = _configured_servers(root, config)
         left = {name: value for name, value in config.items() if name != "dns"} | ({"dns": chosen} if chosen else {})
         old = _parse(root / BEFORE, before)
         is_old = before is not None and left == {name: value for name, value in old.items() if name != "dns" or value}
@@ -126,20 +128,20 @@ def changes_to_uninstall(root: Path) -> list[FileChange]:
     return [change for change in wanted if change.before != change.after]
 
 
-def _chosen(root: Path, config: dict[str, Any]) -> list[str]:
-    """The servers that somebody has written into daemon.json; none if those in it are from an installation."""
+def _configured_servers(root: Path, config: dict[str, Any]) -> list[str]:
+    """The servers that the administrator has put into daemon.json; none if an installation has put them there."""
     others = [server for server in _servers(config) if server != ADDRESS]
     if ADDRESS not in _servers(config):
         return others
     noted = re.search(rb"^X-Servers=(.*)$", _read(root / UNIT) or b"", re.MULTILINE)
     if noted is not None:
         return [] if others == noted[1].decode().split() else others
-    # By an earlier version, which took those of the host if there were none.
+    # Installed by an earlier version, which used the host's servers if none were configured.
     before = _read(root / BEFORE)
     return others if before is None or _servers(_parse(root / BEFORE, before)) else []
 
 
-def _other_servers(root: Path, own_resolver: Callable[[], str | None]) -> list[str]:
+def _fallback_servers(root: Path, own_resolver: Callable[[], str | None]) -> list[str]:
     for path in RESOLVERS:
         servers = name_servers((_read(root / path) or b"").decode("utf-8", "replace"))
         if found := [server for server in servers if _is_for_containers(server)]:
@@ -155,7 +157,7 @@ def _other_servers(root: Path, own_resolver: Callable[[], str | None]) -> list[s
 
 
 def _is_for_containers(server: str) -> bool:
-    """Not one on the host's loopback, or behind an interface (``fe80::1%eth0``), with which no Docker starts."""
+    """Not a loopback address, and not a link-local one (``fe80::1%eth0``), with which Docker does not start."""
     try:
         address = ip_address(server)
     except ValueError:
@@ -178,7 +180,7 @@ def _read(path: Path) -> bytes | None:
 
 
 def _servers(config: dict[str, Any]) -> list[str]:
-    """``null`` is as good as nothing for Docker, here and for the whole file."""
+    """Docker treats ``null`` as absent, here and for the whole file."""
     return config.get("dns") or []
 
 

@@ -1,4 +1,4 @@
-"""Which shared network each network of the engine is. The engine keeps its networks over restarts, and so do we."""
+"""Maps the engine's network IDs to overlay networks, in a file, since the engine keeps its networks over restarts."""
 
 from __future__ import annotations
 
@@ -17,8 +17,11 @@ logger = logging.getLogger("docker-network")
 
 
 class KnownNetworks:
-    """``networks``: as they are or were in the store, by the engine's ids. A lost or damaged file is no harm: they are
-    found again in the store. ``add`` and ``remove`` are for threads. Raises StorageError when there can be no file."""
+    """``networks``: as they are or were in the store, by the engine's IDs. A lost or damaged file is rebuilt from the
+    store.
+
+    ``add`` and ``remove`` block, so call them in a thread. Raises StorageError if the file cannot be accessed.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._path = folder / "networks.json"
@@ -38,18 +41,18 @@ class KnownNetworks:
         return next((network for network in self.networks.values() if network.vni == vni and network.name), None)
 
     def ids(self, vni: int) -> list[str]:
-        return [number for number, network in self.networks.items() if network.vni == vni]
+        return [network_id for network_id, network in self.networks.items() if network.vni == vni]
 
-    def add(self, number: str, network: Network) -> None:
+    def add(self, network_id: str, network: Network) -> None:
         with self._lock:
-            self._write({**self.networks, number: network})
+            self._write({**self.networks, network_id: network})
 
-    def remove(self, number: str) -> None:
+    def remove(self, network_id: str) -> None:
         with self._lock:
-            self._write({other: network for other, network in self.networks.items() if other != number})
+            self._write({other: network for other, network in self.networks.items() if other != network_id})
 
     def _write(self, networks: dict[str, Network]) -> None:
-        """The old file or the new one is there, whatever happens."""
+        """Replaces the file atomically."""
         new = self._path.with_suffix(".new")
         try:
             with new.open("wb") as file:

@@ -1,4 +1,4 @@
-"""Tools for network devices and namespaces. All of them wait: they are for a thread of their own."""
+"""Netlink helpers for network devices and namespaces. All of them block, so they run in a dedicated thread."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ from pyconsul.errors import PyconsulError
 
 
 class LinkError(PyconsulError):
-    """The kernel refused."""
+    """The kernel rejected an operation."""
 
 
-def index(where: Any, name: str) -> int:
-    found = where.link_lookup(ifname=name)
+def index(netlink: Any, name: str) -> int:
+    found = netlink.link_lookup(ifname=name)
     if not found:
         raise LinkError(f"there is no interface {name}")
     return int(found[0])
 
 
-def number_of(name: str | None, where: Any) -> int:
-    """By which another namespace knows this one. None: the host."""
+def number_of(name: str | None, netlink: Any) -> int:
+    """The ID (nsid) that the namespace ``name`` has in that of ``netlink``. None: the host's namespace."""
     with Path("/run/netns", name).open() if name else Path("/proc/thread-self/ns/net").open() as file:
-        return int(where.get_netnsid(fd=file.fileno())["nsid"])
+        return int(netlink.get_netnsid(fd=file.fileno())["nsid"])
 
 
-def mtu_of(where: Any, address: str) -> int:
-    """The largest packet of the device that has this address."""
-    for found in where.get_addr(address=address):
-        (link,) = where.get_links(found["index"])
+def mtu_of(netlink: Any, address: str) -> int:
+    """The MTU of the device that has this address."""
+    for found in netlink.get_addr(address=address):
+        (link,) = netlink.get_links(found["index"])
         return int(link.get_attr("IFLA_MTU"))
     raise LinkError(f"no interface of this host has the address {address}")
 
 
 @contextmanager
 def namespace(name: str | None) -> Iterator[None]:
-    """What this thread opens meanwhile belongs there for ever. None: the host."""
+    """Enters a namespace in this thread; sockets opened meanwhile stay in it. None: the host's."""
     if name is None:
         yield
         return
@@ -53,8 +53,9 @@ def namespace(name: str | None) -> Iterator[None]:
 
 @contextmanager
 def inside(name: str | None) -> Iterator[Any]:
-    """Netlink in a namespace. (pyroute2's own NetNS forks a process and ends it by a signal, which would reach our own
-    event loop, too.)"""
+    """A netlink socket in a namespace. (pyroute2's NetNS forks a process and ends it by a signal, which would reach our
+    own event loop, too.)
+    """
     with namespace(name):
         netlink = IPRoute()
     with netlink:

@@ -1,9 +1,9 @@
-"""Answers for the names of containers on other hosts.
+"""DNS for the names of containers on other hosts.
 
-Docker's own DNS knows the containers of its host only, and passes all other questions on to the servers that its
-daemon.json names. One of them is ADDRESS. Each network has that address for itself, so where a question arrives tells
-which names it can mean. For a name that we do not know, we ask the host's resolver, or refuse: Docker then asks the
-next server.
+Docker's embedded DNS knows only its host's containers, and forwards other questions to the servers in daemon.json. One
+of them is ADDRESS. Each network has that address in its own namespace, so the socket that receives a question
+determines its scope. An unknown name is forwarded to the host's resolver, or refused, so that Docker tries its next
+server.
 """
 
 from __future__ import annotations
@@ -21,30 +21,30 @@ ADDRESS = "169.254.53.53"
 PORT = 53
 TTL_S = 5
 ANSWERS_MAX = 15
-"""What fits into the 512 bytes that every client takes."""
+"""What fits into the 512 bytes that every client accepts."""
 
 Find = Callable[[str, str], list[str] | None]
-"""Addresses, by the asker's address and the name."""
+"""Looks up addresses, by the client's address and the name."""
 
 logger = logging.getLogger("docker-network")
 
 
 class NameServer:
-    """Finds the answers in one network. ``resolver``: for other names, of the askers whom ``may_ask_it`` lets."""
+    """Answers for one network. ``resolver``: for other names, if ``may_recurse`` allows it for the client."""
 
     def __init__(
-        self, find: Find, random: Random, resolver: HostResolver | None, may_ask_it: Callable[[str], bool]
+        self, find: Find, random: Random, resolver: HostResolver | None, may_recurse: Callable[[str], bool]
     ) -> None:
         self._find = find
         self._random = random
         self._resolver = resolver
-        self._may_ask_it = may_ask_it
+        self._may_recurse = may_recurse
         self._tasks = Tasks(lambda error: logger.error("A question failed", exc_info=error))
 
     def respond(
         self, message: bytes, over_tcp: bool, send: Send, client: str = "", size_max: int = wire.MESSAGE_MAX
     ) -> None:
-        """Calls ``send`` once, perhaps later. Raises DecodeError for what is no question."""
+        """Calls ``send`` once, possibly later. Raises DecodeError for a message that is not a question."""
         try:
             question = wire.read_question(message)
         except wire.Unanswerable as error:
@@ -52,20 +52,20 @@ class NameServer:
             return
         addresses = self._find(client, question.name)
         if addresses is not None:
-            send(self._known(question, addresses))
-        elif self._resolver is not None and self._may_ask_it(client):
-            self._tasks.start(self._pass_on(self._resolver, message, question, over_tcp, send))
+            send(self._authoritative_answer(question, addresses))
+        elif self._resolver is not None and self._may_recurse(client):
+            self._tasks.start(self._forward(self._resolver, message, question, over_tcp, send))
         else:
             send(wire.write_code(question, wire.REFUSED))
 
-    def _known(self, question: wire.Question, addresses: list[str]) -> bytes:
+    def _authoritative_answer(self, question: wire.Question, addresses: list[str]) -> bytes:
         writer = wire.Writer(question, compress=True)
         records = filter(None, (wire.address_record("", TTL_S, address) for address in addresses))
         wanted = [record for record in records if question.type in (record.type, wire.ANY)]
         writer.add(self._random.sample(wanted, min(len(wanted), ANSWERS_MAX)))
         return writer.end(wire.AUTHORITATIVE)
 
-    async def _pass_on(
+    async def _forward(
         self, resolver: HostResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send
     ) -> None:
         answer = await resolver.ask(message, over_tcp)

@@ -1,4 +1,4 @@
-"""A name server for each network of this host, and one for everybody else on it."""
+"""Runs a name server for each overlay network on this host, and one for the host and its other containers."""
 
 from __future__ import annotations
 
@@ -19,14 +19,13 @@ from pyconsul_cli.docker_network.overlay.view import View
 from pyconsul_cli.docker_network.segments import Segments
 
 CONNECTIONS_MAX = 1000
-"""All containers without a network of ours have the host's address when they ask."""
+"""High, because all containers outside overlay networks share the host's address."""
 
 logger = logging.getLogger("docker-network")
 
 
 class NameServers:
-    """``view``: what is known of the networks at a moment. ``resolver``: for all other names, which are refused without
-    it."""
+    """``view`` gives the current state. ``resolver``: for all other names, which are refused without it."""
 
     def __init__(
         self,
@@ -44,15 +43,15 @@ class NameServers:
         self._ports: dict[int | None, DnsPort] = {}
 
     async def start(self) -> None:
-        """For the host and the networks that are there already. None of it needs the agent or the engine."""
+        """Serves the host and the existing networks. Needs neither the agent nor the engine."""
         for vni in (None, *await self._segments.present() - {HOSTS_VNI}):
             try:
                 await self.serve(vni)
-            except LinkError as error:  # for one of many networks, which is mended when a container needs it
+            except LinkError as error:  # only this network; it is repaired when a container needs it
                 logger.warning("Nobody answers questions about names", extra=pairs(network=vni, error=error))
 
     async def serve(self, vni: int | None) -> None:
-        """None: for the host, and its containers that are in no network of ours. Raises LinkError."""
+        """None: for the host, and its containers outside overlay networks. Raises LinkError."""
         if vni in self._ports:
             return
         port = self._ports[vni] = DnsPort(self._server(vni), self._clock, logger, CONNECTIONS_MAX)
@@ -67,13 +66,13 @@ class NameServers:
         if vni is None:
             return NameServer(lambda *_: None, self._random, self._resolver, OwnAddresses().__contains__)
 
-        def find(asker: str, name: str) -> list[str] | None:
-            return find_addresses(self._view(), vni, asker, name)
+        def find(client: str, name: str) -> list[str] | None:
+            return find_addresses(self._view(), vni, client, name)
 
-        def may_ask_it(asker: str) -> bool:
-            return may_ask_outside(self._view(), vni, asker)
+        def may_recurse(client: str) -> bool:
+            return may_ask_outside(self._view(), vni, client)
 
-        return NameServer(find, self._random, self._resolver, may_ask_it)
+        return NameServer(find, self._random, self._resolver, may_recurse)
 
     async def end(self, vni: int | None) -> None:
         port = self._ports.pop(vni, None)
@@ -88,13 +87,15 @@ class NameServers:
 
 
 class OwnAddresses:
-    """Tell whether a question is from this host. Those of its containers are, by the engine's address translation.
-    Those of neighbours, who could send packets through this host, are not."""
+    """This host's addresses, to recognize its own DNS questions, which include its containers' because of NAT.
+
+    Questions of other hosts, which could route packets through this one, do not match.
+    """
 
     def __init__(self) -> None:
         self._known: set[str] = set()
 
-    def __contains__(self, asker: str) -> bool:
-        if asker not in self._known:
+    def __contains__(self, client: str) -> bool:
+        if client not in self._known:
             self._known = {str(interface.ip) for interface in host_interfaces()}
-        return asker in self._known
+        return client in self._known

@@ -1,4 +1,4 @@
-"""What each network needs on this host beside its engine: the way of its packets, and somebody who knows names."""
+"""The data plane of the overlay networks on this host: their segments, their encryption and their name servers."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ class Paths:
         self.tunnels = Tunnels(clock)
         self._names = names
         self._peers: dict[str, str] | None = None
-        """The other hosts, with their keys. None until the store has told them: the segments keep those they have."""
+        """The other hosts with their keys. None until read from the store; the segments keep their peers meanwhile."""
         self.key = ""
-        """Others encrypt packets for this host with it. "": there are no encrypted networks."""
+        """This host's public WireGuard key. "": there are no encrypted networks."""
         self._new_key = asyncio.Event()
 
     async def start(self) -> None:
-        """Also for the networks that are there already."""
+        """Starts pinging, and restores the encryption of existing networks."""
         await self.segments.make(HOSTS_VNI, self._peers or ())
         await self.tunnels.start(await self.segments.listen(HOSTS_VNI, tunnels.PORT))
         if await self.segments.encrypts():
             await self._try(self._encrypt())
 
     async def _try(self, step: Awaitable[None]) -> None:
-        """For one of many networks. ``make`` mends it when a container needs it."""
+        """Only logs a failure: ``make`` repairs the network when a container needs it."""
         try:
             await step
         except LinkError as error:
@@ -73,7 +73,7 @@ class Paths:
             self._new_key.set()
 
     async def new_key(self, within_s: float) -> None:
-        """Returns when there is one, or after so long."""
+        """Returns when the key has changed, or after ``within_s``."""
         with suppress(TimeoutError):
             async with asyncio.timeout(within_s):
                 await self._new_key.wait()

@@ -1,4 +1,4 @@
-"""The socket at which the engine calls its plugin: POST /CALL, with JSON in both directions."""
+"""The plugin's Unix socket, on which the engine calls it: POST /CALL, with JSON in both directions."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ from pyconsul.system.log import pairs
 from pyconsul_cli.docker_network.driver import UNCHANGING, Driver
 
 TIMEOUT_S = 9.0
-"""The user of ``docker`` gets an error then. The engine itself waits much longer."""
+"""After this, the user of ``docker`` gets an error. The engine's own timeout is much longer."""
 TYPE = "application/vnd.docker.plugins.v1.1+json"
 
 logger = logging.getLogger("docker-network")
 
 
 class Plugin:
-    """``driver`` is None until the agent has told who this host is. ``activated`` is called for each new engine."""
+    """``driver`` is None until the agent has reported this host's name. ``activated`` is called whenever an engine
+    starts.
+    """
 
     def __init__(self, path: Path, activated: Callable[[], None]) -> None:
         self.driver: Driver | None = None
@@ -33,7 +35,7 @@ class Plugin:
         self._runner = web.AppRunner(app, access_log=None)
 
     async def start(self) -> None:
-        """Raises StorageError when the socket cannot be made."""
+        """Raises StorageError when the socket cannot be created."""
         try:
             await asyncio.to_thread(self._path.parent.mkdir, parents=True, exist_ok=True)
             await self._runner.setup()
@@ -68,11 +70,11 @@ class Plugin:
             raise RetryError("the agent of pyconsul on this host does not answer yet: try again")
         if name not in self.driver.calls:
             raise web.HTTPNotFound
-        if not isinstance(body, dict):  # the plugin ended during the call, and the engine cannot repeat all of it
+        if not isinstance(body, dict):  # the engine retries without the body after a restart of the plugin
             raise RetryError("the plugin of pyconsul was being restarted: try again")
         return await self.driver.calls[name](body)
 
 
 def _error(text: str) -> tuple[int, dict[str, object]]:
-    """Drivers for networks and for addresses have different names for it."""
+    """Network drivers and IPAM drivers use different fields for the error."""
     return 400, {"Err": text, "Error": text}

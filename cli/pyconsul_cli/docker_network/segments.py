@@ -1,7 +1,7 @@
-"""Where the packets go: for each network a namespace with a bridge, and a VXLAN device to the other hosts.
+"""The kernel's part of each network, its segment: a namespace with a bridge, and a VXLAN device to the other hosts.
 
-The namespace keeps the host's firewall and addresses apart from the network's. The VXLAN device is made from outside of
-it: its packets to other hosts take the host's ordinary way, or only the encrypted one.
+The namespace isolates the network from the host's firewall and addresses. The VXLAN device is created outside it, so
+its packets leave through the host's namespace or, if encrypted, only through WireGuard's.
 """
 
 from __future__ import annotations
@@ -27,30 +27,31 @@ T = TypeVar("T")
 NAME = "pyconsul-"
 BRIDGE = "br0"
 BRIDGE_MAC = "02:42:00:00:00:01"
-"""The same on all hosts: what a container asks its own host never leaves it."""
+"""The same on all hosts: traffic from a container to its bridge never leaves the host."""
 TUNNEL = "vxlan0"
 PORT = 4789
 OVERHEAD = 50
-"""Bytes that VXLAN puts before each packet."""
-EVERYBODY = "00:00:00:00:00:00"
-"""Packets to addresses that were not learned yet go to all hosts with this one."""
+"""The bytes that VXLAN encapsulation adds."""
+FLOOD_MAC = "00:00:00:00:00:00"
+"""The FDB entries of this address flood packets for unknown destinations to all hosts."""
 BRIDGE_FAMILY = 7
-OF_BRIDGE = 4
-"""Flag: the entry is the bridge's, not the tunnel's."""
-DOOR = "pyconsul.names"
-"""The namespace with the service address for everybody who is in none of our segments. Packets get there as they get
-into other networks. The host itself must not have the address: its firewall may drop what is for the host, and its own
-name server may want that port on all its addresses."""
-DOOR_LINK = "pyconsul-names"
-DOOR_MAC = "02:42:00:00:00:02"
-"""Both ends of the link have this address: without ARP, each takes the other for itself."""
+NTF_MASTER = 4
+"""NTF_MASTER: the FDB entry is the bridge's, not the tunnel's."""
+HOST_DNS = "pyconsul.names"
+"""The namespace that has the service address for all clients outside our segments. It is reached by routing. The host
+itself must not have the address: its firewall may drop input, and its own name server may bind that port on all
+addresses.
+"""
+HOST_DNS_LINK = "pyconsul-names"
+HOST_DNS_MAC = "02:42:00:00:00:02"
+"""Both ends of the veth pair have this address: without ARP, each sends to its own."""
 
 
 class Segments:
-    """``address``: where this host takes the packets of its networks; "" before that is known, which suffices for
-    ``listen``. ``service``: an address that each bridge has; only in the segment HOSTS_VNI, it is the host's own one.
+    """``address``: this host's VXLAN endpoint; "" until that is known, which suffices for ``listen``. ``service``: the
+    address of each bridge, except in the segment HOSTS_VNI, where the bridge has the host's address.
 
-    All work is done by one thread of its own, since pyroute2 waits. Raises LinkError.
+    All work runs in one dedicated thread, since pyroute2 blocks. Raises LinkError.
     """
 
     def __init__(self, address: str, service: str) -> None:
@@ -65,56 +66,59 @@ class Segments:
     def _wireguard(self) -> Wireguard:
         return Wireguard(self.address)
 
-    async def _do(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def _in_thread(self, work: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
 
     async def make(self, vni: int, peers: Iterable[str], is_encrypted: bool = False) -> None:
-        """Whatever is missing of it. ``peers``: the other hosts. An encrypted one needs ``encrypt`` before."""
-        await self._do(self._make, vni, peers, is_encrypted)
+        """Creates or repairs a segment. ``peers``: the other hosts. Call ``encrypt`` first for an encrypted one."""
+        await self._in_thread(self._make, vni, peers, is_encrypted)
 
     async def set_peers(self, peers: Iterable[str]) -> None:
-        """Tells all segments that are there who the other hosts are."""
-        await self._do(self._set_peers, set(peers))
+        """Updates the peers of all existing segments."""
+        await self._in_thread(self._set_peers, set(peers))
 
     async def encrypts(self) -> bool:
         """Whether there has been an encrypted segment."""
-        return await self._do(self._wireguard.exists)
+        return await self._in_thread(self._wireguard.exists)
 
     async def encrypt(self, keys: Mapping[str, str] | None, is_key_new: bool = False) -> str:
-        """``keys``: of the other hosts, by their addresses; None: they stay as they are.
+        """``keys``: the other hosts' public keys, by address; None leaves them unchanged.
 
-        Returns the one that they need to encrypt packets for this host. Packets are lost until they know a new one.
+        Returns this host's public key. After a rotation, packets are lost until the peers know the new one.
         """
-        return await self._do(self._encrypt, keys, is_key_new)
+        return await self._in_thread(self._encrypt, keys, is_key_new)
 
     async def remove(self, vni: int) -> None:
-        await self._do(self._remove, vni)
+        await self._in_thread(self._remove, vni)
 
     async def clear(self) -> None:
-        """Removes everything that any ``Segments`` has made on this host but the door: containers ask there until the
-        engine starts again, and would wait for seconds if nothing refused them."""
+        """Removes all segments on this host, but not HOST_DNS: containers query it until the engine restarts, and would
+        wait for seconds if nothing refused them.
+        """
         for vni in await self.present():
             await self.remove(vni)
-        await self._do(self._clear)
+        await self._in_thread(self._clear)
 
     async def present(self) -> set[int]:
-        return {int(name.removeprefix(NAME)) for name in await self._do(_names)}
+        return {int(name.removeprefix(NAME)) for name in await self._in_thread(_names)}
 
     async def connect(self, vni: int, link: str, mac: str, addresses: Iterable[str]) -> None:
-        """``link`` is the container's end of a cable to the bridge; the engine moves it into the container."""
-        await self._do(self._connect, vni, link, mac, addresses)
+        """``link`` is the container's end of a veth pair to the bridge; the engine moves it into the container."""
+        await self._in_thread(self._connect, vni, link, mac, addresses)
 
     async def disconnect(self, vni: int, link: str) -> None:
-        await self._do(self._disconnect, vni, link)
+        await self._in_thread(self._disconnect, vni, link)
 
     async def routes(self, container: str) -> set[int]:
-        """Lengths of the prefixes by which a container finds the service address; ``container``: path of its namespace.
-        None before it has started."""
-        return await self._do(self._routes, container)
+        """The prefix lengths of a container's routes to the service address; ``container``: the path of its namespace.
+
+        Empty before it has started.
+        """
+        return await self._in_thread(self._routes, container)
 
     async def listen(self, vni: int | None, port: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> socket.socket:
-        """At the service address, inside of a segment. None: for the host, and its containers without a segment."""
-        return await self._do(self._listen, vni, port, kind)
+        """A socket at the service address in a segment. None: for the host, and its containers without a segment."""
+        return await self._in_thread(self._listen, vni, port, kind)
 
     def _encrypt(self, keys: Mapping[str, str] | None, is_key_new: bool) -> str:
         with failing("packets between hosts cannot be encrypted"):
@@ -129,15 +133,15 @@ class Segments:
         name, outside = f"{NAME}{vni}", NAMESPACE if is_encrypted else None
         with failing(f"the segment {vni} cannot be made"):
             if vni == HOSTS_VNI and name in netns.listnetns() and self._has_moved(name):
-                self._remove(vni)  # nothing but the host's former address is in it
+                self._remove(vni)  # it holds nothing but the host's former address
             if name not in netns.listnetns():
                 netns.create(name)
             with inside(name) as within, inside(outside) as host:
                 mtu = mtu_of(host, self.address) - OVERHEAD
                 bridge = self._make_bridge(vni, within, mtu)
                 for tunnel in within.link_lookup(ifname=TUNNEL):
-                    # Encrypted instead of plain, or the other way round, or the host has another address.
-                    if _begin_of(within, tunnel) != (number_of(outside, within), self.address):
+                    # Encryption was switched on or off, or the host's address has changed.
+                    if _underlay_of(within, tunnel) != (number_of(outside, within), self.address):
                         within.link("del", index=tunnel)
                 if not within.link_lookup(ifname=TUNNEL):
                     settings = {"vxlan_id": vni, "vxlan_port": PORT, "vxlan_local": self.address}
@@ -145,7 +149,7 @@ class Segments:
                     _set_peers(within, set(peers))
                 tunnel = index(within, TUNNEL)
                 within.link("set", index=tunnel, master=bridge, state="up")
-                # Who asks for the service address is answered by this bridge alone.
+                # Only the local bridge answers ARP for the service address.
                 within.brport("set", index=tunnel, neigh_suppress=1)
 
     def _make_bridge(self, vni: int, within: Any, mtu: int) -> int:
@@ -160,15 +164,15 @@ class Segments:
         return bridge
 
     def _has_moved(self, name: str) -> bool:
-        """Whether the tunnel of a segment begins at a former address of this host."""
+        """Whether a segment's tunnel uses a former address of this host."""
         with inside(name) as within:
-            return any(_begin_of(within, tunnel)[1] != self.address for tunnel in within.link_lookup(ifname=TUNNEL))
+            return any(_underlay_of(within, tunnel)[1] != self.address for tunnel in within.link_lookup(ifname=TUNNEL))
 
     def _is_encrypted(self, name: str) -> bool:
         if not self._wireguard.exists():
             return False
         with inside(name) as within:
-            return _begin_of(within, index(within, TUNNEL))[0] == number_of(NAMESPACE, within)
+            return _underlay_of(within, index(within, TUNNEL))[0] == number_of(NAMESPACE, within)
 
     def _set_peers(self, peers: set[str]) -> None:
         with failing("packets cannot be sent to all hosts"):
@@ -186,7 +190,7 @@ class Segments:
         name = f"{NAME}{vni}"
         with failing(f"the segment {vni} cannot be removed"):
             if name in netns.listnetns():
-                with inside(name) as within:  # the kernel would do it later, and allow no other one meanwhile
+                with inside(name) as within:  # the kernel would delete it later, and block the VNI meanwhile
                     for tunnel in within.link_lookup(ifname=TUNNEL):
                         within.link("del", index=tunnel)
                 netns.remove(name)
@@ -206,7 +210,7 @@ class Segments:
                     other = {"ifname": link, "net_ns_fd": name, "mtu": mtu}
                     host.link("add", ifname=link, kind="veth", address=mac, mtu=mtu, peer=other)
             within.link("set", index=index(within, link), master=bridge, state="up")
-            _forget(within, mac)
+            _delete_fdb_entry(within, mac)
             _announce(name, mac, addresses)
 
     def _disconnect(self, vni: int, link: str) -> None:
@@ -231,29 +235,29 @@ class Segments:
     def _listen(self, vni: int | None, port: int, kind: socket.SocketKind) -> socket.socket:
         with failing(f"nobody can listen at {self._service}"):
             if vni is None:
-                self._make_door()
-            with namespace(DOOR if vni is None else f"{NAME}{vni}"):
-                _refuse_at_once()
+                self._make_host_dns()
+            with namespace(HOST_DNS if vni is None else f"{NAME}{vni}"):
+                _disable_icmp_rate_limit()
                 return _bound(self._service if vni is None else self._service_in(vni), port, kind)
 
-    def _make_door(self) -> None:
-        """Whatever is missing of it."""
-        if DOOR not in netns.listnetns():
-            netns.create(DOOR)
-        with inside(DOOR) as within, IPRoute() as host:
-            if not host.link_lookup(ifname=DOOR_LINK):
-                other = {"ifname": DOOR_LINK, "net_ns_fd": DOOR, "address": DOOR_MAC}
-                host.link("add", ifname=DOOR_LINK, kind="veth", address=DOOR_MAC, peer=other)
+    def _make_host_dns(self) -> None:
+        """Creates or repairs the namespace HOST_DNS."""
+        if HOST_DNS not in netns.listnetns():
+            netns.create(HOST_DNS)
+        with inside(HOST_DNS) as within, IPRoute() as host:
+            if not host.link_lookup(ifname=HOST_DNS_LINK):
+                other = {"ifname": HOST_DNS_LINK, "net_ns_fd": HOST_DNS, "address": HOST_DNS_MAC}
+                host.link("add", ifname=HOST_DNS_LINK, kind="veth", address=HOST_DNS_MAC, peer=other)
             for side in (within, host):
-                side.link("set", index=index(side, DOOR_LINK), arp=False, state="up")
-            within.addr("replace", index=index(within, DOOR_LINK), address=self._service, prefixlen=32)
-            within.route("replace", dst="0.0.0.0/0", oif=index(within, DOOR_LINK), scope="link")
-            host.route("replace", dst=f"{self._service}/32", oif=index(host, DOOR_LINK), scope="link")
+                side.link("set", index=index(side, HOST_DNS_LINK), arp=False, state="up")
+            within.addr("replace", index=index(within, HOST_DNS_LINK), address=self._service, prefixlen=32)
+            within.route("replace", dst="0.0.0.0/0", oif=index(within, HOST_DNS_LINK), scope="link")
+            host.route("replace", dst=f"{self._service}/32", oif=index(host, HOST_DNS_LINK), scope="link")
             host.flush_addr(address=self._service)  # where earlier versions had it
 
 
 def mac_of(address: str) -> str:
-    """Nobody else has it who has not the same address."""
+    """A MAC address derived from the IP address, and so just as unique."""
     return ":".join(["02", "42", *(f"{byte:02x}" for byte in IPv4Address(address).packed)])
 
 
@@ -262,8 +266,8 @@ def _names() -> list[str]:
     return [name for name in netns.listnetns() if name.startswith(NAME)]
 
 
-def _begin_of(within: Any, tunnel: int) -> tuple[int | None, str]:
-    """The number of the namespace from which its packets leave the host, and their address."""
+def _underlay_of(within: Any, tunnel: int) -> tuple[int | None, str]:
+    """The tunnel's underlay: the nsid of the namespace that its packets leave through, and their source address."""
     (link,) = within.get_links(tunnel)
     settings = link.get_attr("IFLA_LINKINFO").get_attr("IFLA_INFO_DATA")
     return link.get_attr("IFLA_LINK_NETNSID"), settings.get_attr("IFLA_VXLAN_LOCAL")
@@ -271,44 +275,45 @@ def _begin_of(within: Any, tunnel: int) -> tuple[int | None, str]:
 
 def _set_peers(within: Any, peers: set[str]) -> None:
     tunnel = index(within, TUNNEL)
-    everybody = [
+    flooded = [
         entry.get_attr("NDA_DST")
         for entry in within.get_neighbours(family=BRIDGE_FAMILY, ifindex=tunnel)
-        if entry.get_attr("NDA_LLADDR") == EVERYBODY
+        if entry.get_attr("NDA_LLADDR") == FLOOD_MAC
     ]
-    for peer in peers.difference(everybody):
-        within.fdb("append", ifindex=tunnel, lladdr=EVERYBODY, dst=peer)
-    for peer in set(everybody) - peers:
-        within.fdb("del", ifindex=tunnel, lladdr=EVERYBODY, dst=peer)
+    for peer in peers.difference(flooded):
+        within.fdb("append", ifindex=tunnel, lladdr=FLOOD_MAC, dst=peer)
+    for peer in set(flooded) - peers:
+        within.fdb("del", ifindex=tunnel, lladdr=FLOOD_MAC, dst=peer)
 
 
-def _forget(within: Any, mac: str) -> None:
-    """Where it was, if that was on another host."""
+def _delete_fdb_entry(within: Any, mac: str) -> None:
+    """Deletes a MAC address's FDB entry that points to another host."""
     try:
-        within.fdb("del", ifindex=index(within, TUNNEL), lladdr=mac, flags=OF_BRIDGE)
+        within.fdb("del", ifindex=index(within, TUNNEL), lladdr=mac, flags=NTF_MASTER)
     except NetlinkError as error:
         if error.code != errno.ENOENT:
             raise
 
 
 def _announce(name: str, mac: str, addresses: Iterable[str]) -> None:
-    """To the other hosts."""
+    """Announces the addresses to the other hosts."""
     with namespace(name), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sender:
         sender.bind((TUNNEL, 0))
         for address in addresses:
             sender.send(announcement(address, mac))
 
 
-def _refuse_at_once() -> None:
-    """In the namespace of this thread. While nobody listens, all containers must hear so: usually, the kernel says it
-    only once per second, and the others wait."""
+def _disable_icmp_rate_limit() -> None:
+    """Disables the ICMP rate limit in this thread's namespace. While nothing listens, every container must get "port
+    unreachable" at once; by default the kernel sends one per second.
+    """
     Path("/proc/sys/net/ipv4/icmp_ratelimit").write_text("0")
 
 
 def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
     made = socket.socket(socket.AF_INET, kind)
     try:
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # after a restart, with old connections
+        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # connections from before a restart may linger
         made.bind((address, port))
     except OSError:
         made.close()

@@ -1,4 +1,4 @@
-"""Finds out which hosts the packets of networks reach, by asking them through a network that has only hosts in it."""
+"""Checks VXLAN connectivity between hosts, by pings through a network that contains only the hosts."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import cast
 from pyconsul.system.clock import Clock
 
 PORT = 4790
-QUESTION, ANSWER = b"pyconsul?", b"pyconsul!"
+PING, PONG = b"pyconsul?", b"pyconsul!"
 
 
 class Tunnels(asyncio.DatagramProtocol):
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._heard: dict[str, float] = {}
+        self._last_pong: dict[str, float] = {}
         self._transport: asyncio.DatagramTransport | None = None
 
     async def start(self, listening: socket.socket) -> None:
@@ -28,15 +28,15 @@ class Tunnels(asyncio.DatagramProtocol):
     def ask(self, addresses: Iterable[str]) -> None:
         assert self._transport is not None
         for address in addresses:
-            self._transport.sendto(QUESTION, (address, PORT))
+            self._transport.sendto(PING, (address, PORT))
 
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
-        if data == QUESTION and self._transport is not None:
-            self._transport.sendto(ANSWER, address)
-        elif data == ANSWER:
-            self._heard[address[0]] = self._clock.monotonic()
+        if data == PING and self._transport is not None:
+            self._transport.sendto(PONG, address)
+        elif data == PONG:
+            self._last_pong[address[0]] = self._clock.monotonic()
 
     def reached(self, within_s: float) -> set[str]:
-        """Addresses that have answered lately."""
+        """The addresses that have answered within ``within_s``."""
         since = self._clock.monotonic() - within_s
-        return {address for address, heard in self._heard.items() if heard >= since}
+        return {address for address, at in self._last_pong.items() if at >= since}

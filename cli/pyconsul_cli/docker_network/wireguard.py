@@ -1,7 +1,7 @@
-"""Encrypts what passes between hosts: a namespace that has no other way out than a WireGuard device.
+"""Encrypts traffic between hosts, with a namespace whose only route out is a WireGuard device.
 
-The tunnels of networks that want it are made there, so none of their packets can leave the host in plain text. Each
-host has the address there that it has outside. The private key is only in the device.
+The tunnels of encrypted networks are created there, so none of their packets can leave the host in plain text. Each
+host has the same address inside as outside. The private key exists only in the device.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ NAMESPACE = "pyconsul.encrypted"
 LINK = "pyconsul-wg"
 PORT = 51821
 OVERHEAD = 80
-"""Bytes that WireGuard puts around a packet, over IPv6 at most."""
+"""The bytes that WireGuard adds to a packet in the worst case, over IPv6."""
 KEEPALIVE_S = 25
-"""With it, hosts agree on a key as soon as they know each other, instead of at the first packet, which may get lost."""
+"""Makes peers handshake as soon as they are configured, instead of at the first packet, which might be lost."""
 MISSING = "this host cannot encrypt: install wireguard-tools, and wireguard-go if the kernel has no WireGuard"
 
 
@@ -35,7 +35,7 @@ class Wireguard:
         return NAMESPACE in netns.listnetns()
 
     def make(self) -> None:
-        """Whatever is missing of it: the device may have been a process that has ended."""
+        """Creates or repairs the device, which may belong to a wireguard-go process that has exited."""
         with IPRoute() as host:
             mtu = mtu_of(host, self._address) - OVERHEAD
             if not self._has_device():
@@ -59,17 +59,17 @@ class Wireguard:
             return bool(within.link_lookup(ifname=LINK))
 
     def key(self) -> str:
-        """The public one."""
+        """The public key."""
         with namespace(NAMESPACE):
             return _wg("show", LINK, "public-key").strip()
 
     def renew_key(self, where: str | None = NAMESPACE) -> None:
-        """Others must hear of it at once. ``where``: the namespace of the device; None: the host."""
+        """Peers must learn the new key at once. ``where``: the device's namespace; None: the host's."""
         with namespace(where):
-            _wg("set", LINK, "private-key", "/dev/stdin", given=_wg("genkey"))
+            _wg("set", LINK, "private-key", "/dev/stdin", stdin=_wg("genkey"))
 
     def set_peers(self, keys: Mapping[str, str]) -> None:
-        """``keys`` of the other hosts, by their addresses."""
+        """``keys``: the other hosts' public keys, by address."""
         with namespace(NAMESPACE):
             lines = [line.split() for line in _wg("show", LINK, "allowed-ips").splitlines()]
             known = {words[1].partition("/")[0]: words[0] for words in lines}
@@ -83,7 +83,7 @@ class Wireguard:
 
 
 def _make_device(host: IPRoute) -> None:
-    """By the kernel, or else by a process that outlives this one."""
+    """Uses the kernel's WireGuard, or else a wireguard-go process that outlives this one."""
     try:
         host.link("add", ifname=LINK, kind="wireguard")
         return
@@ -93,15 +93,15 @@ def _make_device(host: IPRoute) -> None:
     _run(["wireguard-go", LINK])
 
 
-def _wg(*arguments: str, given: str = "") -> str:
-    return _run(["wg", *arguments], given)
+def _wg(*arguments: str, stdin: str = "") -> str:
+    return _run(["wg", *arguments], stdin)
 
 
-def _run(command: list[str], given: str = "") -> str:
-    # wireguard-go goes on in the background, with all that it was given: nobody could wait for the end of a pipe.
+def _run(command: list[str], stdin: str = "") -> str:
+    # wireguard-go daemonizes and inherits the descriptors, so a pipe would never close.
     output = subprocess.DEVNULL if command[0] == "wireguard-go" else subprocess.PIPE
     try:
-        done = subprocess.run(command, input=given, stdout=output, stderr=output, text=True, check=False)
+        done = subprocess.run(command, input=stdin, stdout=output, stderr=output, text=True, check=False)
     except FileNotFoundError as error:
         raise LinkError(MISSING) from error
     if done.returncode != 0:

@@ -1,1 +1,5 @@
-"""Copies the keys of one cluster to another while both work."""
+"""``pyconsul migrate``: moves data between two running clusters, of Consul or pyconsul.
+
+There are three entry points: ``live.copy`` replicates the keys, ``by_snapshot.move`` moves the whole state, and
+``cutover.cut_over`` moves the state with the client agents.
+"""

@@ -1,4 +1,4 @@
-"""What a hand-over needs to know of both clusters, and what would stop or hinder it."""
+"""The preflight checks of a cutover: inspects both clusters for blockers and warnings."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ from pyconsul_cli.command import CommandError
 
 ALIVE, LEFT = 1, 3
 SERVERS_MIN = 3
-"""The target needs so many servers, because its leader hands over to another one."""
+"""The target's minimum of servers, because its leadership is transferred during the cutover."""
 AGENTS_SINCE = (1, 16)
 """Client agents of this version of Consul work with both sides."""
 
 
 @dataclass(slots=True)
 class Cluster:
-    """As one of its servers sees it. ``servers``: where those that are alive speak with others, by name. ``agents``:
-    where client agents that are alive can be joined."""
+    """A cluster as one of its servers sees it.
+
+    ``servers``: the RPC addresses of live servers, by name. ``agents``: the gossip addresses of live client agents.
+    """
 
     url: str
     name: str
@@ -31,7 +33,7 @@ class Cluster:
     term: str
     access_control: str
     tls: dict[str, bool]
-    """What it demands of those who connect to a server."""
+    """The TLS verification settings of the server port."""
     configures_agents: bool
     is_ours: bool = False
     servers: dict[str, tuple[str, int]] = field(default_factory=dict)
@@ -41,7 +43,7 @@ class Cluster:
 
 
 def look(client: Client) -> Cluster:
-    """As the agent sees it. Raises ClientError."""
+    """Raises ClientError."""
     itself = client.get("/v1/agent/self").json_object()
     config, stats, settings = itself["Config"], itself["Stats"], itself["DebugConfig"]
     if not config["Server"]:
@@ -70,7 +72,7 @@ def look(client: Client) -> Cluster:
 
 
 def demand(source: Client, target: Client, old: Cluster, new: Cluster) -> None:
-    """Raises CommandError for what makes a hand-over impossible, ClientError."""
+    """Raises CommandError if a cutover is impossible, or ClientError."""
     if old.is_ours == new.is_ours:
         raise CommandError("-agents moves them between Consul and pyconsul, and both clusters are of the same kind")
     if not old.is_leader:
@@ -102,15 +104,15 @@ def demand(source: Client, target: Client, old: Cluster, new: Cluster) -> None:
 
 
 def _gossip_keys(client: Client) -> set[str]:
-    """Those of the datacenter; none without encryption."""
-    answer = client.request("GET", "/v1/operator/keyring")
-    if answer.status == 500 and b"Keyring is empty" in answer.body:
+    """The LAN keyring; empty without encryption."""
+    response = client.request("GET", "/v1/operator/keyring")
+    if response.status == 500 and b"Keyring is empty" in response.body:
         return set()
-    return {key for ring in answer.expect_ok().json_objects() if not ring["WAN"] for key in ring["Keys"]}
+    return {key for ring in response.expect_ok().json_objects() if not ring["WAN"] for key in ring["Keys"]}
 
 
 def what_would_stop(source: Client, old: Cluster, new: Cluster) -> list[str]:
-    """One line for each thing that does not work at the target. Raises ClientError."""
+    """One line for each feature that will not work at the target. Raises ClientError."""
     found = [
         f"datacenter {datacenter!r} cannot be asked until the new servers join it: see the command join -wan"
         for datacenter in source.get("/v1/catalog/datacenters").json_strings()
@@ -129,7 +131,7 @@ def what_would_stop(source: Client, old: Cluster, new: Cluster) -> list[str]:
             "agents with auto_config get no configuration when they start: set auto_config.authorization here, too"
         )
     peerings = source.request("GET", "/v1/peerings")
-    if peerings.status == 200:  # early versions know none
+    if peerings.status == 200:  # early versions have no peering
         found += [f"peering {peering['Name']!r} does not work" for peering in peerings.json() or ()]
     for name, build in sorted(old.builds.items()):
         if tuple(int(part) for part in build.split(".")[:2] if part.isdigit()) != AGENTS_SINCE:

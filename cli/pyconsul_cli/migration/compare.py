@@ -1,7 +1,7 @@
-"""What to write and delete at the target so that it has the keys of the source. No IO.
+"""The diff of two KV trees: what to write and delete so that the target equals the source. No IO.
 
-The target becomes a copy: keys that only it has are deleted. Whoever uses it for something else is asked first, and is
-recognized by indexes. Each of our writes also writes the mark, so what is newer than the mark was written by others.
+Keys that only the target has are deleted, so the user must confirm before others' keys are touched. Those are
+recognized by index: each of our transactions also writes a marker key, so anything newer was written by others.
 """
 
 from __future__ import annotations
@@ -12,19 +12,19 @@ from dataclasses import dataclass, field
 import msgspec
 
 MARK = ".pyconsul-migration"
-"""The name of the mark, behind the prefix."""
+"""The marker key's name, after the prefix."""
 
 STEPS_MAX = 64
-"""Consul 1.10 takes so many operations in one transaction; later versions take more."""
+"""Consul 1.10's limit of operations per transaction; later versions allow more."""
 TRANSACTION_BYTES_MAX = 512 * 1024
-"""Consul refuses more."""
+"""Consul's default limit."""
 BATCH_BYTES_MAX = TRANSACTION_BYTES_MAX // 2
 STEP_BYTES = 100
-"""What a step has beside its key and value, generously."""
+"""An upper bound for an operation's size without its key and value."""
 
 
 class Pair(msgspec.Struct, rename="pascal", frozen=True, gc=False):
-    """A key as the HTTP API shows it."""
+    """A KV pair as the HTTP API returns it."""
 
     key: str
     value: bytes | None = None
@@ -33,12 +33,12 @@ class Pair(msgspec.Struct, rename="pascal", frozen=True, gc=False):
     modify_index: int = 0
 
     def is_like(self, other: Pair) -> bool:
-        """Has the same content. Locks and indexes belong to a cluster."""
+        """Whether value and flags are equal. Locks and indexes are specific to a cluster."""
         return (self.value or b"") == (other.value or b"") and self.flags == other.flags
 
     @property
     def size(self) -> int:
-        """How much the operation takes of a transaction, at most."""
+        """An upper bound for its operation's size in a transaction."""
         return len(self.value or b"") * 4 // 3 + 4 * len(self.key) + STEP_BYTES
 
 
@@ -47,7 +47,7 @@ Tree = Mapping[str, Pair]
 
 @dataclass(slots=True)
 class Changes:
-    """What the target needs."""
+    """The writes and deletions for the target."""
 
     written: list[Pair] = field(default_factory=list)
     deleted: list[str] = field(default_factory=list)
@@ -61,7 +61,7 @@ class Changes:
 
 
 def lasting(pairs: Iterable[Pair], mark: str, temporary: Collection[str]) -> dict[str, Pair]:
-    """What is copied: neither the mark nor keys that are deleted together with their session (``temporary``)."""
+    """The keys to copy: all but the marker and the ephemeral keys of the ``temporary`` sessions."""
     return {pair.key: pair for pair in pairs if pair.key != mark and pair.session not in temporary}
 
 
@@ -71,12 +71,12 @@ def difference(source: Tree, target: Tree) -> Changes:
 
 
 def written_by_others(changes: Changes, target: Tree, mark_index: int) -> list[str]:
-    """Keys that would be overwritten or deleted although others wrote them. ``mark_index``: 0 without a mark."""
+    """Keys that others wrote and that would be overwritten or deleted. ``mark_index``: 0 without a marker."""
     return [key for key in changes.keys if key in target and target[key].modify_index > mark_index]
 
 
 def batches(changes: Changes) -> Iterator[Changes]:
-    """Parts that fit into one transaction each, together with the mark. A value that fits into none is alone."""
+    """Batches that fit into one transaction each, with the marker. An oversized value gets a batch of its own."""
     batch, size = Changes(), 0
     steps: list[Pair | str] = [*changes.written, *changes.deleted]
     for step in steps:

@@ -1,4 +1,4 @@
-"""Brings the keys of the source to the target, and goes on doing so while they change."""
+"""Replicates the source's keys to the target: an initial copy, then each change."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from pyconsul_cli.migration.compare import Changes, Pair, batches, difference, w
 from pyconsul_cli.migration.side import Content, Side, mark_value
 from pyconsul_cli.progress import Progress
 
-AT_ONCE = 4
-"""Transactions on their way."""
+CONCURRENCY = 4
+"""Concurrent transactions."""
 RETRY_S = 2.0
 CANCEL_AGAIN_S = 1.0
 REST = 1.0
-"""Each change costs the source a list of all keys. After it, it is left alone as long as the list took, times this."""
+"""Each change costs the source a full listing. The pause afterwards is the time of the copy, times this."""
 
 
 class Plan(NamedTuple):
@@ -29,33 +29,33 @@ class Plan(NamedTuple):
 
 
 class Copying:
-    """``show`` is told about the state of things, often."""
+    """``progress`` gets frequent status updates."""
 
-    def __init__(self, source: Side, target: Side, show: Progress) -> None:
-        self._source, self._target, self._show = source, target, show
+    def __init__(self, source: Side, target: Side, progress: Progress) -> None:
+        self._source, self._target, self._progress = source, target, progress
         self.known: dict[str, Pair] = {}
-        """What the target has, as far as it comes from us."""
+        """The target's keys, as last read or written."""
 
     async def compare(self) -> Plan:
-        """Compares both sides. To be called first."""
+        """Compares both sides. Call it first."""
         await asyncio.gather(self._source.demand("read"), self._target.demand("write"))
         source, target = await asyncio.gather(self._source.read(), self._target.read())
         is_ours = target.mark is not None and target.mark.value == mark_value(self._source.url)
         mark_index = target.mark.modify_index if target.mark is not None and is_ours and source.keys else 0
         changes = difference(source.keys, target.keys)
         self.known = target.keys
-        self._show.clear()
+        self._progress.clear()
         return Plan(source, target, changes, written_by_others(changes, target.keys, mark_index))
 
     async def _read_source(self, index: int = 0) -> Content:
-        """Raises ClientError if nothing is left there: rather a server that was reset than a wish to delete it all."""
+        """Raises ClientError if the source is suddenly empty: more likely a reset server than an intended deletion."""
         source = await self._source.read(index)
         if self.known and not source.keys:
             raise ClientError("the source has no keys any more; the target keeps its own. Start again if that is right")
         return source
 
     async def bring(self, source: Content, since: float) -> int:
-        """Makes the target equal to what the source had at the time ``since``. Returns how many keys that changed."""
+        """Makes the target equal to the source as read at the time ``since``. Returns the number of changed keys."""
         changes = difference(source.keys, self.known)
         waiting, done = batches(changes), 0
 
@@ -65,23 +65,23 @@ class Copying:
                 await self._target.write(batch, self._source.url)
                 done += len(batch)
                 behind_s = time.monotonic() - since
-                self._show(f"{done:,} of {len(changes):,} changed keys copied, {behind_s:.1f} s behind")
+                self._progress(f"{done:,} of {len(changes):,} changed keys copied, {behind_s:.1f} s behind")
 
-        # Nothing is cancelled: a transaction that is still on its way could undo a later one.
-        results = await asyncio.gather(*(send() for _ in range(AT_ONCE)), return_exceptions=True)
+        # Nothing is cancelled: a transaction still in flight could overwrite a later one.
+        results = await asyncio.gather(*(send() for _ in range(CONCURRENCY)), return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
                 raise result
         self.known = source.keys
-        self._show.clear()
+        self._progress.clear()
         return len(changes)
 
-    async def follow(self, index: int, told: asyncio.Event) -> None:
-        """Copies changes as they happen, until ``told``. Raises ClientError for what does not pass by itself."""
-        ending = asyncio.ensure_future(told.wait())
+    async def follow(self, index: int, stop: asyncio.Event) -> None:
+        """Replicates changes until ``stop`` is set. Retries transient errors, and raises ClientError for others."""
+        ending = asyncio.ensure_future(stop.wait())
         try:
-            while not told.is_set():
-                self._show(f"{len(self.known):,} keys, the same on both sides", at_once=True)
+            while not stop.is_set():
+                self._progress(f"{len(self.known):,} keys, the same on both sides", at_once=True)
                 try:
                     content = await self._next_content(index, ending)
                     if content is None:
@@ -91,29 +91,29 @@ class Copying:
                     index = content.index if content.index >= index else 0
                     pause_s = REST * (time.monotonic() - since)
                 except ClientError as error:
-                    if not _passes(error):
+                    if not _is_transient(error):
                         raise
-                    self._show(f"{error}; trying again", at_once=True)
+                    self._progress(f"{error}; trying again", at_once=True)
                     index, pause_s = 0, RETRY_S
                 await asyncio.wait((ending,), timeout=pause_s)
         finally:
             ending.cancel()
-        self._show.clear()
+        self._progress.clear()
 
     async def _next_content(self, index: int, ending: asyncio.Future[Literal[True]]) -> Content | None:
-        """What the source has after its next change; None: ``ending`` was done first."""
+        """The source's keys after its next change; None if ``ending`` was done first."""
         reading = asyncio.ensure_future(self._read_source(index))
         try:
             await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
             return reading.result() if reading.done() else None
         finally:
-            # Cancelled until it ends: a request may take a cancellation for its own timeout, and be sent again.
+            # Cancel until it ends: a request may mistake a cancellation for its own timeout, and retry.
             while not reading.done():
                 reading.cancel()
                 await asyncio.wait((reading,), timeout=CANCEL_AGAIN_S)
 
     async def finish(self) -> Changes:
-        """Copies what is left and compares both sides key by key. Returns in what they still differ."""
+        """Copies the last changes and compares both sides key by key. Returns the remaining difference."""
         await self.bring(await self._read_source(), time.monotonic())
         source, target = await asyncio.gather(self._source.read(), self._target.read())
         left = difference(source.keys, target.keys)
@@ -122,5 +122,5 @@ class Copying:
         return left
 
 
-def _passes(error: ClientError) -> bool:
+def _is_transient(error: ClientError) -> bool:
     return isinstance(error, RequestError) or (isinstance(error, StatusError) and error.code >= 500)

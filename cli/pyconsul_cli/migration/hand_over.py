@@ -1,13 +1,13 @@
-"""Moves a cluster with its client agents: nothing is lost, and no lock is held twice.
+"""The cutover of a cluster with its client agents: no write is lost, and no lock is held twice.
 
-Consul cannot refuse writes for a while. But a server that leaves its cluster goes on for some seconds, and refuses
-them. So the old servers leave:
+Consul has no read-only mode. But a server that leaves its cluster drains for some seconds, and rejects writes
+meanwhile. So the old servers leave:
 
-1. All but the leader, one after the other. It has everything, and goes on alone.
-2. The leader. The agents forget it, and when it refuses writes, its state goes to the new servers.
+1. The followers, one at a time. The leader has all data, and continues alone.
+2. The leader. The agents drop it, and once it rejects writes, its snapshot is restored on the new servers.
 
-Then the new servers join the agents, which follow them. Until then, everything can be undone: the old servers are
-started again, the leader first.
+Then the new servers join the agents, which fail over to them. Until then, a rollback is possible: restart the old
+servers, the leader first.
 """
 
 from __future__ import annotations
@@ -31,22 +31,23 @@ from pyconsul_cli.progress import Progress
 from pyconsul_cli.scratch import scratch_file
 from pyconsul_cli.terminal import one_line
 
-EVERY_S = 0.05
+POLL_S = 0.05
 NOTICE_S = 30.0
 """How long to wait for another agent to follow."""
 SPREAD_S = 1.0
 LATE_S = 0.1
-"""A write that had begun when the leader began to refuse others has come to its log by then."""
+"""A write that was in flight when the leader began to reject writes has reached its log by then."""
 QUIET_S = 0.3
 EARLY_S = 2.5
-"""A state that takes longer to copy is copied only once."""
-PART_MAX = 0.45
-"""A copy may take this part of the time in which the leader refuses writes and still answers: a write on its way may
-demand a second copy."""
+"""A state that takes longer to copy is not copied speculatively."""
+DRAIN_SHARE = 0.45
+"""The fraction of the leader's drain time that one copy may take: a write in flight may force a second copy."""
 SPARED_S = 45.0
-"""A new leader spares the nodes of agents that have yet to come for a minute, and these need some time."""
+"""A new leader keeps the nodes of absent agents for a grace period of a minute, and the agents need some time to
+join.
+"""
 LEAVING_S, OURS_LEAVES_S = 4.0, 1.0
-"""So long a leader goes on after its agents have forgotten it: Consul's, and ours."""
+"""How long a leader still accepts writes after its agents have dropped it: Consul's, and pyconsul's."""
 NAMED_MAX = 20
 STALE = (("stale", ""),)
 NO_LEADER = b"No cluster leader"
@@ -57,15 +58,15 @@ def hand_over(context: Context, source: Settings, target: Settings) -> int:
     with Client(source) as old, Client(target) as new:
         old_cluster, new_cluster = look(old), look(new)
         demand(old, new, old_cluster, new_cluster)
-        _tell(context, old_cluster, new_cluster, what_would_stop(old, old_cluster, new_cluster))
+        _print_plan(context, old_cluster, new_cluster, what_would_stop(old, old_cluster, new_cluster))
         if not context.flags.boolean("overwrite") and not context.agreed(
             f"\nReplace the whole state of {new_cluster.url}, and move the agents to it?"
         ):
             raise CommandError("Nothing was changed.")
-        return _Move(context, old, new, old_cluster).run()
+        return _Cutover(context, old, new, old_cluster).run()
 
 
-def _tell(context: Context, old: Cluster, new: Cluster, stops: Sequence[str]) -> None:
+def _print_plan(context: Context, old: Cluster, new: Cluster, stops: Sequence[str]) -> None:
     for word, cluster in (("Source", old), ("Target", new)):
         context.out(f"{word}: {cluster.url}, {len(cluster.servers):,} servers, {len(cluster.agents):,} client agents")
     if stops:
@@ -75,7 +76,7 @@ def _tell(context: Context, old: Cluster, new: Cluster, stops: Sequence[str]) ->
             context.out(f"  and {len(stops) - NAMED_MAX:,} more")
 
 
-class _Move:
+class _Cutover:
     def __init__(self, context: Context, old: Client, new: Client, cluster: Cluster) -> None:
         self._context = context
         self._old = old
@@ -84,15 +85,15 @@ class _Move:
         self._program = "pyconsul" if cluster.is_ours else "consul"
         """The command that the old servers run."""
         self._left: list[str] = []
-        """In the order in which they can be started again."""
+        """The servers that have left, in the order in which they can be restarted."""
 
     def run(self) -> int:
         name = self._cluster.name
         others = sorted(self._cluster.servers.keys() - {name})
         try:
-            self._rehearse()
+            self._dry_run()
             for other in others:
-                self._dismiss(other)
+                self._remove_follower(other)
             self._context.out(f"{one_line(name)} leaves. Nobody can write until the agents have moved.")
             leaving = _Leaving(self._old.settings)
             begun = self._copy(leaving)
@@ -119,17 +120,17 @@ class _Move:
             self._context.out(f"These have not come: {_names(missing)}")
         return 1 if missing else 0
 
-    def _rehearse(self) -> None:
-        """Copies once while everything works, to know how long it takes."""
+    def _dry_run(self) -> None:
+        """A dry run: copies once while the source is up, to measure how long it takes."""
         drain_s = parse_duration(self._old.get("/v1/agent/self").json_object()["DebugConfig"]["LeaveDrainTime"]) / 1e9
         with scratch_file() as file:
             begun = time.monotonic()
             self._download(file)
             read_s = time.monotonic() - begun
-            if read_s > drain_s * PART_MAX:
+            if read_s > drain_s * DRAIN_SHARE:
                 raise CommandError(
                     f"Reading the state takes {read_s:.1f} s, but {self._cluster.name} stops {drain_s:g} s after it "
-                    f'has left: start it with performance {{ leave_drain_time = "{read_s / PART_MAX + 1:.0f}s" }}'
+                    f'has left: start it with performance {{ leave_drain_time = "{read_s / DRAIN_SHARE + 1:.0f}s" }}'
                 )
             self._upload(file)
         self._copy_s = time.monotonic() - begun
@@ -145,27 +146,27 @@ class _Move:
             f"Copied everything in {self._copy_s:.1f} s. Later, nobody can write for about {pause_s:.0f} s."
         )
 
-    def _dismiss(self, name: str) -> None:
-        """Lets a server leave. Returns when the others go on without it."""
+    def _remove_follower(self, name: str) -> None:
+        """Makes a follower leave. Returns when it is no longer a voter."""
         self._left.append(name)
         self._context.out(f"{one_line(name)} leaves. The others go on.")
         leaving = _Leaving(_at(self._old.settings, self._cluster.servers[name][0]))
-        asked = False
+        reported = False
 
         def is_removed() -> bool:
-            nonlocal asked
-            if leaving.error and not asked:
-                asked = True
+            nonlocal reported
+            if leaving.error and not reported:
+                reported = True
                 self._context.out(f"It cannot be asked from here ({leaving.error}). Run there: {self._program} leave")
             return all(server["Node"] != name for server in _voters(self._old))
 
         _until(is_removed)
 
     def _copy(self, leaving: _Leaving) -> float:
-        """Returns when the agents began to forget the leader, as soon as the target has all that it ever confirmed.
+        """Returns once the target has every acknowledged write. The result is when the agents began to drop the leader.
 
-        They do that seconds before it refuses writes: as soon as none come, a small state is copied. Often, nothing
-        changes any more.
+        They do so seconds before it rejects writes. So a small state is copied as soon as writes pause; often, nothing
+        changes after that.
         """
         old, name = self._old, self._cluster.name
 
@@ -173,20 +174,20 @@ class _Move:
             if leaving.error is not None:
                 raise leaving.error
             members = old.get("/v1/agent/members").json_objects()
-            return any(each["Name"] == name and each["Status"] == LEFT for each in members) or not _is_led(old)
+            return any(each["Name"] == name and each["Status"] == LEFT for each in members) or not _has_leader(old)
 
         _until(is_out)
         begun = time.monotonic()
         self._left.insert(0, name)
-        elected_at = self._elect()
+        elected_at = self._transfer_leadership()
         copied = seen = 0
         seen_at, refuses = begun, False
         with scratch_file() as file:
             while not refuses or copied != seen:
-                if not refuses and not _is_led(old):
+                if not refuses and not _has_leader(old):
                     refuses = True
                     time.sleep(LATE_S)
-                index = _settled(old)
+                index = _wait_until_applied(old)
                 if index != seen:
                     seen, seen_at = index, time.monotonic()
                 is_quiet = time.monotonic() - seen_at > QUIET_S and self._copy_s < EARLY_S
@@ -195,21 +196,21 @@ class _Move:
                     self._upload(file)
                     copied = seen
                 else:
-                    time.sleep(EVERY_S)
+                    time.sleep(POLL_S)
         if time.monotonic() - elected_at > SPARED_S:
             raise CommandError(f"The copy took more than {SPARED_S:.0f} s: the target may forget the agents meanwhile")
         return begun
 
-    def _elect(self) -> float:
-        """Gives the target a new leader, and returns when.
+    def _transfer_leadership(self) -> float:
+        """Transfers the target's leadership, and returns the time of that.
 
-        Once a minute, a leader removes nodes whose agents it does not know, with their sessions and locks. A new one
-        has done so before it answers, or spares them for longer: so there is time until the agents come.
+        Once a minute, a leader reaps the nodes of unknown agents, with their sessions and locks. A new leader has
+        either done so before it serves, or has a longer grace period. That leaves time for the agents to join.
         """
         former = self._new.get("/v1/status/leader").json()
         self._new.request("POST", "/v1/operator/raft/transfer-leader").expect_ok()
         elected_at = time.monotonic()
-        _until(lambda: self._new.get("/v1/status/leader").json() not in ("", former) and _is_led(self._new))
+        _until(lambda: self._new.get("/v1/status/leader").json() not in ("", former) and _has_leader(self._new))
         return elected_at
 
     def _download(self, file: BinaryIO) -> None:
@@ -221,13 +222,13 @@ class _Move:
     def _upload(self, file: BinaryIO) -> None:
         with Progress(self._context.io.stderr) as progress:
             self._context.warn(upload(self._new, file, progress))
-        self._new.settings.token = self._old.settings.token  # the tokens are those of the source now
+        self._new.settings.token = self._old.settings.token  # the target has the source's tokens now
 
     def _move_agents(self) -> tuple[float, list[str]]:
-        """Returns when the first has followed, and the names of those that do not.
+        """Returns the time at which the first agent joined, and the names of those that did not.
 
-        It tells the others of the new servers. Each is joined by itself nevertheless: in a small cluster, an agent may
-        hear of them only after half a minute. None is ready before it knows that the old ones are gone.
+        The first one gossips the new servers to the others. Each is still joined explicitly: in a small cluster, gossip
+        may take half a minute. No agent is ready before it knows that the old servers are gone.
         """
         waiting = deque(self._cluster.agents.items())
         deadline = time.monotonic() + NOTICE_S
@@ -243,12 +244,12 @@ class _Move:
                             break
                         self._context.err(f"The agents do not follow yet: {error}")
                         deadline += NOTICE_S
-                    time.sleep(EVERY_S)
+                    time.sleep(POLL_S)
                 else:
                     waiting.popleft()
                     if not first_at:
                         first_at = time.monotonic()
-                        time.sleep(SPREAD_S)  # the new servers have enough to do with those that hear of them
+                        time.sleep(SPREAD_S)  # the new servers are busy with agents that learn of them by gossip
                     deadline = time.monotonic() + NOTICE_S
         except KeyboardInterrupt:
             self._context.err(f"The new servers have everything but the agents. There: pyconsul join {waiting[0][1]}")
@@ -257,7 +258,7 @@ class _Move:
 
 
 class _Leaving(threading.Thread):
-    """Lets a server leave, which takes it seconds. ``error``: why it did not."""
+    """Makes a server leave, which takes seconds. ``error``: why that failed."""
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(daemon=True)
@@ -274,7 +275,7 @@ class _Leaving(threading.Thread):
 
 
 def _at(settings: Settings, host: str) -> Settings:
-    """The same port of another server."""
+    """The same settings for another host."""
     found = copy(settings)
     found.host = host
     found.authority = host if settings.port is None else join_host_port(host, settings.port)
@@ -286,8 +287,8 @@ def _voters(client: Client) -> list[dict[str, Any]]:
     return [server for server in servers if server["Voter"]]
 
 
-def _settled(client: Client) -> int:
-    """Up to where the state has everything that was written."""
+def _wait_until_applied(client: Client) -> int:
+    """Waits until the server has applied its whole log, and returns that index."""
     raft: dict[str, str] = {}
 
     def is_applied() -> bool:
@@ -298,19 +299,19 @@ def _settled(client: Client) -> int:
     return int(raft["last_log_index"])
 
 
-def _is_led(client: Client) -> bool:
-    """Whether a leader with a majority answers. Raises ClientError."""
-    answer = client.request("GET", "/v1/kv/", (("keys", ""), ("separator", "/"), ("consistent", "")))
-    if answer.status == 500 and NO_LEADER in answer.body:
+def _has_leader(client: Client) -> bool:
+    """Whether a leader with a quorum serves consistent reads. Raises ClientError."""
+    response = client.request("GET", "/v1/kv/", (("keys", ""), ("separator", "/"), ("consistent", "")))
+    if response.status == 500 and NO_LEADER in response.body:
         return False
-    if answer.status != 404:  # there are no keys
-        answer.expect_ok()
+    if response.status != 404:  # there are no keys
+        response.expect_ok()
     return True
 
 
 def _until(condition: Callable[[], bool]) -> None:
     while not condition():
-        time.sleep(EVERY_S)
+        time.sleep(POLL_S)
 
 
 def _names(names: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""The conversation of a migration: what it will do, how far it is, and when to switch."""
+"""The interactive part of a live KV migration: prints the plan and the progress, and waits for the switch-over."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
             progress(f"Reading the keys of {source.url} and {target.url}", at_once=True)
             copying = Copying(source, target, progress)
             plan = await copying.compare()
-            _tell(context, plan, source.url, target.url, len(await source.sessions()))
+            _print_plan(context, plan, source.url, target.url, len(await source.sessions()))
             if plan.others and not context.flags.boolean("overwrite") and not context.agreed():
                 raise CommandError("Nothing was changed. With -overwrite these keys are replaced without a question.")
             return await _follow_and_finish(context, copying, plan)
@@ -35,8 +35,8 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
         await target.close()
 
 
-def _tell(context: Context, plan: Plan, source_url: str, target_url: str, sessions: int) -> None:
-    """What will be done, and what cannot be."""
+def _print_plan(context: Context, plan: Plan, source_url: str, target_url: str, sessions: int) -> None:
+    """Prints what will be done, and what cannot be migrated."""
     source = plan.source
     context.out(f"Source: {source_url}, {len(source.keys):,} keys")
     context.out(f"Target: {target_url}, {len(plan.target.keys):,} keys")
@@ -70,9 +70,9 @@ async def _follow_and_finish(context: Context, copying: Copying, plan: Plan) -> 
     while True:
         if not context.flags.boolean("once"):
             context.out("Following changes. Press Enter when nobody writes to the source any more.")
-            told = asyncio.Event()
-            _tell_when_asked(context, told)
-            await copying.follow(index, told)
+            stop = asyncio.Event()
+            _stop_on_enter(context, stop)
+            await copying.follow(index, stop)
         begun = time.monotonic()
         left = await copying.finish()
         if not left:
@@ -87,14 +87,14 @@ async def _follow_and_finish(context: Context, copying: Copying, plan: Plan) -> 
         index = 0
 
 
-def _tell_when_asked(context: Context, told: asyncio.Event) -> None:
-    """A thread waits for Enter, since not every standard input can be waited for by an event loop."""
+def _stop_on_enter(context: Context, stop: asyncio.Event) -> None:
+    """Waits for Enter in a thread, since an event loop cannot poll every kind of standard input."""
     loop = asyncio.get_running_loop()
 
     def wait() -> None:
-        # Python cannot end while a thread is inside of ``readline``.
+        # Python cannot exit while a thread is inside ``readline``.
         select([context.io.stdin], [], [])
         if context.io.stdin.readline():
-            loop.call_soon_threadsafe(told.set)
+            loop.call_soon_threadsafe(stop.set)
 
     threading.Thread(target=wait, daemon=True).start()

@@ -1,4 +1,4 @@
-"""Moves the whole state by a snapshot. Writes to the source while that lasts are lost, so it is measured."""
+"""Moves the whole state by a snapshot. Writes to the source meanwhile are lost, so the duration is reported."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
         begun = time.monotonic()
         await _moved(context, Client(source), Client(target))
         took_s = time.monotonic() - begun
-        # The tokens are those of the source now.
+        # The target has the source's tokens now.
         target.token = source.token
         await new.close()
         new = Side(target, "")
@@ -47,7 +47,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
 
 
 async def _moved(context: Context, old: Client, new: Client) -> None:
-    """An interruption ends the thread, too."""
+    """Cancellation aborts the thread's requests, too."""
     try:
         await asyncio.to_thread(_transfer, context, old, new)
     except asyncio.CancelledError:
@@ -59,5 +59,5 @@ async def _moved(context: Context, old: Client, new: Client) -> None:
 def _transfer(context: Context, old: Client, new: Client) -> None:
     with scratch_file() as file, Progress(context.io.stderr) as progress, old, new:
         download(old, file, progress)
-        answer = upload(new, file, progress)
-    context.warn(answer)
+        response = upload(new, file, progress)
+    context.warn(response)

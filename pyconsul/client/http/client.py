@@ -1,4 +1,4 @@
-"""The client: requests to one agent, answers as bytes or JSON, a kept connection between requests."""
+"""The HTTP client: requests to one agent over a keep-alive connection, with responses as bytes or JSON."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 REDIRECTS_MAX = 10
 _REDIRECTS = (301, 302, 303, 307, 308)
-_REDIRECTS_AS_THEY_ARE = (307, 308)
-_ASKED_AGAIN = ("GET", "HEAD", "OPTIONS")
+_REDIRECTS_KEEPING_METHOD = (307, 308)
+_SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 
 
 class Answer:
-    """What an agent said. ``headers``: names in lower case."""
+    """An HTTP response. ``headers``: names in lower case."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -42,7 +42,7 @@ class Answer:
 
     @property
     def warnings(self) -> list[str]:
-        """What the agent has to say of a request that it carried out."""
+        """The agent's warnings about a successful request."""
         import json
 
         text = self.headers.get("x-pyconsul-warnings")
@@ -74,7 +74,7 @@ class Answer:
         return value
 
     def json_strings(self) -> list[str]:
-        """``null`` counts as an empty list. Raises AnswerError unless the body is a list of texts."""
+        """``null`` counts as an empty list. Raises AnswerError unless the body is a list of strings."""
         value = self.json()
         if value is None:
             return []
@@ -90,10 +90,10 @@ class Answer:
 
 
 class Client:
-    """Requests to one agent, one at a time; not to be shared between threads.
+    """Requests to one agent, one at a time; not thread-safe.
 
-    ``timeout_s``: how long the agent may be silent; None: for ever, as blocking queries want it.
-    ``query``: parameters that go with every request (``dc``, ``ns``); ``read_query`` with every GET (``stale``).
+    ``timeout_s``: the socket timeout; None: unlimited, for blocking queries. ``query``: parameters for every request
+    (``dc``, ``ns``); ``read_query``: for every GET (``stale``).
     """
 
     def __init__(self, settings: Settings, query: Query = (), read_query: Query = ()) -> None:
@@ -118,21 +118,22 @@ class Client:
         self.close()
 
     def abort(self) -> None:
-        """Ends the request in progress and all later ones with RequestError. For another thread or a signal handler."""
+        """Fails the request in flight and all later ones with RequestError. For another thread or a signal handler."""
         self._aborted = True
         connection = self._connection
         if connection is not None:
             connection.abort()
 
     def url(self, path: str, query: Query = ()) -> str:
-        """The address as error messages show it."""
+        """The URL for error messages."""
         return f"{self.settings.scheme}://{escape_host(self.settings.authority)}{self._target(path, query)}"
 
     def request(self, method: str, path: str, query: Query = (), body: Body | None = None) -> Answer:
-        """Any status is an answer. ``path`` begins with a slash and is not escaped. Raises RequestError.
+        """Returns the response, whatever its status. ``path`` begins with a slash and is not escaped. Raises
+        RequestError.
 
-        A redirect to another path of the same agent is followed, as Consul's client does: an agent answers a path with
-        doubled slashes so.
+        A redirect to another path of the same agent is followed, as Consul's client does: agents redirect paths with
+        doubled slashes.
         """
         query = self._whole_query(method, query)
         target = self._target(path, query)
@@ -147,7 +148,7 @@ class Client:
             if status not in _REDIRECTS or not location.startswith("/") or location.startswith("//"):
                 return Answer(status, headers, content)
             target = location
-            if status not in _REDIRECTS_AS_THEY_ARE and method != "HEAD":
+            if status not in _REDIRECTS_KEEPING_METHOD and method != "HEAD":
                 method, body = "GET", None
         raise request_error(
             method, self.url(path, query), Failure(f"stopped after {REDIRECTS_MAX} redirects", sent=True)
@@ -158,17 +159,17 @@ class Client:
         return self.request("GET", path, query).expect_ok()
 
     def put(self, path: str, query: Query = (), body: Body | None = None) -> Answer:
-        """As ``get``."""
+        """Like ``get``."""
         return self.request("PUT", path, query, body).expect_ok()
 
     def delete(self, path: str, query: Query = (), body: Body | None = None) -> Answer:
-        """As ``get``."""
+        """Like ``get``."""
         return self.request("DELETE", path, query, body).expect_ok()
 
     def stream(self, method: str, path: str, query: Query = ()) -> Iterator[bytes]:
-        """Pieces of an answer as they come, first an empty one when the agent has agreed to answer.
+        """Yields the body in chunks as they arrive, starting with an empty one when the headers have come.
 
-        Raises RequestError, StatusError; the latter before the first piece.
+        Raises RequestError, StatusError; the latter before the first chunk.
         """
         query = self._whole_query(method, query)
         try:
@@ -191,20 +192,22 @@ class Client:
 
     def _start(self, method: str, target: str, body: Body | None) -> tuple[Connection, int, dict[str, str]]:
         head = self._head(method, target, body)
-        kept = self._connection
-        if kept is not None and kept.idle() and not self._aborted:
-            kept.set_timeout(self.timeout_s)
+        reused = self._connection
+        if reused is not None and reused.idle() and not self._aborted:
+            reused.set_timeout(self.timeout_s)
             try:
-                return self._ask(kept, head, body)
+                return self._round_trip(reused, head, body)
             except Failure:
-                # The agent may have hung up just when the request was sent: asked again if that changes nothing.
-                if method not in _ASKED_AGAIN or not kept.hung_up:
+                # The agent may have closed the idle connection just then: retry if the method is safe.
+                if method not in _SAFE_METHODS or not reused.hung_up:
                     raise
         self.close()
         self._connection = Connection(self.settings, self.timeout_s)
-        return self._ask(self._connection, head, body)
+        return self._round_trip(self._connection, head, body)
 
-    def _ask(self, connection: Connection, head: bytes, body: Body | None) -> tuple[Connection, int, dict[str, str]]:
+    def _round_trip(
+        self, connection: Connection, head: bytes, body: Body | None
+    ) -> tuple[Connection, int, dict[str, str]]:
         if self._aborted:
             raise Failure("request canceled")
         connection.send(head, body or b"")
@@ -223,6 +226,6 @@ class Client:
             lines.append(f"Content-Length: {len(body or b'')}")
         head = "\r\n".join(lines)
         if head.count("\n") != len(lines) - 1:
-            # A token or an address with a line break in it would add headers of somebody else's choice.
+            # A line break in a token or an address would inject headers.
             raise Failure("net/http: invalid header field value")
         return head.encode("utf-8", "surrogateescape") + b"\r\n\r\n"

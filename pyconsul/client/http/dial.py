@@ -1,4 +1,4 @@
-"""Opens TCP connections to an agent; errors in Go's words."""
+"""Opens TCP connections to an agent, with Go's error messages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pyconsul.net.silence import end_when_silent
 from pyconsul.system.oserrors import errno_text
 
 LOST_S = 150
-"""A host or a firewall may vanish without a word while a command waits for a change: then the wait ends."""
+"""The TCP keepalive limit: ends a blocking query when the host or a firewall vanishes silently."""
 
 
 def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.socket:

@@ -11,7 +11,7 @@ from pyconsul.codec.go_numbers import parse_bool
 from pyconsul.codec.quote import quote
 
 LEFT_OVERS = "\ufeff\r\n"
-"""What files from Windows leave around a value that a shell has read."""
+"""The BOM and line ends that Windows files leave around a value that a shell has read."""
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

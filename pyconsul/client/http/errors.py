@@ -1,4 +1,4 @@
-"""What can go wrong between a client and an agent. The texts are those that Consul's own client shows."""
+"""The client's exceptions. Their messages are those of Consul's own client."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pyconsul.errors import PyconsulError
 
 
 class ClientError(PyconsulError):
-    """Root of the client's errors."""
+    """The base class of the client's errors."""
 
 
 class SettingsError(ClientError):
@@ -14,7 +14,7 @@ class SettingsError(ClientError):
 
 
 class RequestError(ClientError):
-    """No answer came. The text is ``Get "URL": REASON``.
+    """There was no response. The message is ``Get "URL": REASON``.
 
     ``refused``: nothing listens at the address. ``sent``: the request may have reached the agent.
     """
@@ -26,7 +26,7 @@ class RequestError(ClientError):
 
 
 class StatusError(ClientError):
-    """The agent answered with an error. ``str()`` holds the code and the body, trimmed."""
+    """The agent responded with an error status. ``str()`` holds the code and the body, trimmed."""
 
     def __init__(self, code: int, body: bytes) -> None:
         text = body.decode("utf-8", "replace")
@@ -39,11 +39,11 @@ class StatusError(ClientError):
 
 
 class AnswerError(ClientError):
-    """The answer has a good status and is not what an agent would say."""
+    """The response has a success status, but not the body that an agent would send."""
 
 
 class Failure(Exception):
-    """Why there is no answer: the reason alone; the caller puts method and URL before it."""
+    """A transport error, with only its reason; the caller prefixes method and URL."""
 
     def __init__(self, reason: str, refused: bool = False, sent: bool = False) -> None:
         super().__init__(reason)

@@ -1,7 +1,7 @@
-"""HTTP/1.1 on a blocking socket: one request at a time, no time-out unless asked for, errors in Go's words.
+"""HTTP/1.1 on a blocking socket: one request at a time, no timeout by default, Go's error messages.
 
 Written by hand because ``http.client`` takes longer to import than a whole command may run
-(docs/decisions/0008-command-line-client.md). Bounds: a header block of 64 KiB, a chunk size line of 256 bytes.
+(docs/decisions/0008-command-line-client.md). Limits: a header block of 64 KiB, a chunk size line of 256 bytes.
 """
 
 from __future__ import annotations
@@ -30,23 +30,23 @@ READ_SIZE = 65536
 BROKEN = "net/http: HTTP/1.x transport connection broken"
 
 
-def _has_news(connection: socket.socket) -> bool:
-    """Whether there is something to read, also the end."""
+def _is_readable(connection: socket.socket) -> bool:
+    """Whether there is data or EOF to read."""
     import select
 
     if not hasattr(select, "poll"):  # Windows
         return bool(select.select([connection], [], [], 0)[0])
-    look = select.poll()  # unlike select.select, it knows descriptors above 1,023
-    look.register(connection, select.POLLIN)
-    return bool(look.poll(0))
+    poller = select.poll()  # unlike select.select, it supports descriptors above 1,023
+    poller.register(connection, select.POLLIN)
+    return bool(poller.poll(0))
 
 
 class FileBody:
-    """A body that is read while it is sent. ``told``: gets how many bytes have been sent."""
+    """A request body that is streamed from a file. ``told``: a progress callback, with the bytes sent so far."""
 
     def __init__(self, file: BinaryIO, told: Callable[[int], None]) -> None:
         self._file = file
-        self._told = told
+        self._on_progress = told
         self._size = file.seek(0, SEEK_END)
 
     def __len__(self) -> int:
@@ -58,20 +58,20 @@ class FileBody:
         while piece := self._file.read(READ_SIZE):
             yield piece
             sent += len(piece)
-            self._told(sent)
+            self._on_progress(sent)
 
 
 class Connection:
-    """A connection to an agent that can be used for one request after the other."""
+    """A keep-alive connection to an agent."""
 
     def __init__(self, settings: Settings, timeout_s: float | None = None) -> None:
-        """``timeout_s``: how long the other side may be silent. Raises Failure when it cannot be made."""
+        """``timeout_s``: the socket timeout. Raises Failure when connecting fails."""
         self._socket = _connect(settings, timeout_s)
         self._rest = b""
         self._process = getpid()
         self.reusable = False
         self.hung_up = False
-        """Whether the other side ended the connection without a word about the latest request."""
+        """Whether the peer closed the connection before any byte of the response to the latest request."""
 
     def set_timeout(self, timeout_s: float | None) -> None:
         self._socket.settimeout(timeout_s)
@@ -81,26 +81,27 @@ class Connection:
         self._socket.close()
 
     def abort(self) -> None:
-        """Ends a read in progress. For another thread."""
+        """Interrupts a read in progress. For another thread."""
         try:
             self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
-            return  # closed already, or the other side has gone
+            return  # already closed, here or by the peer
 
     def idle(self) -> bool:
-        """True when the next request may go here: whole answers were read and the agent has not hung up.
+        """Whether the connection can be reused: the last response was read completely, and the agent has not closed it.
 
-        Never after a fork: parent and child would read each other's answers.
+        Never after a fork: parent and child would read each other's responses.
         """
         if not self.reusable or self._rest or self._process != getpid():
             return False
-        return not _has_news(self._socket)
+        return not _is_readable(self._socket)
 
     def send(self, head: bytes, body: Body) -> None:
         """Raises Failure."""
         self.reusable = self.hung_up = False
         try:
-            # An agent that refuses a large body answers before it has read it all and hangs up: the answer counts.
+            # An agent that rejects a large body responds and closes before it has read it all. That response is still
+            # read.
             if isinstance(body, bytes):
                 self._socket.sendall(head + body)
             else:
@@ -113,7 +114,7 @@ class Connection:
             raise Failure(self._describe("write", error), sent=True) from error
 
     def head(self) -> tuple[int, dict[str, str]]:
-        """Status and headers (names in lower case) of the next final answer. Raises Failure."""
+        """Status and headers (names in lower case) of the next final response. Raises Failure."""
         while True:
             while (end := self._rest.find(b"\r\n\r\n")) < 0:
                 if len(self._rest) > HEAD_SIZE_MAX:
@@ -126,7 +127,7 @@ class Connection:
                 return status, headers
 
     def body(self, method: str, status: int, headers: dict[str, str]) -> Iterator[bytes]:
-        """Pieces of the body as they arrive; to be read to its end before the next request. Raises Failure."""
+        """Yields the body as it arrives; read it to its end before the next request. Raises Failure."""
         keep = headers.get("connection", "").lower() != "close"
         if method == "HEAD" or status in (204, 304):
             pass
@@ -157,7 +158,7 @@ class Connection:
                 raise Failure("invalid byte in chunk length", sent=True)
             if size == 0:
                 while self._line():
-                    pass  # trailers are of no use here
+                    pass  # trailers are ignored
                 return
             yield from self._exactly(size)
             if self._line():
@@ -239,7 +240,7 @@ def _connect(settings: Settings, timeout_s: float | None) -> socket.socket:
 
 
 def _tls_alert(error: OSError) -> str:
-    """Go's words for an alert that the other side sent; empty when the error is none of TLS."""
+    """Go's message for a TLS alert from the peer; empty for other errors."""
     if not hasattr(error, "reason"):
         return ""
     from pyconsul.client.http.tls import describe

@@ -14,9 +14,9 @@ DEFAULT_ADDRESS = "127.0.0.1:8500"
 class Settings:
     """One agent's address and the credentials for it.
 
-    ``authority``: what stands between ``//`` and the path in a URL, as it was typed.
-    ``prefix``: path below which the API lies, for an agent behind a proxy.
-    ``warnings``: complaints about variables that were ignored; the caller shows them.
+    ``authority``: the host and port of the URL, as typed.
+    ``prefix``: the API's path prefix, for an agent behind a proxy.
+    ``warnings``: about environment variables that were ignored; the caller prints them.
     """
 
     __slots__ = (
@@ -80,14 +80,14 @@ class Settings:
 
     @property
     def with_usual_port(self) -> str:
-        """The address with the port that agents have, for those who forgot it; empty if there is one."""
+        """The address with the agents' default port, for a hint; empty if it already has a port."""
         if self.port is not None or self.socket_path:
             return ""
         return f"{self.authority}:{8501 if self.scheme == 'https' else 8500}"
 
     @property
     def authorization(self) -> str:
-        """What the header says for ``auth``; "" without."""
+        """The ``Authorization`` header for ``auth``; "" without."""
         if not self.auth:
             return ""
         from base64 import b64encode

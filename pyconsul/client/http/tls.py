@@ -1,4 +1,4 @@
-"""TLS for the client: contexts from the settings, and the errors in Go's words. Imported only for HTTPS."""
+"""TLS for the client: contexts from the settings, and Go's error messages. Imported only for HTTPS."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def context(settings: Settings, check_name: bool = True) -> ssl.SSLContext:
         made.verify_mode = ssl.CERT_NONE
     else:
         made.check_hostname = check_name
-        _load_authorities(made, settings)
+        _load_ca_certificates(made, settings)
     if settings.client_cert:
         try:
             pem.use_certificate(made, settings.client_cert, settings.client_key)
@@ -46,8 +46,8 @@ def context(settings: Settings, check_name: bool = True) -> ssl.SSLContext:
     return made
 
 
-def _load_authorities(made: ssl.SSLContext, settings: Settings) -> None:
-    made.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # whoever is named is trusted, an intermediate one too
+def _load_ca_certificates(made: ssl.SSLContext, settings: Settings) -> None:
+    made.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an intermediate CA can be a trust anchor, too
     files = []
     if settings.ca_file:
         try:
@@ -91,7 +91,7 @@ def wrap(connection: socket.socket, settings: Settings) -> socket.socket:
 
 
 def _name_mismatch(settings: Settings, name: str) -> str:
-    """Which names the certificate has; asked by a second handshake, on which nothing else is ever sent."""
+    """The message with the certificate's names, which a second handshake fetches. No data is sent on it."""
     try:
         with (
             connect_tcp(settings.host, settings.connect_port) as plain,
@@ -119,7 +119,7 @@ def _is_address(name: str) -> bool:
 
 
 def describe(error: OSError) -> str:
-    """Go's words for an error of TLS, empty for any other error."""
+    """Go's message for a TLS error, empty for any other error."""
     reason = getattr(error, "reason", None)
     if not isinstance(reason, str):
         return ""

@@ -16,12 +16,12 @@ def _escape(text: str, safe: frozenset[int]) -> str:
 
 
 def escape_path(path: str) -> str:
-    """A path with everything escaped that may not stand in one; slashes stay."""
+    """Percent-encodes a path; slashes stay."""
     return _escape(path, _PATH)
 
 
 def escape_host(host: str) -> str:
-    """A host, or the path of a Unix socket, in the host's place."""
+    """Percent-encodes a URL's host, which may be the path of a Unix socket."""
     return _escape(host, _HOST)
 
 

@@ -1,6 +1,7 @@
-"""What can be watched, for ``pyconsul watch`` and for the watches of an agent's configuration.
+"""The watch types, for ``pyconsul watch`` and for the watches of an agent's configuration. No IO.
 
-A ``Watch`` says what to ask next and what is new in an answer. Whoever has it sends the requests and runs the handler.
+A ``Watch`` builds the next blocking query and detects changes in responses. Its owner sends the requests and runs the
+handler.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ NO_NEWS = object()
 
 
 class Watch:
-    """``given``: the parameters that are set. ``tag`` is a list, ``passingonly`` a flag, all others are texts."""
+    """``given``: the parameters that are set. ``tag`` is a list, ``passingonly`` a bool, all others are strings."""
 
     def __init__(self, type_: str, given: Mapping[str, Any]) -> None:
         """Raises SettingsError."""
@@ -56,11 +57,11 @@ class Watch:
 
     @property
     def query(self) -> Query:
-        """The parameters of the next request, which waits for a change if there was an answer before."""
+        """The parameters of the next request, which blocks if there was a response before."""
         return [*self._query, *([("index", str(self._index))] if self._index else [])]
 
     def result(self, answer: Answer) -> Any:
-        """What the answer means. Raises StatusError, AnswerError."""
+        """The decoded result. Raises StatusError, AnswerError."""
         missing = answer.status == 404 and self.type in ("key", "keyprefix")
         if not missing and answer.status != 200:
             raise StatusError(answer.status, answer.body)
@@ -82,8 +83,9 @@ class Watch:
         return value
 
     def news(self, answer: Answer) -> Any:
-        """What a handler gets: the result if it is another one than before, else NO_NEWS. Of events, it gets those that
-        came after the last ones. Raises StatusError, AnswerError.
+        """The handler's input: the result if it has changed, else NO_NEWS. For events, only the new ones.
+
+        Raises StatusError, AnswerError.
         """
         result = self.result(answer)
         self._failures = 0
@@ -100,11 +102,11 @@ class Watch:
         return new
 
     def failed(self) -> int:
-        """There was no answer, or none that could be read. Returns the seconds until the next request."""
+        """Records a failed request. Returns the backoff in seconds."""
         self._failures += 1
         self._index = 0
         if self.type != "event":
-            self._last = NO_NEWS  # what is there after an outage is news
+            self._last = NO_NEWS  # after an outage, the handler runs even without a change
         return min(RETRY_S * self._failures * self._failures, RETRY_MAX_S)
 
 

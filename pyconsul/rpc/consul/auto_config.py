@@ -1,4 +1,4 @@
-"""``auto_config``: an agent of Consul that shows a JWT learns how to run, and gets certificate, token and key."""
+"""``auto_config``: a Consul agent presents a JWT and gets its configuration, certificate, token and gossip key."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ _unsafe = re.compile(r"[`'\"\s]")
 
 
 class Introduced(NamedTuple):
-    """The request of an agent."""
+    """An agent's request. ``token``: its intro token, a JWT."""
 
     datacenter: str
     node: str
     token: str
     certificate: str
-    """The request for one, in PEM."""
+    """The CSR, in PEM."""
 
 
 def introduced(message: bytes) -> Introduced:
@@ -48,23 +48,24 @@ def introduced(message: bytes) -> Introduced:
 async def initial_configuration(
     api: Api, given: Introduced, gossip_key: Callable[[], str], authority: Any, roots: list[str]
 ) -> bytes:
-    """``authority``: the roots of the cluster's own, as JSON has them; None without one. ``roots``: those of servers.
+    """``authority``: the CA's roots as JSON; None without a CA. ``roots``: the servers' CA certificates.
 
-    Raises CallerError."""
+    Raises CallerError.
+    """
     config, (datacenter, node, token, request) = api.config, given
     if not config.introductions.enabled:
         raise CallerError(DISABLED, 500)
     if datacenter not in ("", config.datacenter):
         why = "agent auto configuration cannot target a remote datacenter"
         raise CallerError(f"invalid datacenter {quote(datacenter)} - {why}", 500)
-    await _admit(api, token, node)
+    await _authorize(api, token, node)
     certificate = await _certificate(api, request, node) if request and authority else None
     found = {
         "Config": {
             "Datacenter": config.datacenter,
             "PrimaryDatacenter": config.primary_datacenter,
             "NodeName": node,
-            "ACL": await _access(api, config, node),  # last of what may fail: agents ask again, and its token stays
+            "ACL": await _acl_config(api, config, node),  # last of what may fail: retries would leak tokens
             "Gossip": {
                 "RetryJoinLAN": [
                     join_host_port(member.address, member.port)
@@ -83,24 +84,24 @@ async def initial_configuration(
         "Certificate": certificate,
         "ExtraCACertificates": roots,
     }
-    return b"".join(kind(number, found[name]) for name, number, kind in _ANSWER if found[name])
+    return b"".join(kind(number, found[name]) for name, number, kind in _REPLY if found[name])
 
 
-async def _admit(api: Api, token: str, node: str) -> None:
-    """Raises CallerError if the token does not speak for this node."""
+async def _authorize(api: Api, token: str, node: str) -> None:
+    """Raises CallerError unless the JWT is valid for this node."""
     if not node or _unsafe.search(node):
         raise CallerError(f"Invalid request field. node = `{node}`", 500)
     settings = api.config.introductions
-    facts = await identify(method_of(settings), token, api.clock.wall())
+    claims = await identify(method_of(settings), token, api.clock.wall())
     try:
-        if broken_assertion(settings, facts, node):
+        if broken_assertion(settings, claims, node):
             raise CallerError("Permission denied: Failed JWT claim assertion", 403)
     except DecodeError as error:
         raise CallerError(f"Failed to evaluate a claim assertion: {error}", 500) from error
 
 
-async def _access(api: Api, config: RuntimeConfig, node: str) -> dict[str, Any]:
-    """With a token of its own, for this node."""
+async def _acl_config(api: Api, config: RuntimeConfig, node: str) -> dict[str, Any]:
+    """The ACL settings, with a new agent token for this node."""
     acl = config.acl
     found = {
         "Enabled": acl.enabled,
@@ -155,7 +156,7 @@ async def _certificate(api: Api, request: str, node: str) -> dict[str, Any]:
 
 
 def _time(number: int, value: str | int) -> bytes:
-    """From JSON, or seconds since 1970."""
+    """A protobuf Timestamp from a JSON time or Unix seconds."""
     seconds = parse_time(value) // SECOND if isinstance(value, str) else value
     return sized(number, integer(1, seconds)) if seconds > 0 else b""
 
@@ -227,7 +228,7 @@ _CERTIFICATE = message(
     ("ValidBefore", 9, _time),
     ("", 11, _INDEXES),
 )
-_ANSWER = (
+_REPLY = (
     ("Config", 1, _CONFIG),
     ("CARoots", 2, message(("ActiveRootID", 1, text), ("TrustDomain", 2, text), ("Roots", 3, each(_ROOT)))),
     ("Certificate", 3, _CERTIFICATE),

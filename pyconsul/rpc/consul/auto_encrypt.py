@@ -1,4 +1,4 @@
-"""What agents of Consul may ask without a certificate: for one (``auto_encrypt``), and how to run (``auto_config``)."""
+"""The methods that Consul's agents may call without a client certificate: ``auto_encrypt`` and ``auto_config``."""
 
 from __future__ import annotations
 
@@ -26,8 +26,7 @@ WITHOUT_CERTIFICATE = (SIGN, CONFIGURE)
 
 
 class AutoEncrypt(msgspec.Struct):
-    """What the configuration says. ``roots``: those of servers, in PEM. ``gossip_key``: the current one; empty if there
-    is none."""
+    """The settings. ``roots``: the servers' CA certificates, in PEM. ``gossip_key``: the primary key, or empty."""
 
     allowed: bool = False
     roots: list[str] = []
@@ -36,7 +35,7 @@ class AutoEncrypt(msgspec.Struct):
 
 
 class CertificateAnswers:
-    """Answers agents without a certificate, who may call nothing else."""
+    """Serves agents without a certificate, which may call no other methods."""
 
     def __init__(self, endpoints: Endpoints, settings: AutoEncrypt) -> None:
         self._endpoints = endpoints
@@ -80,7 +79,7 @@ class CertificateAnswers:
         }
 
     async def _roots(self, turns: Turns) -> Any:
-        """Those of the authority, as JSON has them."""
+        """The CA's roots, as JSON."""
         response = await response_of(self._endpoints.ask(turns, Asked("GET /v1/connect/ca/roots"), b"", b""))
         if not has_value(response):
             raise CallerError(error_of(response), 500)

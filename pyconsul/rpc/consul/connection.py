@@ -1,4 +1,4 @@
-"""A connection on which a client agent of Consul calls methods."""
+"""The server side of a connection on which a Consul agent calls RPC methods."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from pyconsul.rpc.wire.calls import CallReader
 from pyconsul.system.time_slices import Turns
 
 UNREAD_BYTES = 1024 * 1024
-"""So much may wait for a client agent; then it gets no more answers."""
+"""With more unread bytes than this, the connection's calls are paused."""
 
 
 class Streams(Protocol):
-    """How several streams share a connection. As yamux.Session."""
+    """A stream multiplexer, like yamux.Session."""
 
     unsent_bytes: int
     moves: int
@@ -37,7 +37,7 @@ class Streams(Protocol):
 
 
 class OneStream:
-    """The connection is the stream."""
+    """No multiplexing: the connection is the only stream."""
 
     unsent_bytes = moves = 0
     ended = False
@@ -57,7 +57,7 @@ class OneStream:
         self._out.append(data)
 
     def reset(self, number: int) -> None:
-        """What comes next has no meaning."""
+        """Any further data is an error."""
         self.ended = True
 
     def to_send(self) -> bytes:
@@ -67,23 +67,22 @@ class OneStream:
 
 
 class _Stream:
-    """A stream has one call at a time: the next one waits for the answer."""
+    """A stream has one call at a time: the next one waits for the reply."""
 
-    __slots__ = ("came", "is_busy", "reader", "serving")
+    __slots__ = ("is_busy", "reader", "received", "serving")
 
     def __init__(self, bytes_max: int) -> None:
         self.reader = CallReader(bytes_max)
-        self.came = 0
-        """Bytes that have not made room for others yet."""
+        self.received = 0
+        """Bytes received and not yet returned to the receive window."""
         self.is_busy = False
         self.serving: Deferred | None = None
 
 
 class CallConnection(asyncio.Protocol):
-    """The accepting end.
+    """Reads calls and writes replies, with backpressure.
 
-    ``turns``: of this connection. While the other side does not read what was sent, they are on hold, and so are the
-    calls.
+    While the peer does not read its replies, the connection's time slices are paused, and with them its calls.
     """
 
     def __init__(self, answers: Answering, streams: Streams, turns: Turns, bytes_max: int, refusals: Refusals) -> None:
@@ -98,12 +97,12 @@ class CallConnection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._streams: dict[int, _Stream] = {}
         self._refused: set[int] = set()
-        """Streams that were reset during this read: more of them may have come with it."""
+        """Streams that were reset during this read, which may contain more of their data."""
         self._waiting: dict[int, int] = {}
-        """Streams with calls that have not begun, each with a number of its own."""
-        self._waiting_bytes = self._numbered = self._unread = 0
+        """Streams with calls that have not started, each with a unique serial number."""
+        self._waiting_bytes = self._serial = self._unread = 0
         self._transport: asyncio.Transport
-        self._full = self._held = self._flushes = self._closed = False
+        self._full = self._paused = self._flush_scheduled = self._closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = prepared(transport)
@@ -116,59 +115,59 @@ class CallConnection(asyncio.Protocol):
     def unsent_bytes(self) -> int:
         return self._session.unsent_bytes + self._transport.get_write_buffer_size()
 
-    # What comes
+    # Receiving
 
     def data_received(self, data: bytes) -> None:
         if not data or self._closed:
             return
         self._refused.clear()
-        self._flushes = True  # below, with all that is answered at once
+        self._flush_scheduled = True  # flushed below, with all immediate replies
         try:
-            for number, piece in self._session.feed(data):
-                if piece is None:
-                    self._end(number)
+            for number, chunk in self._session.feed(data):
+                if chunk is None:
+                    self._close_stream(number)
                 elif number not in self._refused:
-                    self._take(number, piece)
+                    self._on_chunk(number, chunk)
         except DecodeError as error:
             self._refusals.tell(self._transport, str(error))
             self._transport.abort()
             return
         self._flush()
 
-    def _take(self, number: int, piece: bytes) -> None:
+    def _on_chunk(self, number: int, chunk: bytes) -> None:
         stream = self._streams.get(number)
         if stream is None:
             stream = self._streams[number] = _Stream(self._bytes_max)
-        stream.reader.feed(piece)
-        stream.came += len(piece)
-        self._waiting_bytes += len(piece)
+        stream.reader.feed(chunk)
+        stream.received += len(chunk)
+        self._waiting_bytes += len(chunk)
         if number not in self._waiting:
-            self._numbered += 1
-            self._waiting[number] = self._numbered
-        self._in_turn(partial(self._go_on, number, stream))
+            self._serial += 1
+            self._waiting[number] = self._serial
+        self._schedule(partial(self._advance, number, stream))
 
-    def _in_turn(self, work: Callable[[], None]) -> None:
+    def _schedule(self, work: Callable[[], None]) -> None:
         if self._turns.is_over():
             self._turns.later(work)
         else:
             work()
 
-    def _go_on(self, number: int, stream: _Stream) -> None:
-        """Looks for the next call, unless nobody waits for it, or it has to wait."""
+    def _advance(self, number: int, stream: _Stream) -> None:
+        """Starts the stream's next call, unless the stream is closed or busy."""
         if self._streams.get(number) is not stream or stream.is_busy:
             return
         try:
             if stream.reader.is_complete():
                 stream.is_busy = True
-                self._in_turn(partial(self._begin, number, stream))
+                self._schedule(partial(self._begin, number, stream))
             else:
-                self._make_room(number, stream)
+                self._update_window(number, stream)
         except DecodeError as error:
             self._refuse(number, error)
 
-    def _make_room(self, number: int, stream: _Stream) -> None:
-        self._session.take(number, stream.came)
-        stream.came = 0
+    def _update_window(self, number: int, stream: _Stream) -> None:
+        self._session.take(number, stream.received)
+        stream.received = 0
         self._flush_soon()
 
     def _begin(self, number: int, stream: _Stream) -> None:
@@ -184,30 +183,30 @@ class CallConnection(asyncio.Protocol):
         self._waiting_bytes -= before - after
         del self._waiting[number]
         if after:
-            self._numbered += 1
-            self._waiting[number] = self._numbered
-        serving = self._answers.begin(call, self._turns, partial(self._answered, number, stream))
+            self._serial += 1
+            self._waiting[number] = self._serial
+        serving = self._answers.begin(call, self._turns, partial(self._on_reply, number, stream))
         if stream.is_busy:
             stream.serving = serving
 
     def _refuse(self, number: int, error: DecodeError) -> None:
         self._refusals.tell(self._transport, str(error))
         self._refused.add(number)
-        self._end(number)
+        self._close_stream(number)
         self._session.reset(number)
         self._flush_soon()
 
-    def _answered(self, number: int, stream: _Stream, data: Reply) -> None:
+    def _on_reply(self, number: int, stream: _Stream, data: Reply) -> None:
         stream.serving, stream.is_busy = None, False
         if self._streams.get(number) is stream:
             self._session.send(number, data)
             if stream.reader.waiting_bytes:
                 self._flush_soon()
-                self._turns.later(partial(self._go_on, number, stream))
+                self._turns.later(partial(self._advance, number, stream))
             else:
-                self._make_room(number, stream)
+                self._update_window(number, stream)
 
-    def _end(self, number: int) -> None:
+    def _close_stream(self, number: int) -> None:
         stream = self._streams.pop(number, None)
         if stream is None:
             return
@@ -217,15 +216,15 @@ class CallConnection(asyncio.Protocol):
             stream.serving.cancel()
             stream.serving = None
 
-    # What goes
+    # Sending
 
     def _flush_soon(self) -> None:
-        if not self._flushes and not self._closed:
-            self._flushes = True
+        if not self._flush_scheduled and not self._closed:
+            self._flush_scheduled = True
             self._loop.call_soon(self._flush)
 
     def _flush(self) -> None:
-        self._flushes = False
+        self._flush_scheduled = False
         if self._closed:
             return
         data = self._session.to_send()
@@ -235,13 +234,13 @@ class CallConnection(asyncio.Protocol):
         if unread != self._unread:
             self._unread = unread
             self.unread_changed(self._session.moves, unread)
-        self._hold_or_release()
+        self._apply_backpressure()
 
-    def _hold_or_release(self) -> None:
-        held = self._full or self._unread > UNREAD_BYTES
-        if held != self._held:
-            self._held = held
-            if held:
+    def _apply_backpressure(self) -> None:
+        paused = self._full or self._unread > UNREAD_BYTES
+        if paused != self._paused:
+            self._paused = paused
+            if paused:
                 self._turns.hold()
             else:
                 self._turns.release()
@@ -249,18 +248,18 @@ class CallConnection(asyncio.Protocol):
     def pause_writing(self) -> None:
         self._full = True
         self._transport.pause_reading()
-        self._hold_or_release()
+        self._apply_backpressure()
 
     def resume_writing(self) -> None:
         self._full = False
-        self._unread = -1  # it is to be told again
+        self._unread = -1  # forces another report
         self._transport.resume_reading()
-        self._hold_or_release()
+        self._apply_backpressure()
         self._flush_soon()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._closed = True
         for number in list(self._streams):
-            self._end(number)
-        if self._held:
+            self._close_stream(number)
+        if self._paused:
             self._turns.release()

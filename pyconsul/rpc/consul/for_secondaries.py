@@ -1,6 +1,7 @@
-"""What the leader of a secondary datacenter asks to keep up with this one. HTTP has no paths for it.
+"""The reads with which a secondary datacenter's leader replicates ACLs and config entries.
 
-They are endpoints like others, so that they may wait. Rights are those of the token for replication.
+They are internal endpoints, so that they support blocking queries; HTTP has no paths for them. They are authorized with
+the replication token.
 """
 
 from __future__ import annotations
@@ -30,30 +31,30 @@ OF_ONE_KIND_PATH = "/replicated/tokens-of-one-kind"
 ENTRIES_PATH = "/replicated/config-entries"
 
 
-def _wanted(call: Call) -> list[str]:
+def _requested_ids(call: Call) -> list[str]:
     return call.query.get("ids").split()
 
 
 def _policies(call: Call) -> ListRead:
     return ListRead(
         POLICIES,
-        lambda acl: [policy for id_ in _wanted(call) if (policy := acl.policies.get(id_)) is not None],
+        lambda acl: [policy for id_ in _requested_ids(call) if (policy := acl.policies.get(id_)) is not None],
         lambda acl, policy: show_policy(policy),
     )
 
 
 def _roles(call: Call) -> ListRead:
     return ListRead(
-        ROLES, lambda acl: [role for id_ in _wanted(call) if (role := acl.roles.get(id_)) is not None], show_role
+        ROLES, lambda acl: [role for id_ in _requested_ids(call) if (role := acl.roles.get(id_)) is not None], show_role
     )
 
 
 def _tokens(call: Call) -> ListRead:
-    """Also expired ones: they end in the secondary when they do here."""
+    """Includes expired tokens: the secondary deletes them when the primary does."""
     return ListRead(
         TOKENS,
-        lambda acl: [token for accessor in _wanted(call) if (token := acl.token(accessor)) is not None],
-        _show_to(call),
+        lambda acl: [token for accessor in _requested_ids(call) if (token := acl.token(accessor)) is not None],
+        _token_serializer(call),
     )
 
 
@@ -62,16 +63,16 @@ def _tokens_of_one_kind(call: Call) -> ListRead:
     return ListRead(
         TOKENS,
         lambda acl: [each for each in acl.tokens.values() if each.local is local and not each.is_expired(now_ns)],
-        _show_to(call),
+        _token_serializer(call),
     )
 
 
-def _show_to(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
+def _token_serializer(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
     return lambda acl, token: show_token(acl, token, secret=call.access.allows("acl:write"))
 
 
 class EntriesRead(CatalogRead):
-    """Tells also those who sent no token that something was left out: else they would take it for deleted."""
+    """Reports ACL filtering to anonymous callers, too. Otherwise they would take the hidden entries for deleted."""
 
     __slots__ = ()
 
@@ -85,16 +86,16 @@ def _entries(call: Call) -> CatalogRead:
     kinds = call.query.all("kind") or KINDS
 
     def body(store: Store) -> bytes:
-        return json.encode([_whole(entry) for kind in kinds for entry in store.config_entries.of_kind(kind)])
+        return json.encode([_entry_json(entry) for kind in kinds for entry in store.config_entries.of_kind(kind)])
 
     return EntriesRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
 
 
-def _anybody(call: Call) -> None:
-    """Each sees what the token allows."""
+def _allow_all(call: Call) -> None:
+    """Admits every caller; the result is ACL-filtered."""
 
 
-def _whole(entry: ConfigEntry) -> dict[str, Any]:
+def _entry_json(entry: ConfigEntry) -> dict[str, Any]:
     indexes = {"CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index}
     return {**entry.fields, "Kind": entry.kind, "Name": entry.name, **indexes}
 
@@ -111,7 +112,7 @@ ROUTES = (
     Route(
         ENTRIES_PATH,
         GET=BlockingRead(
-            _entries, "All config entries", "mesh:read service:read intention:read", "kind", guard=_anybody
+            _entries, "All config entries", "mesh:read service:read intention:read", "kind", guard=_allow_all
         ),
     ),
 )

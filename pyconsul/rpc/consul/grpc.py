@@ -1,4 +1,4 @@
-"""A connection on which a client agent of Consul follows changes: HTTP/2 with gRPC."""
+"""The server side of a gRPC connection (HTTP/2), on which Consul's client agents subscribe to changes."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 REQUEST_BYTES_MAX = 65_536
 STREAMS_MAX = 4096
-"""A client agent follows each service on a stream of its own."""
+"""A client agent opens one stream per service."""
 UNREAD_BEFORE_H2 = 65_536
-"""What may come while the library for HTTP/2 is loaded."""
+"""The most bytes buffered while h2 is being imported."""
 
 
 class _Stream:
-    """``request``: what has come of it. ``task``: its answer."""
+    """``request``: the bytes received so far. ``task``: sends the reply."""
 
     __slots__ = ("headers", "request", "task", "window")
 
@@ -40,11 +40,11 @@ class _Stream:
         self.request = b""
         self.task: asyncio.Task[None] | None = None
         self.window = asyncio.Event()
-        """Set when the other side may have made room."""
+        """Set when the send window may have grown."""
 
 
 class GrpcConnection(asyncio.Protocol):
-    """The accepting end."""
+    """Serves each stream in a task, with flow control."""
 
     def __init__(self, endpoints: Endpoints, turns: Turns, refusals: Refusals) -> None:
         self.answers = True
@@ -54,7 +54,7 @@ class GrpcConnection(asyncio.Protocol):
         self._turns = turns
         self._refusals = refusals
         self._h2: H2Connection | None = None
-        self._before = b""
+        self._buffered = b""
         self._streams: dict[int, _Stream] = {}
         self._tasks = Tasks()
         self._transport: asyncio.Transport
@@ -77,12 +77,12 @@ class GrpcConnection(asyncio.Protocol):
         connection.local_settings.acknowledge()
         connection.initiate_connection()
         self._h2 = connection
-        before, self._before = self._before, b""
-        self.data_received(before)
+        buffered, self._buffered = self._buffered, b""
+        self.data_received(buffered)
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        return self._requests, self._request_bytes + len(self._before)
+        return self._requests, self._request_bytes + len(self._buffered)
 
     @property
     def unsent_bytes(self) -> int:
@@ -92,8 +92,8 @@ class GrpcConnection(asyncio.Protocol):
         from h2.exceptions import ProtocolError
 
         if self._h2 is None:
-            self._before += data
-            if len(self._before) > UNREAD_BEFORE_H2:
+            self._buffered += data
+            if len(self._buffered) > UNREAD_BEFORE_H2:
                 self._transport.abort()
             return
         try:
@@ -128,7 +128,7 @@ class GrpcConnection(asyncio.Protocol):
             self._wake(0)
 
     def _wake(self, number: int) -> None:
-        """Lets a stream look at its window again; 0: all of them."""
+        """Makes a stream check its window again; 0: all streams."""
         for stream in [self._streams.get(number)] if number else self._streams.values():
             if stream is not None:
                 stream.window.set()
@@ -161,29 +161,29 @@ class GrpcConnection(asyncio.Protocol):
         self._h2.send_headers(number, [(":status", "200"), ("content-type", "application/grpc"), *META])
         self._flush()
         try:
-            async with aclosing(self._answer(stream)) as pieces:
-                async for piece in pieces:
-                    await self._send(number, stream, piece)
+            async with aclosing(self._reply(stream)) as pieces:
+                async for chunk in pieces:
+                    await self._send(number, stream, chunk)
         except EndedError as error:
             code, text = error.code, str(error)
         self._streams.pop(number, None)
         self._h2.send_headers(number, [("grpc-status", str(code)), ("grpc-message", quote(text, " "))], end_stream=True)
         self._flush()
 
-    def _answer(self, stream: _Stream) -> AsyncGenerator[bytes, None]:
-        """Framed messages, in pieces of any size. Raises EndedError."""
+    def _reply(self, stream: _Stream) -> AsyncGenerator[bytes, None]:
+        """Framed messages, in chunks of any size. Raises EndedError."""
         if stream.request[:1] != b"\0" or len(stream.request) < PREFIX_BYTES:
             raise EndedError(INVALID, "unreadable request")
         path, message = stream.headers.get(b":path", b""), stream.request[PREFIX_BYTES:]
         if path == SUBSCRIBE:
             return Subscription(self._endpoints, self._turns, message).pieces()
-        return self._single(Request(path, stream.headers, message))
+        return self._unary(Request(path, stream.headers, message))
 
-    async def _single(self, request: Request) -> AsyncGenerator[bytes, None]:
+    async def _unary(self, request: Request) -> AsyncGenerator[bytes, None]:
         yield framed(await single_answer(request, self._endpoints, self._turns))
 
     async def _send(self, number: int, stream: _Stream, data: bytes) -> None:
-        """Returns when the other side has taken it all."""
+        """Returns when flow control has let all of it through."""
         assert self._h2 is not None
         left = memoryview(data)
         self._count(len(left))

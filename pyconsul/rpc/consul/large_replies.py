@@ -1,7 +1,7 @@
-"""Bounds the memory of large replies. MessagePack begins a list with its length, so each is built whole.
+"""Bounds the memory of large replies. A MessagePack array begins with its length, so each is built in full.
 
-They are built one at a time, and each waits until the replies before it have been read far enough. So agents that read
-are slowed down, and only those that do not read lose their connection (``net/held_bytes.py``).
+They are built one at a time, and each waits until enough of the earlier ones has been read. So agents that read get
+backpressure, and only those that do not read lose their connection (``net/held_bytes.py``).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyconsul.system.time_slices import Turns
 QUEUED_FROM_BYTES = 256 * 1024
 """Smaller replies do not wait for others."""
 RESERVE_BYTES = 8 * 1024 * 1024
-"""So much of the limit for unread replies is left to those."""
+"""This much of the limit for unread replies is reserved for small ones."""
 WAIT_SECONDS, POLL_SECONDS = 5.0, 0.02
 
 Pause = Callable[[], Awaitable[None]]
@@ -26,7 +26,7 @@ Fill = Callable[[bytearray, Pause], Awaitable[None]]
 
 
 class LargeReplies:
-    """One for a server. ``unread_bytes``: of all its connections. ``bytes_max``: the limit of that."""
+    """One per server. ``unread_bytes``: the total of all its connections. ``bytes_max``: the limit for that."""
 
     def __init__(self, unread_bytes: Callable[[], int] = int, bytes_max: int = BYTES_MAX) -> None:
         self._unread_bytes = unread_bytes
@@ -41,7 +41,7 @@ class LargeReplies:
             nonlocal is_queued
             self._check(len(reply))
             if is_queued:
-                await asyncio.sleep(0)  # the turns of a connection stand still while it is not read
+                await asyncio.sleep(0)  # a connection's time slices are paused under backpressure
             elif len(reply) < QUEUED_FROM_BYTES:
                 await turns.next()
             else:

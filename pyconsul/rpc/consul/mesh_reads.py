@@ -1,6 +1,6 @@
-"""What agents of Consul ask for their proxies, gateways and web page, and no endpoint of HTTP tells.
+"""The reads that Consul's agents need for proxies, gateways and the web UI, and that the HTTP API lacks.
 
-These are endpoints like others, so that they may wait, but HTTP has no path for them.
+They are internal endpoints, so that they support blocking queries; HTTP has no paths for them.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def _instances(store: Store, name: str) -> list[Health]:
 
 
 def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogRead:
-    """Reads names of services. Checks do not wake it: proxies wait for changes, and those of checks are many."""
+    """Reads service names. Check updates do not wake the query: they are frequent, and proxies always watch."""
     return CatalogRead(
         call.options.mode,
         index=lambda store: max(store.catalog.services_index, store.config_entries.index),
@@ -66,18 +66,18 @@ def behind_gateway(call: Call) -> UiRead:
                 found.extend((link, instance) for instance in instances)
 
         yield from part_by_part(links_of(store, gateway), add)
-        yield from shown(found, _behind)
+        yield from shown(found, _gateway_row)
 
     return GatewayRead(gateway, show)
 
 
-def _behind(row: tuple[dict[str, Any], Health | None]) -> dict[str, Any]:
+def _gateway_row(row: tuple[dict[str, Any], Health | None]) -> dict[str, Any]:
     link, instance = row
     return {**(show_health(instance) if instance is not None else {}), "GatewayService": link}
 
 
 def gateways_of(call: Call) -> UiRead:
-    """The instances of the gateways of this kind that lead to a service."""
+    """The instances of the gateways of this kind that route to a service."""
     name, kind = call.argument_text, call.query.get("kind")
 
     def body(store: Store) -> Steps:
@@ -110,7 +110,7 @@ def _services(store: Store) -> Iterable[str]:
 
 
 def _destinations(store: Store) -> Iterable[str]:
-    """Places outside of the mesh."""
+    """The destinations outside the mesh."""
     return (entry.name for entry in store.config_entries.of_kind("service-defaults") if entry.fields.get("Destination"))
 
 
@@ -122,7 +122,7 @@ def topology(call: Call) -> UiRead:
         result: dict[str, Any] = {"MetricsProtocol": about.protocol, "TransparentProxy": about.is_transparent}
         for end, decisions in (("Upstream", about.upstreams), ("Downstream", about.downstreams)):
             instances: list[dict[str, Any]] = []
-            add = partial(_add_shown, instances)
+            add = partial(_add_serialized, instances)
             for name in sorted(decisions):
                 yield from part_by_part(_instances(store, name), add)
             result |= {f"{end}s": instances, f"{end}Decisions": decisions}
@@ -132,17 +132,17 @@ def topology(call: Call) -> UiRead:
     return UiRead(body)
 
 
-def _add_shown(to: list[dict[str, Any]], instances: Iterable[Health]) -> None:
+def _add_serialized(to: list[dict[str, Any]], instances: Iterable[Health]) -> None:
     to.extend(map(show_health, instances))
 
 
 def virtual_address(call: Call) -> Response:
-    """No service has one."""
+    """No service has a virtual IP."""
     return json_response("")
 
 
 def of_peers(empty: Any) -> Callable[[Call], CatalogRead]:
-    """What other clusters offer, or are offered. There are none, so whoever waits for a change waits in vain."""
+    """A read of imported or exported services. There are no peerings, so a blocking query always times out."""
 
     def read(call: Call) -> CatalogRead:
         return CatalogRead(

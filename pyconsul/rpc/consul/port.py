@@ -1,4 +1,4 @@
-"""What a server's port speaks with client agents of Consul. The first byte of a connection says which of it."""
+"""The protocols that the server port offers to Consul's agents. The first byte of a connection selects one."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ from pyconsul.system.time_slices import Turns
 CALLS, MULTIPLEXED_CALLS, SNAPSHOT = 0, 4, 5
 
 CALL_BYTES_MAX = 16 * 1024 * 1024
-"""Far above the limits of keys, transactions and other bodies, which hold here, too."""
+"""Far above the limits for KV values, transactions and other bodies, which still apply."""
 ANONYMOUS_BYTES_MAX = 256 * 1024
-"""For a call without a certificate: it has a CSR, and a token or a JWT."""
+"""For a call without a client certificate, which carries a CSR and a token or a JWT."""
 
 
 def protocols(
     endpoints: Endpoints, clock: Clock, auto_encrypt: AutoEncrypt, large: LargeReplies
 ) -> dict[int, Acceptor]:
-    """What is spoken with client agents, by the first byte."""
+    """The acceptor of each protocol, by its first byte."""
     common = Turns(clock)
     refusals = Refusals(logging.getLogger("agent.server"), "RPC connection or stream closed")
 

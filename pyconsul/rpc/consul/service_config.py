@@ -1,6 +1,6 @@
-"""``ConfigEntry.ResolveServiceConfig``: what config entries say of a service, for an agent that has a proxy of it.
+"""``ConfigEntry.ResolveServiceConfig``: a service's central configuration, for an agent that has a proxy for it.
 
-It is an endpoint like others, so that it may wait, but HTTP has no path for it.
+It is an internal endpoint, so that it supports blocking queries; HTTP has no path for it.
 """
 
 from __future__ import annotations
@@ -18,23 +18,23 @@ from pyconsul.state.store import Store
 
 
 def found(call: Call) -> CatalogRead:
-    """Entries count that the token may not see, too, as for the service itself."""
+    """Only the service is authorized: the config entries are not ACL-filtered."""
     mode, gateway, upstreams = json.decode(call.body or b"")
     asking = Asking(call.argument_text, mode, {"Mode": gateway}, [Upstream(*each) for each in upstreams])
 
     def body(store: Store) -> bytes:
         fields, config, configs = resolved(find_in(call.api.consensus.store.config_entries), asking)
-        shown = [
+        upstream_configs = [
             {"Upstream": {"ServiceName": {"Name": name}, "Peer": peer}, "Config": config_}
             for (name, peer), config_ in configs.items()
         ]
-        return json.encode({**fields, "ProxyConfig": config or None, "UpstreamConfigs": shown or None})
+        return json.encode({**fields, "ProxyConfig": config or None, "UpstreamConfigs": upstream_configs or None})
 
     return CatalogRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
 
 
 def about(given: Argument) -> tuple[str, str, list[tuple[str, str]]]:
-    """The body of the question: modes of the proxy and its gateway, and its upstreams. Raises DecodeError."""
+    """The request body: the proxy's mode, its mesh gateway mode, and its upstreams. Raises DecodeError."""
     upstreams = [
         (each.part("ServiceName").text("Name"), each.text("Peer")) for each in given.parts("UpstreamServiceNames")
     ]

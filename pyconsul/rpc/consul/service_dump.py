@@ -1,5 +1,6 @@
-"""Searches that have no path in HTTP: all there is of services, for an agent's web page (``Internal.ServiceDump``),
-instances at an address, for its DNS, and prepared queries of other datacenters (``PreparedQuery.ExecuteRemote``)."""
+"""Internal endpoints without an HTTP path: all service instances, for an agent's web UI (``Internal.ServiceDump``); the
+instances at an address, for its DNS; prepared queries of other datacenters (``PreparedQuery.ExecuteRemote``).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Certificates that agents of Consul ask for by a CSR: for themselves, their services and their gateways."""
+"""Signs the CSRs of Consul's agents: for the agents themselves, their services and their gateways."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from pyconsul.server.spiffe import AGENT, MESH_GATEWAY, SERVICE, Host, SpiffeId
 from pyconsul.server.tokens import judged
 from pyconsul.system.log import pairs
 
-_RIGHTS = {SERVICE: "service:write", AGENT: "node:write", MESH_GATEWAY: "mesh:write"}
+_PERMISSIONS = {SERVICE: "service:write", AGENT: "node:write", MESH_GATEWAY: "mesh:write"}
 _FIELDS = {SERVICE: "Service", AGENT: "Agent", MESH_GATEWAY: "Kind"}
-"""The field of the result that says whom a certificate is for. Its URI is in the one that ends in ``URI``."""
+"""The result's field that names the certificate's subject. The same name with ``URI`` appended holds its URI."""
 
 log = logging.getLogger("agent.server.connect")
 
 
 async def sign(api: Api, given: Argument) -> dict[str, Any]:
-    """``ConnectCA.Sign``. Agents renew their own certificate by it, too. Raises PyconsulError."""
+    """``ConnectCA.Sign``. Agents also renew their own certificate with it. Raises PyconsulError."""
     check_enabled(api)
     request = given.text("CSR")
     subject, hosts = await requested(request)
     if api.resolver is not None:
-        (await judged(api.resolver, given.token)).require(_RIGHTS[subject.kind], subject.name)
+        (await judged(api.resolver, given.token)).require(_PERMISSIONS[subject.kind], subject.name)
     own = api.backend.datacenter
     if subject.kind != AGENT and subject.datacenter != own:
         raise CallerError(f"SPIFFE ID in CSR from a different datacenter: {subject.datacenter}, we are {own}", 500)
@@ -48,13 +48,13 @@ async def sign(api: Api, given: Argument) -> dict[str, Any]:
 
 
 async def requested(request: str) -> tuple[SpiffeId, list[Host]]:
-    """Whom a CSR names, and its DNS names and IP addresses. Raises CallerError."""
+    """The SPIFFE ID of a CSR, and its DNS and IP SANs. Raises CallerError."""
     uri, hosts = await computed(lambda certificates: certificates.names_in(request))
     return SpiffeId.parse(uri), hosts
 
 
 async def certify(api: Api, request: str, subject: SpiffeId, hosts: list[Host]) -> Certificate:
-    """Leaves out the names of servers: agents trust this CA, so whoever had one could pass for their server."""
+    """Omits SANs that name servers: agents trust this CA, so the holder could impersonate a server."""
     domain, datacenters = api.config.domain.strip("."), {api.backend.datacenter, *api.backend.datacenters()}
     of_servers = {f"{first}.{datacenter}.{domain}".lower() for first in ("server", "*") for datacenter in datacenters}
     allowed = [host for host in hosts if str(host).lower().rstrip(".") not in of_servers]

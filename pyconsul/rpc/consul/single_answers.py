@@ -1,4 +1,4 @@
-"""Methods over gRPC that end with one answer: about peerings, which nobody has here, and the leader's hand-over."""
+"""The unary gRPC methods: leadership transfer, and cluster peering, which has no peerings to report."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from pyconsul.system.time_slices import Turns
 
 _PEERINGS = b"/hashicorp.consul.internal.peering.PeeringService/"
 _READS = (_PEERINGS + b"PeeringList", _PEERINGS + b"PeeringRead")
-"""They need the right to read peerings."""
-_NOTHING = {
+"""These need ``peering:read``."""
+_EMPTY_REPLIES = {
     **dict.fromkeys((_PEERINGS + name for name in (b"PeeringList", b"PeeringRead", b"PeeringDelete")), b""),
     _PEERINGS + b"TrustBundleRead": b"",
     _PEERINGS + b"TrustBundleListByService": integer(1, 1),
 }
-"""Answers that tell of no peering."""
+"""The replies that report no peerings."""
 HAND_OVER = b"/hashicorp.consul.internal.operator.OperatorService/TransferLeader"
 
 META = (("index", "1"), ("knownleader", "true"), ("lastcontact", "0s"))
-"""What a read tells of itself, in the headers of its answer."""
+"""The query metadata, sent as response headers."""
 
 
 class Request(NamedTuple):
@@ -40,10 +40,10 @@ class Request(NamedTuple):
 
 async def single_answer(request: Request, endpoints: Endpoints, turns: Turns) -> bytes:
     """Raises EndedError."""
-    if request.path in _NOTHING:
+    if request.path in _EMPTY_REPLIES:
         asked = Asked("GET /v1/peerings" if request.path in _READS else f"GET {FROM_PEERS}", options=_options(request))
-        await _ask(asked, request, endpoints, turns)
-        return _NOTHING[request.path]
+        await _call_endpoint(asked, request, endpoints, turns)
+        return _EMPTY_REPLIES[request.path]
     if request.path.startswith(_PEERINGS):
         raise EndedError(UNIMPLEMENTED, NO_PEERINGS)
     if request.path != HAND_OVER:
@@ -53,12 +53,12 @@ async def single_answer(request: Request, endpoints: Endpoints, turns: Turns) ->
     except DecodeError as error:
         raise EndedError(INVALID, str(error)) from error
     to = (("id", to_text(wanted)),) if isinstance(wanted, bytes) and wanted else ()
-    await _ask(Asked("POST /v1/operator/raft/transfer-leader", query=to), request, endpoints, turns)
+    await _call_endpoint(Asked("POST /v1/operator/raft/transfer-leader", query=to), request, endpoints, turns)
     return integer(1, 1)
 
 
 def _options(request: Request) -> ReadOptions:
-    """Those of a blocking query are in the headers. Without peerings, every server knows the answer."""
+    """The blocking query options, from the headers. Without peerings, a stale read is always right."""
     try:
         index = parse_uint(to_text(request.headers.get(b"min-query-index", b"0")))
         return ReadOptions(ReadMode.STALE, index, parse_duration(to_text(request.headers.get(b"max-query-time", b"0"))))
@@ -66,7 +66,7 @@ def _options(request: Request) -> ReadOptions:
         raise EndedError(INVALID, str(error)) from error
 
 
-async def _ask(asked: Asked, request: Request, endpoints: Endpoints, turns: Turns) -> None:
+async def _call_endpoint(asked: Asked, request: Request, endpoints: Endpoints, turns: Turns) -> None:
     response = await response_of(endpoints.ask(turns, asked, request.headers.get(b"x-consul-token", b""), b""))
     if response.status >= 400:
         raise EndedError(UNKNOWN, error_of(response))

@@ -1,7 +1,7 @@
-"""A connection on which a client agent of Consul takes a snapshot, or restores one.
+"""The server side of a connection on which a Consul agent saves or restores a snapshot.
 
-It sends one value with what it wants, then the archive, if there is one, and ends its half. The answer
-is one value, too, and the archive that was asked for.
+The agent sends a MessagePack request, then the archive if there is one, and half-closes. The reply is one MessagePack
+value, too, followed by the archive of a save.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from pyconsul.system.tasks import Tasks
 from pyconsul.system.time_slices import Turns
 
 REQUEST_BYTES_MAX = 65_536
-REFUSED_SECONDS_MAX = 10.0
-"""For the rest of an archive that nobody wants."""
+DRAIN_SECONDS_MAX = 10.0
+"""How long the rest of a rejected archive is drained."""
 AHEAD_BYTES = 1024 * 1024
-"""So much of an archive is read before it is needed."""
+"""The read-ahead buffer for an archive."""
 
 SAVE, RESTORE = 0, 1
 
 
 class SnapshotConnection(asyncio.Protocol):
-    """The accepting end."""
+    """Serves one save or restore."""
 
     def __init__(self, endpoints: Endpoints, turns: Turns) -> None:
         self.answers = True
@@ -45,7 +45,7 @@ class SnapshotConnection(asyncio.Protocol):
         self._request: ValueReader | None = ValueReader(REQUEST_BYTES_MAX)
         self._archive: deque[bytes] = deque()
         self._archive_bytes = 0
-        self._came = asyncio.Event()
+        self._arrived = asyncio.Event()
         self._eof = False
         self._writable = asyncio.Event()
         self._writable.set()
@@ -53,7 +53,7 @@ class SnapshotConnection(asyncio.Protocol):
         self._transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are no subclasses of asyncio's, only their equals.
+        # uvloop's transports have the interface of asyncio's, but are not subclasses.
         self._transport = cast(asyncio.Transport, transport)
         sock = transport.get_extra_info("socket")
         if sock is not None:
@@ -62,7 +62,7 @@ class SnapshotConnection(asyncio.Protocol):
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        """Only of the request: who sends an archive may take its time."""
+        """Counts only the request: uploading an archive may take long."""
         return 0, 0 if self._request is None else self._request.waiting_bytes
 
     @property
@@ -71,7 +71,7 @@ class SnapshotConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._request is None:
-            self._keep(data)
+            self._buffer(data)
             return
         self._request.feed(data)
         try:
@@ -91,55 +91,55 @@ class SnapshotConnection(asyncio.Protocol):
             self._transport.close()
             return
         rest, self._request = self._request.rest(), None
-        self._keep(rest)
-        self._tasks.start(self._answer(asked, given.data("Token"), given.data("Datacenter")))
+        self._buffer(rest)
+        self._tasks.start(self._serve(asked, given.data("Token"), given.data("Datacenter")))
 
-    def _keep(self, data: bytes) -> None:
+    def _buffer(self, data: bytes) -> None:
         if data:
             self._archive.append(data)
             self._archive_bytes += len(data)
-            self._came.set()
+            self._arrived.set()
             if self._archive_bytes > AHEAD_BYTES:
                 self._transport.pause_reading()
 
     def eof_received(self) -> bool:
-        """The answer is still to be sent."""
+        """Keeps the connection open for the reply."""
         self._eof = True
-        self._came.set()
+        self._arrived.set()
         return self._request is None
 
-    async def _pieces(self) -> AsyncIterator[bytes]:
+    async def _chunks(self) -> AsyncIterator[bytes]:
         while True:
             while not self._archive:
                 if self._eof:
                     return
-                self._came.clear()
-                await self._came.wait()
-            piece = self._archive.popleft()
-            self._archive_bytes -= len(piece)
+                self._arrived.clear()
+                await self._arrived.wait()
+            chunk = self._archive.popleft()
+            self._archive_bytes -= len(chunk)
             if self._archive_bytes <= AHEAD_BYTES:
                 self._transport.resume_reading()
-            yield piece
+            yield chunk
 
-    async def _answer(self, asked: Asked, secret: bytes, datacenter: bytes) -> None:
-        response = await response_of(self._endpoints.ask(self._turns, asked, secret, datacenter, stream=self._pieces()))
+    async def _serve(self, asked: Asked, secret: bytes, datacenter: bytes) -> None:
+        response = await response_of(self._endpoints.ask(self._turns, asked, secret, datacenter, stream=self._chunks()))
         error = "" if has_value(response) else error_of(response)
-        told = told_by(response.head)
-        self._transport.write(pack({"Error": error, **told}))
+        meta = told_by(response.head)
+        self._transport.write(pack({"Error": error, **meta}))
         if not error:
             await self._send(response)
-        with suppress(TimeoutError):  # who still sends an archive would not read why it is refused
-            async with asyncio.timeout(REFUSED_SECONDS_MAX):
-                async for _ in self._pieces():
+        with suppress(TimeoutError):  # a peer that is still uploading would miss the error
+            async with asyncio.timeout(DRAIN_SECONDS_MAX):
+                async for _ in self._chunks():
                     pass
         self._transport.close()
 
     async def _send(self, response: Response) -> None:
         if isinstance(response, StreamedResponse):
             async with aclosing(response.pieces) as pieces:
-                async for piece in pieces:
+                async for chunk in pieces:
                     await self._writable.wait()
-                    self._transport.write(piece)
+                    self._transport.write(chunk)
 
     def pause_writing(self) -> None:
         self._writable.clear()

@@ -1,4 +1,4 @@
-"""What ``subscribe.StateChangeSubscription/Subscribe`` tells: the instances of a service, and then each change."""
+"""``subscribe.StateChangeSubscription/Subscribe``: streams a snapshot of a service's instances, then each change."""
 
 from __future__ import annotations
 
@@ -32,13 +32,15 @@ TOPICS = {1: "GET /v1/health/service/{service}", 2: "GET /v1/health/connect/{ser
 """ServiceHealth and ServiceHealthConnect."""
 
 EVENT_BYTES_MAX = 4 * 1024 * 1024
-"""Client agents take twice as much. What changes at once has to be one event."""
+"""Client agents accept twice as much. Changes at one index must be one event."""
 
 BATCH_BYTES = 256 * 1024
-"""The first state is sent in events of about this size."""
+"""The snapshot is sent in batches of about this size."""
 
 LOOK_SECONDS = 5.0
-"""Between looks at the token, because other rights wake no read, and agents answer from what they know."""
+"""How often to check for revoked permissions and restored snapshots. ACL changes wake no blocking query, and agents
+serve from their materialized view.
+"""
 
 DEREGISTERED = 1
 
@@ -52,7 +54,7 @@ class _Identified(msgspec.Struct):
 
 
 class _Identity(msgspec.Struct):
-    """The part of an instance that tells it from others."""
+    """The fields that identify an instance."""
 
     Node: _Named
     Service: _Identified
@@ -65,7 +67,7 @@ Key = tuple[str, str]
 
 
 class Subscription:
-    """``pieces`` gives events: all instances, the end of the snapshot, then what changes. It ends by EndedError."""
+    """``pieces`` yields the events: all instances, the end of the snapshot, then changes. It ends with EndedError."""
 
     def __init__(self, endpoints: Endpoints, turns: Turns, request: bytes) -> None:
         try:
@@ -82,13 +84,13 @@ class Subscription:
             raise EndedError(INVALID, "a subscription needs the name of a service")
         self._topic, self._name, self._peer = int(topic), name, peer
         self._index = index if isinstance(index := fields.get(4, 0), int) else 0
-        """Up to which the client agent has been told before."""
+        """The last index that the subscriber has received."""
         self._endpoints = endpoints
         self._turns = turns
-        self._known: dict[Key, int] = {}
-        """What was told of each instance, as a hash."""
+        self._sent: dict[Key, int] = {}
+        """Hash of each instance as last sent to the subscriber."""
         self._basis: object = None
-        """With which the first read was answered."""
+        """The store's epoch and the token's permissions at the time of the snapshot."""
         self._wait_ns = 0
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
@@ -109,13 +111,13 @@ class Subscription:
             except EndedError as error:
                 if began or error.code != UNIMPLEMENTED:
                     raise
-            # Its servers do not stream. Only another read shows that rights have changed there.
+            # Its servers do not stream. Only a new query shows that permissions have changed there.
             self._wait_ns = int(LOOK_SECONDS * SECOND)
         async for event in self._events():
             yield framed(event)
 
     def _forwarded(self, neighbours: Neighbours) -> bytes:
-        """The request for the servers of its datacenter. Older ones know the name of the service as field 2."""
+        """The request for the remote datacenter's servers. Older ones read the service name from field 2."""
         secret = neighbours.forwarded_secret(to_text(self._secret))
         subject = sized(1, self._name) + sized(4, self._peer)
         return b"".join(
@@ -127,7 +129,7 @@ class Subscription:
 
     async def _events(self) -> AsyncIterator[bytes]:
         if self._index:
-            yield integer(3, 1)  # what the client agent knows from before does not count
+            yield integer(3, 1)  # NewSnapshotToFollow: the subscriber must discard its view
         self._basis = await self._basis_now()
         response, index = await self._read(0)
         async for changes in self._changes(response, index):
@@ -145,7 +147,7 @@ class Subscription:
                 yield _event(index, changes)
 
     async def _read(self, index: int) -> tuple[Response, int]:
-        """Waits for a newer state than that of ``index``. Returns its index, too."""
+        """A blocking query for a state newer than ``index``. Also returns the new index."""
         query = (("peer", to_text(self._peer)),) if self._peer else ()
         options = ReadOptions(ReadMode.STALE, index, self._wait_ns)
         asked = Asked(TOPICS[self._topic], self._name, query, options=options)
@@ -167,17 +169,17 @@ class Subscription:
         return response, max(1, told_by(response.head)["Index"])
 
     async def _basis_now(self) -> object:
-        """The epoch of the state, and the rights of the token if it needs some and holds here."""
-        api, rights = self._endpoints.api(self._turns), None
+        """The store's epoch, and the token's permissions if ACLs are enabled and it is valid here."""
+        api, permissions = self._endpoints.api(self._turns), None
         if api.resolver is not None:
             with suppress(CallerError):
                 access = await judged(api.resolver, to_text(self._secret))
-                rights = access.accessor_id, access.authorizer is MANAGE_ALL, access.authorizer.rules
-        return api.consensus.store.epoch, rights
+                permissions = access.accessor_id, access.authorizer is MANAGE_ALL, access.authorizer.rules
+        return api.consensus.store.epoch, permissions
 
     async def _changes(self, response: Response, index: int) -> AsyncIterator[bytes]:
-        """What is not known yet, in parts."""
-        gone = set(self._known)
+        """The changes since the last response, in batches."""
+        gone = set(self._sent)
         batch = bytearray()
         async for piece in pieces_of(response, self._turns.next):
             for rows in rows_in(piece):
@@ -191,7 +193,7 @@ class Subscription:
         if batch:
             yield bytes(batch)
         for key in gone:
-            del self._known[key]
+            del self._sent[key]
         if gone:
             yield b"".join(
                 _change(index, integer(1, DEREGISTERED), {"Node": {"Node": node}, "Service": {"ID": service}})
@@ -199,13 +201,13 @@ class Subscription:
             )
 
     def _changed(self, row: msgspec.Raw, gone: set[Key], index: int) -> bytes:
-        """The instance, if it is new or not as it was. It is taken out of ``gone``."""
+        """The event for an instance if it is new or changed. Removes it from ``gone``."""
         identity, content = _identity(row), hash(bytes(row))
         key = (identity.Node.Node, identity.Service.ID)
         gone.discard(key)
-        if self._known.get(key) == content:
+        if self._sent.get(key) == content:
             return b""
-        self._known[key] = content
+        self._sent[key] = content
         return _change(index, b"", _decode(row))
 
 

@@ -1,6 +1,6 @@
-"""What a client agent of Consul reads to resolve a token by itself: the token, its policies and its roles.
+"""The reads with which a Consul client agent resolves a token: the token, its policies and its roles.
 
-Whoever has the secret may read them.
+The token's secret is all that they require.
 """
 
 from __future__ import annotations
@@ -36,12 +36,14 @@ def _token(call: Call) -> RecordRead:
 
 
 def _linked(
-    table: str, links: Callable[[AclTables, Token], Collection[str]], show: Callable[[AclTables, Any], dict[str, Any]]
+    table: str,
+    links: Callable[[AclTables, Token], Collection[str]],
+    serialize: Callable[[AclTables, Any], dict[str, Any]],
 ) -> Callable[[Call], RecordRead]:
-    """Reads records of the caller's token by their IDs.
+    """Reads policies or roles of the caller's token by their IDs.
 
-    Agents cache a record that is left out as deleted, for all tokens. So one that is not this token's is refused, upon
-    which they read the token again.
+    Agents cache a missing record as deleted, for all tokens. So a request for one that is not linked to this token is
+    denied, which makes them read the token again.
     """
 
     def read(call: Call) -> RecordRead:
@@ -49,7 +51,7 @@ def _linked(
             wanted = call.query.get("ids").split()
             if not set(wanted).issubset(links(acl, _token_of(call, acl, call.token or ANONYMOUS_SECRET))):
                 raise CallerError(PERMISSION_DENIED, 403)
-            return [show(acl, record) for record in map(acl.tables[table].get, wanted) if record is not None]
+            return [serialize(acl, record) for record in map(acl.tables[table].get, wanted) if record is not None]
 
         return RecordRead(table, find)
 

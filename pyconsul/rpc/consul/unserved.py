@@ -1,4 +1,4 @@
-"""What agents of Consul do not get from our servers, as their config entries show it: told before they move."""
+"""Finds config entries that need features which pyconsul's servers lack, to warn before a migration."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 KINDS = ("api-gateway", "proxy-defaults", "service-defaults")
-"""The kinds of config entries that may ask for too much."""
+"""The kinds of config entries that can need such features."""
 
 
 def unserved(entry: Mapping[str, Any]) -> str:
-    """What does not work of a config entry, as JSON has it; empty if all does."""
+    """The unsupported feature that a config entry (as JSON) needs; empty if there is none."""
     if entry["Kind"] == "api-gateway":
         return "API gateways get no routes"
     return "transparent proxies do not work" if entry.get("Mode") == "transparent" else ""

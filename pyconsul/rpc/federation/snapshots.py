@@ -1,4 +1,6 @@
-"""Snapshots of other datacenters: a connection for each, on which the archive follows what is asked."""
+"""Saves and restores snapshots of remote datacenters. Each has its own connection, with the archive after the request
+or the reply.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +20,19 @@ from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.rpc.wire.client import refusal
 from pyconsul.rpc.wire.router import Neighbours
 
-FIRST = b"\x05"
-TOLD_BYTES_MAX = 65_536
-"""What the server says before an archive may be so long."""
+SNAPSHOT_PROTOCOL = b"\x05"
+REPLY_BYTES_MAX = 65_536
+"""The limit for the reply that precedes an archive."""
 PIECE_BYTES = 64 * 1024
 ANSWER_SECONDS = 60.0
-"""For the first word: with a large state, that takes its time."""
+"""The timeout for that reply, which takes a while with a large state."""
 
 
 class _Connection(Dialled):
-    """The dialling end, with a reader that holds the other side up while nobody takes what came.
+    """The client side. Its reader applies backpressure.
 
-    TLS is its own, because asyncio's cannot end one half. ``server_name``: for which the certificate has to be.
+    It handles TLS itself, because asyncio's cannot half-close. ``server_name``: the name that the certificate must
+    have.
     """
 
     def __init__(self, context: ssl.SSLContext | None, server_name: str) -> None:
@@ -42,7 +45,7 @@ class _Connection(Dialled):
         self._closed = False
         self._writable = asyncio.Event()
         self._ready = asyncio.Event()
-        """The handshake is over."""
+        """Set when the TLS handshake has ended."""
 
     @property
     def closed(self) -> bool:
@@ -66,14 +69,14 @@ class _Connection(Dialled):
             self._read()
 
     def _read(self) -> None:
-        """Goes on with the handshake, or decrypts what is there."""
+        """Continues the handshake, or decrypts the received data."""
         assert self._tls is not None
         try:
             if not self._ready.is_set():
                 self._tls.do_handshake()
                 self._ready.set()
-            while piece := self._tls.read(PIECE_BYTES):
-                self.reader.feed_data(piece)
+            while chunk := self._tls.read(PIECE_BYTES):
+                self.reader.feed_data(chunk)
             self.reader.feed_eof()
         except ssl.SSLWantReadError:
             pass
@@ -113,7 +116,7 @@ class _Connection(Dialled):
         await self._ready.wait()
         await self._writable.wait()
         if self._closed or self._transport is None:
-            return  # the reader tells why
+            return  # the reader raises the error
         if self._tls is None:
             self._transport.write(data)
         else:
@@ -121,13 +124,13 @@ class _Connection(Dialled):
             self._flush()
 
     def write_eof(self) -> None:
-        """Nothing more is written; the answer is still to come."""
+        """Half-closes; the reply can still be read."""
         if self._closed or self._transport is None:
             return
         if self._tls is None:
             self._transport.write_eof()
             return
-        with suppress(ssl.SSLWantReadError):  # the other side has not ended its half
+        with suppress(ssl.SSLWantReadError):  # the peer has not sent its close_notify yet
             self._tls.unwrap()
         self._flush()
 
@@ -136,65 +139,65 @@ class _Connection(Dialled):
             self._transport.abort()
 
 
-async def save(neighbours: Neighbours, datacenter: str, secret: str, stale: bool) -> Response:
-    """The archive, as fast as it is read. Raises CallerError or RpcError."""
+async def save(router: Neighbours, datacenter: str, secret: str, stale: bool) -> Response:
+    """Streams the archive, as fast as it is read. Raises CallerError or RpcError."""
     request = {"Token": secret, "AllowStale": stale, "Op": SAVE}
-    connection, told, rest = await _begin(neighbours, datacenter, request, None)
-    index = told.get("Index")
+    connection, reply, rest = await _begin(router, datacenter, request, None)
+    index = reply.get("Index")
     head = b"X-Consul-Index: %d\r\n" % index if isinstance(index, int) else b""
-    return StreamedResponse(pieces=_pieces(connection, rest), head=HEAD + head)
+    return StreamedResponse(pieces=_chunks(connection, rest), head=HEAD + head)
 
 
-async def restore(neighbours: Neighbours, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
-    """Replaces the state there. Raises CallerError or RpcError."""
-    connection, _, _ = await _begin(neighbours, datacenter, {"Token": secret, "Op": RESTORE}, archive)
+async def restore(router: Neighbours, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
+    """Replaces that datacenter's state. Raises CallerError or RpcError."""
+    connection, _, _ = await _begin(router, datacenter, {"Token": secret, "Op": RESTORE}, archive)
     connection.close()
     return Response(200)
 
 
 async def _begin(
-    neighbours: Neighbours, datacenter: str, request: dict[str, Any], archive: AsyncIterator[bytes] | None
+    router: Neighbours, datacenter: str, request: dict[str, Any], archive: AsyncIterator[bytes] | None
 ) -> tuple[_Connection, dict[str, Any], bytes]:
-    """The connection, the server's answer, and what came behind that."""
-    server = neighbours.servers(datacenter).current
+    """Returns the connection, the server's reply, and the bytes read after that."""
+    server = router.servers(datacenter).current
     assert server is not None
-    connection = await neighbours.reach(server, _Connection)
+    connection = await router.reach(server, _Connection)
     try:
-        await connection.write(FIRST + pack({**request, "Datacenter": datacenter}))
+        await connection.write(SNAPSHOT_PROTOCOL + pack({**request, "Datacenter": datacenter}))
         if archive is not None:
-            async for piece in archive:
-                await connection.write(piece)
+            async for chunk in archive:
+                await connection.write(chunk)
         connection.write_eof()
-        told, rest = await _told(connection)
+        reply, rest = await _read_reply(connection)
     except (OSError, TimeoutError) as error:
         connection.close()
         raise RpcError(f"snapshot of datacenter {datacenter}: {error or 'no answer'}", sent=True) from error
     except BaseException:
         connection.close()
         raise
-    if told.get("Error"):
+    if reply.get("Error"):
         connection.close()
-        raise refusal(str(told["Error"]))
-    return connection, told, rest
+        raise refusal(str(reply["Error"]))
+    return connection, reply, rest
 
 
-async def _told(connection: _Connection) -> tuple[dict[str, Any], bytes]:
-    reader = ValueReader(TOLD_BYTES_MAX)
+async def _read_reply(connection: _Connection) -> tuple[dict[str, Any], bytes]:
+    reader = ValueReader(REPLY_BYTES_MAX)
     async with asyncio.timeout(ANSWER_SECONDS):
         while not reader.is_complete():
-            piece = await connection.reader.read(PIECE_BYTES)
-            if not piece:
+            chunk = await connection.reader.read(PIECE_BYTES)
+            if not chunk:
                 raise ConnectionResetError("the server closed the connection")
-            reader.feed(piece)
-    (told,) = reader.take()
-    return told if isinstance(told, dict) else {}, reader.rest()
+            reader.feed(chunk)
+    (reply,) = reader.take()
+    return reply if isinstance(reply, dict) else {}, reader.rest()
 
 
-async def _pieces(connection: _Connection, first: bytes) -> AsyncGenerator[bytes, None]:
+async def _chunks(connection: _Connection, first: bytes) -> AsyncGenerator[bytes, None]:
     try:
-        piece = first or await connection.reader.read(PIECE_BYTES)
-        while piece:
-            yield piece
-            piece = await connection.reader.read(PIECE_BYTES)
+        chunk = first or await connection.reader.read(PIECE_BYTES)
+        while chunk:
+            yield chunk
+            chunk = await connection.reader.read(PIECE_BYTES)
     finally:
         connection.close()

@@ -1,7 +1,7 @@
-"""``auto_encrypt``: client agents get their own certificates from the cluster's certificate authority.
+"""``auto_encrypt``: client agents get their own certificates from the cluster's CA.
 
-An agent without a certificate connects over TLS and names ``CERTIFY_PROTOCOL``. There it may only ask for one. The
-private key never leaves the agent, and is never on its disk.
+An agent without a certificate connects over TLS with ``CERTIFY_PROTOCOL``, where it may only request one. The private
+key never leaves the agent and is never written to disk.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 
 CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", SECOND)
-"""Argument: secret of a token, name of the node, certificate signing request."""
+"""Argument: token secret, node name, CSR."""
 
 NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"
-AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.5, 30.0
+RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.5, 30.0
 
 
 class AgentCertificates:
@@ -41,7 +41,7 @@ class AgentCertificates:
 
     def __init__(self, authority: AuthorityApi, resolver: Resolver | None) -> None:
         self.allowed = False
-        self._authority = authority
+        self._ca = authority
         self._resolver = resolver
         self._rpc = RpcServer()
         self._rpc.register_for_clients(CERTIFY_AGENT, self._on_certify)
@@ -59,13 +59,13 @@ class AgentCertificates:
             raise CallerError(NOT_ALLOWED, 500)
         if self._resolver is not None:
             (await judged(self._resolver, secret)).require("node:write", node)
-        return await self._authority.certify(node, request, AGENT)
+        return await self._ca.certify(node, request, AGENT)
 
 
 class OwnCertificate:
-    """The client agent's side: keeps a valid certificate as long as ``run`` runs.
+    """The client agent's side: keeps a valid certificate while ``run`` runs.
 
-    ``pem``: certificate and key, empty until a server has answered. ``changed`` is called with each new one.
+    ``pem``: certificate and key, empty until a server has signed one. ``changed`` is called after each renewal.
     """
 
     def __init__(
@@ -81,10 +81,10 @@ class OwnCertificate:
     ) -> None:
         self.pem = ""
         self.dialler = Dialler()
-        """How to reach servers without a certificate."""
+        """Dials servers without a client certificate."""
         self._node = node
         self._servers = servers
-        self._authority = authority
+        self._ca = authority
         self._secret = secret
         self._changed = changed
         self._clock = clock
@@ -92,24 +92,24 @@ class OwnCertificate:
         self._logger = logger
 
     async def run(self) -> None:
-        """Gets a certificate and renews it in time. While no server answers, it tries again and again."""
-        pause = AGAIN_SECONDS_MIN
+        """Gets a certificate and renews it in time. Retries with backoff while no server replies."""
+        backoff = RETRY_SECONDS_MIN
         while True:
             try:
                 certificate = await self._obtain()
             except PyconsulError as error:
                 if len(self._servers):
                     self._logger.warning("cannot get a certificate for this agent", extra=pairs(error=error))
-                    pause = min(2 * pause, AGAIN_SECONDS_MAX)
-                await asyncio.sleep(pause * self._random.uniform(0.5, 1.0))
+                    backoff = min(2 * backoff, RETRY_SECONDS_MAX)
+                await asyncio.sleep(backoff * self._random.uniform(0.5, 1.0))
                 continue
-            pause = AGAIN_SECONDS_MIN
+            backoff = RETRY_SECONDS_MIN
             self._logger.info("this agent has a new certificate", extra=pairs(uri=certificate.uri))
             self._changed()
-            await until_due(self._authority, certificate, self._clock, self._random)
+            await until_due(self._ca, certificate, self._clock, self._random)
 
     async def _obtain(self) -> Certificate:
-        """Asks one server after the other. Raises PyconsulError."""
+        """Tries the servers in random order. Raises PyconsulError."""
         private_key, request = await computed(lambda x509: x509.new_request())
         error: PyconsulError = CallerError("No known Consul servers", 500)
         for address in sorted(self._servers.addresses(), key=lambda _: self._random.random()):

@@ -1,4 +1,4 @@
-"""The body of a response that a client agent reads from a server."""
+"""The streamed body of a forwarded request's response, as a client agent reads it from a server."""
 
 from __future__ import annotations
 
@@ -12,32 +12,32 @@ from pyconsul.rpc.forwarding.http_messages import HTTP_END, HTTP_PIECE
 
 
 class AnswerBody(AsyncGenerator[bytes, None]):
-    """Fetches the body piece by piece, as it is read. If reading stops early, the server is told."""
+    """Fetches one chunk per read. If reading stops early, the request is cancelled on the server."""
 
     def __init__(self, client: RpcClient, number: int) -> None:
         self._client = client
         self._number = number
-        self._over = False
+        self._finished = False
         client.fetching += 1
 
     async def asend(self, value: None) -> bytes:
         """Raises RpcError if the connection to the server is lost."""
-        if self._over:
+        if self._finished:
             raise StopAsyncIteration
-        piece = await self._client.ask(HTTP_PIECE, self._number, None)
-        if not piece:
-            self._over = True
+        chunk = await self._client.ask(HTTP_PIECE, self._number, None)
+        if not chunk:
+            self._finished = True
             self._client.fetched()
             raise StopAsyncIteration
-        return piece
+        return chunk
 
     async def athrow(self, kind: Any, value: Any = None, trace: Any = None) -> bytes:
         self.end()
         raise kind if value is None else value
 
     def end(self) -> None:
-        if not self._over:
-            self._over = True
+        if not self._finished:
+            self._finished = True
             tell_end(self._client, self._number, False)
             self._client.fetched()
 
@@ -47,10 +47,10 @@ class AnswerBody(AsyncGenerator[bytes, None]):
 
 
 def tell_end(client: RpcClient, number: int, hurry: bool) -> None:
-    """``client``: the one that sent the request. Without its connection, the server has dropped the request already."""
+    """``client``: the one that sent the request. If its connection is closed, the server has dropped the request."""
     if client.is_open:
-        client.call(HTTP_END, (number, hurry), _nobody_waits)
+        client.call(HTTP_END, (number, hurry), _ignore_reply)
 
 
-def _nobody_waits(failure: RpcFailure | RpcError | None, result: bytes) -> None:
+def _ignore_reply(failure: RpcFailure | RpcError | None, result: bytes) -> None:
     """Ignores the result: if the server is gone, there is nothing left to stop."""

@@ -1,4 +1,4 @@
-"""How a client agent reaches the certificate authority: any server answers."""
+"""A client agent's access to the CA, through any server."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from pyconsul.server.spiffe import SERVICE, Host
 from pyconsul.server.tokens import judged
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", SECOND)
-"""Argument: secret of a token, name of the service, certificate signing request."""
+"""Argument: token secret, service name, CSR."""
 
 CLIENT_ROOT = Method[str, bool]("client.another-root", SECOND)
-"""Argument: the id of a root. Result: whether another one is active; at the latest after ROOT_SECONDS."""
+"""Argument: a root's ID. Result: whether another root is active. Blocks for at most ROOT_WAIT_SECONDS."""
 
-ROOT_SECONDS = 300.0
-AGAIN_SECONDS = 10.0
+ROOT_WAIT_SECONDS = 300.0
+RETRY_SECONDS = 10.0
 
 
 class ClientAuthority:
-    """AuthorityApi on a client agent. ``secret_for`` tells whose token asks for a service's certificate."""
+    """The CA interface of a client agent. ``secret_for`` gives the token for a service's certificate request."""
 
     def __init__(self, rpc: ClientRpc, secret_for: Callable[[str], str]) -> None:
         self._rpc = rpc
         self._secret_for = secret_for
 
     async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
-        assert kind == SERVICE and not hosts  # agents ask for their own in agent_certificate.py
+        assert kind == SERVICE and not hosts  # agents request their own in agent_certificate.py
         return await ask_server(self._rpc, CLIENT_CERTIFY, (self._secret_for(name), name, request))
 
     async def begin(self) -> None:
@@ -54,12 +54,12 @@ class ClientAuthority:
         while not changed:
             try:
                 changed = await ask_server(self._rpc, CLIENT_ROOT, root_id)
-            except PyconsulError:  # no server answers: the certificate holds meanwhile
-                await asyncio.sleep(AGAIN_SECONDS)
+            except PyconsulError:  # no server replies; the certificate stays valid meanwhile
+                await asyncio.sleep(RETRY_SECONDS)
 
 
 def _refuse() -> NoReturn:
-    """Requests for it are passed on to a server."""
+    """Not reached over HTTP: such requests are forwarded to a server."""
     raise CallerError("this agent is not a server: send the request to a server", 500)
 
 
@@ -67,7 +67,7 @@ class AuthorityAnswers:
     """Registers the methods on a server."""
 
     def __init__(self, rpc: RpcServer, authority: AuthorityApi, resolver: Resolver | None) -> None:
-        self._authority = authority
+        self._ca = authority
         self._resolver = resolver
         self._answering = Answering()
         self.stop = self._answering.stop
@@ -80,14 +80,14 @@ class AuthorityAnswers:
     async def _certify(self, secret: str, service: str, request: str) -> Certificate:
         if self._resolver is not None:
             (await judged(self._resolver, secret)).require("service:write", service)
-        return await self._authority.certify(service, request)
+        return await self._ca.certify(service, request)
 
     def _on_root(self, root_id: str, reply: Reply) -> None:
-        self._answering.answer(self._other_root(root_id), reply)
+        self._answering.answer(self._wait_for_rotation(root_id), reply)
 
-    async def _other_root(self, root_id: str) -> bool:
+    async def _wait_for_rotation(self, root_id: str) -> bool:
         with suppress(TimeoutError):
-            async with asyncio.timeout(ROOT_SECONDS):
-                await self._authority.another_root(root_id)
+            async with asyncio.timeout(ROOT_WAIT_SECONDS):
+                await self._ca.another_root(root_id)
             return True
         return False

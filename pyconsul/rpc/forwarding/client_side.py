@@ -1,8 +1,8 @@
-"""How a client agent sends requests to the servers.
+"""Sends a client agent's requests to the servers, with failover.
 
-All requests go to one server until it fails. Then the next server is tried; after all servers failed, there is a pause.
-A request fails for good when the hold time has passed since its first failure. A read is repeated in any case. A write
-that may have reached a server is never sent again, because it might be carried out twice.
+All requests go to one server until it fails. Then the next server is tried; after all have failed, there is a backoff.
+A request fails for good when ``rpc_hold_timeout`` has passed since its first failure. Reads are always retried. A write
+that may have reached a server is never retried, because it might be applied twice.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ R = TypeVar("R")
 
 NO_SERVERS = "No known Consul servers"
 
-PAUSE_SECONDS = 0.25
+BACKOFF_SECONDS = 0.25
 
-Answered = Callable[[HttpAnswer | PyconsulError, AnswerBody | None], None]
-"""Takes the answer, and its body if that comes in pieces."""
+OnResponse = Callable[[HttpAnswer | PyconsulError, AnswerBody | None], None]
+"""Takes the response, and its body if that is streamed."""
 
 
 class ClientRpc:
@@ -70,31 +70,31 @@ class ClientRpc:
         headers: dict[bytes, bytes],
         body: bytes | None,
         announced: int | None,
-        answered: Answered,
+        on_response: OnResponse,
         pieces: AsyncIterator[bytes] | None = None,
     ) -> HttpExchange:
-        """Forwards an HTTP request, whose body may come in ``pieces``.
+        """Forwards an HTTP request. ``pieces``: its body, if that is streamed.
 
-        ``answered`` is called once on the event loop, never before this call returns.
+        ``on_response`` is called once on the event loop, never before this call returns.
         """
         self._number += 1
         call = HttpCall(self._number, node, method, target, headers, body, announced, pieces is not None)
-        exchange = HttpExchange(self, call, pieces, answered)
+        exchange = HttpExchange(self, call, pieces, on_response)
         exchange.ask()
         return exchange
 
     async def request(self, node: str, method: bytes, target: bytes, body: bytes = b"", secret: str = "") -> HttpAnswer:
-        """Sends a request of the agent itself. Raises PyconsulError if no server answers."""
+        """Sends a request of the agent itself. Raises PyconsulError if no server replies."""
         future: asyncio.Future[tuple[HttpAnswer | PyconsulError, AnswerBody | None]] = (
             asyncio.get_running_loop().create_future()
         )
 
-        def answered(result: HttpAnswer | PyconsulError, pieces: AnswerBody | None) -> None:
+        def on_response(result: HttpAnswer | PyconsulError, pieces: AnswerBody | None) -> None:
             if not future.done():
                 future.set_result((result, pieces))
 
         headers = {b"x-consul-token": secret.encode()} if secret else {}
-        exchange = self.http(node, method, target, headers, body, len(body), answered)
+        exchange = self.http(node, method, target, headers, body, len(body), on_response)
         try:
             result, pieces = await future
         except asyncio.CancelledError:
@@ -107,30 +107,37 @@ class ClientRpc:
         return msgspec.structs.replace(result, body=b"".join([piece async for piece in pieces]), streamed=False)
 
     def pause(self) -> float:
-        """The seconds to wait after all servers failed."""
-        return PAUSE_SECONDS * (1 + self._random.random())
+        """The backoff after all servers have failed, in seconds."""
+        return BACKOFF_SECONDS * (1 + self._random.random())
 
 
-class _Attempts:
-    """A request and the servers tried so far. ``repeatable``: it may be sent again even if a server may have received
-    it.
-    """
+class _RetriedRequest:
+    """A request with its retry state. ``repeatable``: it may be retried even if a server may have received it."""
 
     __slots__ = (
-        "_asked", "_deadline", "_number", "_timer", "_tried", "address", "client", "over", "repeatable", "rpc",
+        "_deadline",
+        "_number",
+        "_sent_at",
+        "_timer",
+        "_tried",
+        "address",
+        "client",
+        "finished",
+        "repeatable",
+        "rpc",
     )  # fmt: skip
 
     def __init__(self, rpc: ClientRpc, repeatable: bool) -> None:
         self.rpc = rpc
         self.repeatable = repeatable
         self.address = ""
-        self.over = False
+        self.finished = False
         self._tried = 0
-        self._asked = 0.0
+        self._sent_at = 0.0
         self._deadline = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.client: RpcClient | None = None
-        """Carries the request, also when the pool has replaced it."""
+        """The client that sent the request, even if the pool has replaced it since."""
         self._number = 0
 
     def ask(self) -> None:
@@ -140,7 +147,7 @@ class _Attempts:
             asyncio.get_running_loop().call_soon(self.fail, CallerError(NO_SERVERS, 500))
             return
         self.address = server.rpc_address
-        self._asked = self.rpc.clock.monotonic()
+        self._sent_at = self.rpc.clock.monotonic()
         self.send()
 
     def send(self) -> None:
@@ -153,23 +160,23 @@ class _Attempts:
         self._number = self.client.call(method, argument, done)
 
     def end(self, error: PyconsulError) -> None:
-        """The request was given up."""
+        """Reports that the request has failed for good."""
         raise NotImplementedError
 
     def fail(self, error: PyconsulError) -> None:
-        if not self.over:
+        if not self.finished:
             self.stop()
             self.end(error)
 
     def stop(self) -> None:
-        self.over = True
+        self.finished = True
         if self.client is not None:
             self.client.forget(self._number)
         if self._timer is not None:
             self._timer.cancel()
 
-    def unanswered(self, failure: RpcFailure | RpcError) -> None:
-        """Tries another server, or fails with the error."""
+    def retry_or_fail(self, failure: RpcFailure | RpcError) -> None:
+        """Retries on another server, or fails with the error."""
         if isinstance(failure, RpcFailure):
             self.fail(rpc_methods.error_of(failure))
             return
@@ -177,47 +184,49 @@ class _Attempts:
         rpc.failed.total += 1
         rpc.servers.failed(self.address)
         now = rpc.clock.monotonic()
-        if not self._deadline or now - self._asked > rpc.hold_seconds:
+        if not self._deadline or now - self._sent_at > rpc.hold_seconds:
             self._deadline = now + rpc.hold_seconds
         if (failure.sent and not self.repeatable) or now >= self._deadline:
             self.fail(rpc_methods.rpc_error(failure))
             return
         self._tried += 1
         delay = 0.0 if self._tried % max(1, len(rpc.servers)) else rpc.pause()
-        self._timer = asyncio.get_running_loop().call_later(delay, self._again)
+        self._timer = asyncio.get_running_loop().call_later(delay, self._retry)
 
-    def _again(self) -> None:
-        if not self.over:
+    def _retry(self) -> None:
+        if not self.finished:
             self.ask()
 
 
-def _nobody(result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
-    """Takes the place of who got the answer, or has gone: it refers to the exchange, and could not be freed."""
+def _no_callback(result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    """Replaces a callback that is no longer needed, to break its reference cycle with the exchange."""
 
 
-class HttpExchange(_Attempts):
-    """A forwarded request until its response. ``body``: the request body, if it is sent in pieces."""
+class HttpExchange(_RetriedRequest):
+    """A forwarded request in flight. ``body``: the request body, if it is streamed."""
 
-    __slots__ = ("_answered", "_body", "_call", "_uploading")
+    __slots__ = ("_body", "_call", "_on_response", "_uploading")
 
-    def __init__(self, rpc: ClientRpc, call: HttpCall, body: AsyncIterator[bytes] | None, answered: Answered) -> None:
+    def __init__(
+        self, rpc: ClientRpc, call: HttpCall, body: AsyncIterator[bytes] | None, on_response: OnResponse
+    ) -> None:
         super().__init__(rpc, call.method in READ_METHODS)
         self._call = call
         self._body = body
-        self._answered = answered
+        self._on_response = on_response
         self._uploading: asyncio.Task[None] | None = None
 
     def send(self) -> None:
-        self.call(HTTP_CALL, self._call, self._result)
+        self.call(HTTP_CALL, self._call, self._on_reply)
         if self._body is not None:
             self._uploading = asyncio.get_running_loop().create_task(self._upload(self._body))
 
     def end(self, error: PyconsulError) -> None:
-        self._answer(error, None)
+        self._respond(error, None)
 
-    def _answer(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
-        answered, self._answered = self._answered, _nobody
-        answered(result, body)
+    def _respond(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+        on_response, self._on_response = self._on_response, _no_callback
+        on_response(result, body)
 
     def stop(self) -> None:
         super().stop()
@@ -229,23 +238,25 @@ class HttpExchange(_Attempts):
             uploading.cancel()
 
     def cancel(self) -> None:
-        """The client is gone; tells the server to stop."""
-        if not self.over:
+        """The HTTP client is gone; cancels the request on the server."""
+        if not self.finished:
             self.stop()
-            self._answered = _nobody
-            self._tell(hurry=False)
+            self._on_response = _no_callback
+            self._send_end(hurry=False)
 
     def hurry(self) -> None:
-        """Asks the server to answer a blocking read now."""
-        if not self.over:
-            self._tell(hurry=True)
+        """Makes the server end a blocking query now."""
+        if not self.finished:
+            self._send_end(hurry=True)
 
-    def _tell(self, hurry: bool) -> None:
+    def _send_end(self, hurry: bool) -> None:
         if self.client is not None:
             tell_end(self.client, self._call.id, hurry)
 
     async def _upload(self, body: AsyncIterator[bytes]) -> None:
-        """Sends the body, one piece each time the server asks. Errors are ignored here: the response reports them."""
+        """Sends the body, one chunk each time the server is ready. Errors are ignored here: the response reports
+        them.
+        """
         client, number = self.client, self._call.id
         assert client is not None
         with suppress(RpcError):
@@ -255,19 +266,19 @@ class HttpExchange(_Attempts):
                     for begin in range(0, len(piece), PIECE_BYTES):
                         part = piece[begin : begin + PIECE_BYTES]
                         await client.ask(HTTP_BODY, (number, part, False), None)
-            except CallerError as error:  # what the client sends is no body
-                self._tell(hurry=False)
+            except CallerError as error:  # the client sent a malformed body
+                self._send_end(hurry=False)
                 self._uploading = None
                 self.fail(error)
                 return
             await client.ask(HTTP_BODY, (number, b"", True), None)
 
-    def _result(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
-        if self.over:
+    def _on_reply(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+        if self.finished:
             return
         if failure is not None:
             self._stop_uploading()
-            self.unanswered(failure)
+            self.retry_or_fail(failure)
             return
         try:
             answer = HTTP_CALL.read_result(result)
@@ -277,10 +288,10 @@ class HttpExchange(_Attempts):
         assert self.client is not None
         body = AnswerBody(self.client, self._call.id) if answer.streamed else None
         self.stop()
-        self._answer(answer, body)
+        self._respond(answer, body)
 
 
-class _Question(_Attempts, Generic[A, R]):
+class _RetriedCall(_RetriedRequest, Generic[A, R]):
     """An RPC call. ``done`` is called once, with the decoded result or a PyconsulError."""
 
     __slots__ = ("_argument", "_done", "_method")
@@ -299,14 +310,14 @@ class _Question(_Attempts, Generic[A, R]):
         self._done = done
 
     def send(self) -> None:
-        self.call(self._method, self._argument, self._result)
+        self.call(self._method, self._argument, self._on_reply)
 
     def end(self, error: PyconsulError) -> None:
         self._done(error)
 
-    def _result(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+    def _on_reply(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if failure is not None:
-            self.unanswered(failure)
+            self.retry_or_fail(failure)
             return
         self.stop()
         try:
@@ -325,9 +336,9 @@ def call_server(
     repeatable: bool = True,
 ) -> None:
     """Calls a method on whichever server answers."""
-    _Question(rpc, method, argument, done, repeatable).ask()
+    _RetriedCall(rpc, method, argument, done, repeatable).ask()
 
 
 async def ask_server(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:
-    """As ``call_server``. Raises PyconsulError."""
+    """Like ``call_server``, but awaitable. Raises PyconsulError."""
     return await result_of(lambda done: call_server(rpc, method, argument, done))

@@ -1,4 +1,4 @@
-"""What a client agent has in place of a server's consensus, for its own services and checks."""
+"""A client agent's stand-in for a server's Raft layer, used by anti-entropy."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from pyconsul.state.store import Store
 class ClientConsensus:
     """ConsensusApi (server/backend.py) for a client agent's own services and checks.
 
-    Commands are sent to a server. ``read`` fetches what the agent needs from the catalog (its node with the
-    services and checks) into ``store``. The requests of HTTP clients do not come here: ``ClientRpc.http`` forwards
-    them. ``secret_for`` chooses the token for a command, or for a read (None).
+    Commands are sent to a server. ``read`` fetches the agent's node with its services and checks from the catalog into
+    ``store``. HTTP requests do not come here: ``ClientRpc.http`` forwards them. ``secret_for`` chooses the token for a
+    command, or for a read (None).
     """
 
     is_leader = False

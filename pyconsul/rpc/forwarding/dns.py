@@ -1,4 +1,4 @@
-"""How a client agent answers DNS questions: a server looks them up, with the settings of the asked agent."""
+"""DNS on a client agent: a server does the lookup, with the client agent's DNS settings."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CLIENT_DNS = Method[Asked, Reply]("client.dns", SECOND)
 
 
 class ServersDirectory:
-    """The directory of a client agent, whose node is ``node``. ``secret`` gives that of the token to ask with."""
+    """The DNS directory of the client agent on ``node``. ``secret`` gives the token for lookups."""
 
     def __init__(self, rpc: ClientRpc, node: str, secret: Callable[[], str] = str) -> None:
         self._rpc = rpc

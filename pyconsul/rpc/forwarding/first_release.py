@@ -1,7 +1,7 @@
-"""The first release (format 1) has other layouts for some messages between client agents and servers.
+"""Compatibility with the first release (format 1), whose messages between client agents and servers differ.
 
-Its requests and answers are complete: there are no bodies in pieces, only large answers are fetched in parts. Its
-agents know no tokens. To drop its support, remove this module, its tests, and what is registered with it.
+It does not stream bodies; only large responses are fetched in parts. Its agents have no ACL tokens. To drop support,
+remove this module, its tests, and the places that register it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ encode = msgspec.msgpack.Encoder().encode
 
 
 class FirstCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """As HttpCall."""
+    """Like HttpCall, without streaming."""
 
     id: int
     node: str
@@ -57,12 +57,12 @@ CATALOG = Method[tuple[str, ReadMode], CatalogSlice](CLIENT_CATALOG.name, FIRST)
 
 
 class FirstClients:
-    """Answers client agents of this release."""
+    """Serves client agents of the first release."""
 
     def __init__(self, rpc: RpcServer, http: HttpService, own: ClientAnswers) -> None:
         self._http = http
         self._bodies: dict[FrameConnection, dict[int, bytes]] = {}
-        """Answers of which there are parts to fetch."""
+        """Response bodies with parts left to fetch."""
         rpc.register_older(CALL, self._on_call)
         rpc.register_older(PART, self._on_part)
         rpc.register_older(APPLY, lambda _, command, reply: own.on_apply(("", command), reply))
@@ -75,9 +75,9 @@ class FirstClients:
         call = HttpCall(
             first.id, first.node, first.method, first.target, first.headers, first.body, first.announced, False
         )
-        self._http.on_call(connection, call, partial(self._answered, connection, call.id, reply))
+        self._http.on_call(connection, call, partial(self._on_reply, connection, call.id, reply))
 
-    def _answered(
+    def _on_reply(
         self, connection: FrameConnection, number: int, reply: Reply, failure: RpcFailure | None, result: bytes
     ) -> None:
         if failure is not None:
@@ -124,13 +124,13 @@ class FirstClients:
 
 
 class FirstServer:
-    """An ``Older`` (net/rpc_client.py): speaks with a server of this release."""
+    """Translates calls for a server of the first release. Implements ``Older`` (net/rpc_client.py)."""
 
     def __init__(self, client: RpcClient) -> None:
         self._client = client
         self._uploads: dict[int, tuple[int, HttpCall, bytearray]] = {}
-        """Requests whose bodies are not complete: the number of the question, the request, and what has come."""
-        self._ways = {
+        """Requests whose bodies are incomplete: the call's number, the request, and the bytes received so far."""
+        self._translators = {
             HTTP: self._http,
             HTTP_BODY.name: self._body,
             HTTP_END.name: self._end,
@@ -139,10 +139,10 @@ class FirstServer:
         }
 
     def takes(self, number: int, name: str, argument: bytes) -> bool:
-        way = self._ways.get(name)
-        if way is None:
+        translate = self._translators.get(name)
+        if translate is None:
             return False
-        way(number, argument)
+        translate(number, argument)
         return True
 
     def _http(self, number: int, argument: bytes) -> None:
@@ -150,7 +150,7 @@ class FirstServer:
         if call.streamed:
             self._uploads[call.id] = number, call, bytearray()
         else:
-            self._ask(number, call, call.body)
+            self._send(number, call, call.body)
 
     def _body(self, number: int, argument: bytes) -> None:
         id_, piece, is_last = HTTP_BODY.read(argument)
@@ -165,7 +165,7 @@ class FirstServer:
             self._client.answered(asked, RpcFailure("other", f"{text}: upgrade it"), b"")
         elif is_last:
             del self._uploads[id_]
-            self._ask(asked, call, bytes(body))
+            self._send(asked, call, bytes(body))
         self._client.answered(number, None, b"")
 
     def _end(self, number: int, argument: bytes) -> None:
@@ -181,11 +181,11 @@ class FirstServer:
         _, node, mode = CLIENT_CATALOG.read(argument)
         self._client.send_older(CATALOG, (node, mode), partial(self._client.answered, number))
 
-    def _ask(self, number: int, call: HttpCall, body: bytes | None) -> None:
+    def _send(self, number: int, call: HttpCall, body: bytes | None) -> None:
         first = FirstCall(call.id, call.node, call.method, call.target, call.headers, body, call.announced)
-        self._client.send_older(CALL, first, partial(self._answered, number, call.id))
+        self._client.send_older(CALL, first, partial(self._on_reply, number, call.id))
 
-    def _answered(self, number: int, id_: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+    def _on_reply(self, number: int, id_: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if failure is not None:
             self._client.answered(number, failure, b"")
             return

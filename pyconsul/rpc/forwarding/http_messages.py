@@ -1,15 +1,15 @@
 """Forwarded HTTP requests: the messages between client agents and servers.
 
 A client agent has no copy of the state, so it forwards whole requests, and the server handles them like its own. Large
-bodies are sent in pieces, in both directions. The next piece is sent only when the last one was consumed, so each side
-buffers one piece at most, and a large body does not block other requests on the connection.
+bodies are streamed in chunks, in both directions, with backpressure: the next chunk is sent only when the last was
+consumed. So each side buffers at most one chunk, and a large body does not block other requests on the connection.
 
 | method | argument | result |
 |---|---|---|
 | ``http`` | HttpCall | HttpAnswer |
-| ``http.body`` | [id, piece, whether it is the last] | empty, when the next piece is wanted. The first piece is empty |
-| ``http.piece`` | id | the next piece of the response body; empty at the end |
-| ``http.end`` | [id, hurry] | empty. ``hurry``: answer a blocking read now. Otherwise, drop the request |
+| ``http.body`` | [id, chunk, whether it is the last] | empty, when the next chunk is wanted. The first chunk is empty |
+| ``http.piece`` | id | the next chunk of the response body; empty at the end |
+| ``http.end`` | [id, hurry] | empty. ``hurry``: end a blocking query now. Otherwise, cancel the request |
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ HTTP = "http"
 PIECE_BYTES = 256 * 1024
 
 CLIENT_HEADER = b"x-pyconsul-client"
-"""The address of the client whose write is forwarded, for the history of keys. Older servers ignore it."""
+"""The address of the HTTP client whose write is forwarded, for the KV history. Older servers ignore it."""
 
 
 class HttpCall(msgspec.Struct, array_like=True, forbid_unknown_fields=True, frozen=True, gc=False):
-    """A forwarded request. ``id`` is unique for the client, ``node`` is its node name; the rest is as in api.request.
+    """A forwarded request. ``id`` is unique per client agent, ``node`` is its name; the rest is as in ``Request``.
 
     ``streamed``: the body follows with ``http.body``.
     """

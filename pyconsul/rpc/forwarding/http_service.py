@@ -1,4 +1,4 @@
-"""Takes forwarded HTTP requests from client agents, and sends the answers (http_messages.py)."""
+"""Receives forwarded HTTP requests from client agents and sends the responses (http_messages.py)."""
 
 from __future__ import annotations
 
@@ -25,92 +25,94 @@ from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import Turns
 
 CALLS_MAX = 65_536
-"""Requests of one client agent that are being answered at a time."""
+"""The limit of requests in flight per client agent."""
 
 log = logging.getLogger("agent.server")
 
 Pieces = AsyncGenerator[bytes, None]
 
 
-class Answering(Protocol):
+class RequestHandle(Protocol):
     """A request that is being handled."""
 
     def cancel(self) -> None:
         """The client is gone. ``done`` will not be called."""
 
     def hurry(self) -> None:
-        """Answers a blocking read now, as if its time had run out."""
+        """Ends a blocking query now, as if it had timed out."""
 
 
 Done = Callable[[HttpAnswer, Pieces | None], None]
-"""Takes the answer, and its body if that is streamed; called at most once, perhaps within ``serve``."""
+"""Takes the response, and its body if that is streamed. Called at most once, possibly before ``serve`` returns."""
 
-Serve = Callable[[HttpCall, Turns, AsyncIterator[bytes] | None, Done], Answering]
-"""Gets the request, the turns of the client agent's connection, and the request's body if that is streamed."""
+Serve = Callable[[HttpCall, Turns, AsyncIterator[bytes] | None, Done], RequestHandle]
+"""Gets the request, the time slices of the client agent's connection, and the request body if that is streamed."""
 
 
 class ReceivedBody(AsyncIterator[bytes]):
-    """The body of a request that a client agent sends in pieces."""
+    """A request body that a client agent streams."""
 
     def __init__(self) -> None:
         self._piece = b""
         self._last = False
         self._reply: Reply | None = None
-        self._came: asyncio.Future[None] | None = None
+        self._arrived: asyncio.Future[None] | None = None
 
-    def put(self, piece: bytes, last: bool, reply: Reply) -> None:
-        """Adds a piece. Raises DecodeError if it was not asked for."""
+    def put(self, chunk: bytes, last: bool, reply: Reply) -> None:
+        """Adds a chunk. Raises DecodeError if none was expected."""
         if self._reply is not None or self._last:
             raise DecodeError("unexpected part of a request body")
-        self._piece, self._last, self._reply = piece, last, reply
-        if self._came is not None and not self._came.done():
-            self._came.set_result(None)
+        self._piece, self._last, self._reply = chunk, last, reply
+        if self._arrived is not None and not self._arrived.done():
+            self._arrived.set_result(None)
 
     async def __anext__(self) -> bytes:
         while not self._piece:
             if self._last:
                 raise StopAsyncIteration
-            self._came = asyncio.get_running_loop().create_future()
+            self._arrived = asyncio.get_running_loop().create_future()
             self.close()
-            await self._came
-        piece, self._piece = self._piece, b""
-        return piece
+            await self._arrived
+        chunk, self._piece = self._piece, b""
+        return chunk
 
     def close(self) -> None:
-        """Answers the client agent's last call: the body is complete, or the rest is not needed."""
+        """Acknowledges the last chunk: the next one is wanted, the body is complete, or the rest is not needed."""
         reply, self._reply = self._reply, None
         if reply is not None:
             reply(None, b"")
 
 
-class _Served:
+class _InFlight:
     """A request, from its arrival until its response was fetched completely."""
 
-    __slots__ = ("answering", "body", "fetching", "hurried", "pieces", "turns")
+    __slots__ = ("body", "chunks", "fetching", "handle", "hurried", "turns")
 
     def __init__(self, body: ReceivedBody | None, turns: Turns) -> None:
         self.body = body
         self.turns = turns
-        self.answering: Answering | None = None
-        self.pieces: Pieces | None = None
+        self.handle: RequestHandle | None = None
+        self.chunks: Pieces | None = None
         self.fetching: asyncio.Task[None] | None = None
         self.hurried = False
 
     def cancel(self) -> None:
-        answering, self.answering = self.answering, None
-        if answering is not None:
-            answering.cancel()
+        handle, self.handle = self.handle, None
+        if handle is not None:
+            handle.cancel()
         if self.fetching is not None:
             self.fetching.cancel()
-        elif self.pieces is not None:
-            self.fetching = asyncio.get_running_loop().create_task(self.pieces.aclose())
+        elif self.chunks is not None:
+            self.fetching = asyncio.get_running_loop().create_task(self.chunks.aclose())
 
 
-def _forget(running: dict[int, _Served], number: int) -> None:
-    """Who answers a request refers to it: without this, only Python's collector could free them, if it sees them."""
-    served = running.pop(number, None)
-    if served is not None:
-        served.answering = None
+def _forget(running: dict[int, _InFlight], number: int) -> None:
+    """Drops a request and breaks the reference cycle with its handler, so that both are freed without the garbage
+    collector.
+    """
+    request = running.pop(number, None)
+    if request is not None:
+        request.handle = None
 
 
 class HttpService:
@@ -120,8 +122,8 @@ class HttpService:
         self._serve = serve
         self._clock = clock
         self._turns = Turns(clock)
-        """What the connections have in common."""
-        self._served: dict[FrameConnection, dict[int, _Served]] = {}
+        """The parent of all connections' time slices."""
+        self._in_flight: dict[FrameConnection, dict[int, _InFlight]] = {}
 
     def register(self, rpc: RpcServer) -> None:
         rpc.register_connected(HTTP_CALL, self.on_call)
@@ -132,94 +134,94 @@ class HttpService:
 
     @property
     def in_progress(self) -> int:
-        return sum(map(len, self._served.values()))
+        return sum(map(len, self._in_flight.values()))
 
     def on_call(self, connection: FrameConnection, call: HttpCall, reply: Reply) -> None:
-        running = self._served.setdefault(connection, {})
+        running = self._in_flight.setdefault(connection, {})
         if len(running) >= CALLS_MAX:
             reply(failure_of(OverloadedError("too many requests of this client agent in progress")), b"")
             return
         if connection.turns is None:
             connection.turns = Turns(self._clock, self._turns)
-        served = running[call.id] = _Served(ReceivedBody() if call.streamed else None, connection.turns)
+        request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.turns)
 
-        def done(answer: HttpAnswer, pieces: Pieces | None) -> None:
-            served.pieces = pieces
-            if pieces is None:
+        def done(answer: HttpAnswer, chunks: Pieces | None) -> None:
+            request.chunks = chunks
+            if chunks is None:
                 _forget(running, call.id)
-            if served.body is not None:
-                served.body.close()
+            if request.body is not None:
+                request.body.close()
             reply(None, encode(answer))
 
         def begin() -> None:
-            if self._served.get(connection) is not running or running.get(call.id) is not served:
-                return  # nobody waits for the answer any more
-            answering = self._serve(call, served.turns, served.body, done)
+            if self._in_flight.get(connection) is not running or running.get(call.id) is not request:
+                return  # cancelled meanwhile
+            handle = self._serve(call, request.turns, request.body, done)
             if call.id in running:
-                served.answering = answering
-                if served.hurried:
-                    answering.hurry()
+                request.handle = handle
+                if request.hurried:
+                    handle.hurry()
 
-        if served.turns.is_over():
-            served.turns.later(begin)
+        if request.turns.is_over():
+            request.turns.later(begin)
         else:
             begin()
 
     def on_body(self, connection: FrameConnection, argument: tuple[int, bytes, bool], reply: Reply) -> None:
-        number, piece, last = argument
-        served = self._served.get(connection, {}).get(number)
-        if served is None or served.body is None or served.pieces is not None:
+        number, chunk, last = argument
+        request = self._in_flight.get(connection, {}).get(number)
+        if request is None or request.body is None or request.chunks is not None:
             reply(RpcFailure("other", "nobody reads this body any more"), b"")
         else:
-            served.body.put(piece, last, reply)
+            request.body.put(chunk, last, reply)
 
     def on_piece(self, connection: FrameConnection, number: int, reply: Reply) -> None:
-        running = self._served.get(connection, {})
-        served = running.get(number)
-        if served is None or served.pieces is None or served.fetching is not None:
+        running = self._in_flight.get(connection, {})
+        request = running.get(number)
+        if request is None or request.chunks is None or request.fetching is not None:
             reply(RpcFailure("other", "no such answer"), b"")
             return
-        served.fetching = asyncio.get_running_loop().create_task(
-            self._fetch(running, number, served, served.pieces, reply)
+        request.fetching = asyncio.get_running_loop().create_task(
+            self._fetch(running, number, request, request.chunks, reply)
         )
 
     async def _fetch(
-        self, running: dict[int, _Served], number: int, served: _Served, pieces: Pieces, reply: Reply
+        self, running: dict[int, _InFlight], number: int, request: _InFlight, chunks: Pieces, reply: Reply
     ) -> None:
         try:
-            await served.turns.next()
-            piece = b""
-            async for piece in pieces:
-                if piece:
+            await request.turns.next()
+            chunk = b""
+            async for chunk in chunks:
+                if chunk:
                     break
             else:
-                piece = b""
+                chunk = b""
         except asyncio.CancelledError:
-            await pieces.aclose()  # it may not have begun, and nobody else can free what it holds
+            await chunks.aclose()  # it may not have started, and nobody else can release its resources
             raise
         except Exception as error:
             log.error("Response aborted", extra=pairs(error=error), exc_info=error)
             _forget(running, number)
             reply(RpcFailure("other", "the answer broke off"), b"")
             return
-        served.fetching = None
-        if not piece:
+        request.fetching = None
+        if not chunk:
             _forget(running, number)
-        reply(None, piece)
+        reply(None, chunk)
 
     def on_end(self, connection: FrameConnection, argument: tuple[int, bool], reply: Reply) -> None:
         number, hurry = argument
-        running = self._served.get(connection, {})
-        served = running.get(number)
-        if served is not None and hurry:
-            served.hurried = True
-            if served.answering is not None:
-                served.answering.hurry()
-        elif served is not None:
+        running = self._in_flight.get(connection, {})
+        request = running.get(number)
+        if request is not None and hurry:
+            request.hurried = True
+            if request.handle is not None:
+                request.handle.hurry()
+        elif request is not None:
             del running[number]
-            served.cancel()
+            request.cancel()
         reply(None, b"")
 
     def _on_close(self, connection: FrameConnection) -> None:
-        for served in self._served.pop(connection, {}).values():
-            served.cancel()
+        for request in self._in_flight.pop(connection, {}).values():
+            request.cancel()

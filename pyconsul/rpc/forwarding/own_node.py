@@ -1,4 +1,4 @@
-"""RPC methods that client agents use to synchronize their services and checks with the catalog."""
+"""The RPC methods for anti-entropy: client agents use them to sync their services and checks to the catalog."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from pyconsul.state.fsm.commands import AnyCommand, Deregister, KVLock, Register
 
 
 class CatalogSlice(msgspec.Struct, array_like=True):
-    """A node, if it is there, with its services and checks."""
+    """A node, if it exists, with its services and checks."""
 
     nodes: list[Node]
     services: list[Service]
@@ -33,14 +33,14 @@ class CatalogSlice(msgspec.Struct, array_like=True):
 
 
 CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", SECOND)
-"""Argument: secret of a token, command. Any server passes the command on to the leader. Result: that of the command."""
+"""Argument: token secret, command. Any server forwards the command to the leader. Result: the command's result."""
 
 CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", SECOND)
-"""Argument: secret of a token, node, mode of the read. Result: what the token may see."""
+"""Argument: token secret, node, consistency mode. The result is ACL-filtered."""
 
 
 class ClientAnswers:
-    """Registers the RPC methods on a server. ``resolver`` None: access control is off."""
+    """Registers the RPC methods on a server. ``resolver`` None: ACLs are disabled."""
 
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
@@ -83,7 +83,7 @@ class ClientAnswers:
 
 
 def is_too_deep(command: AnyCommand) -> bool:
-    """Whether free-form settings have more levels than HTTP lets in: to apply them could fail."""
+    """Whether free-form settings are nested deeper than the HTTP API allows. Applying them could fail."""
     level: list[Any] = []
     if isinstance(command, Register):
         service = command.service
@@ -101,7 +101,7 @@ def is_too_deep(command: AnyCommand) -> bool:
 
 
 def may_write(access: Resolved, catalog: Catalog, command: Register | Deregister | KVLock) -> None:
-    """Raises CallerError (403)."""
+    """Raises CallerError (403) unless the token permits the command."""
     if isinstance(command, Register):
         may_register(access, catalog, command)
     elif isinstance(command, Deregister):

@@ -1,4 +1,4 @@
-"""How servers of a secondary datacenter judge tokens that only the primary has: they ask it."""
+"""Token resolution in a secondary datacenter, for tokens that only the primary datacenter stores."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyconsul.server.tokens import policies_in
 from pyconsul.system.log import pairs
 
 ASK_SECONDS = 4.0
-"""A request of this datacenter waits for the answer."""
+"""Short, because a request waits for the reply."""
 
 _NOT_FOUND = "ACL not found"
 _UNKNOWN = TokenRules("", [])
@@ -26,27 +26,27 @@ log = logging.getLogger("agent.server.acl")
 
 
 class SecondaryResolver:
-    """A ``Resolver``. ``here``: knows the tokens of this datacenter; ``asked``: what the primary says of others.
+    """A ``Resolver``. ``local`` resolves this datacenter's tokens; ``remote`` resolves through the primary.
 
-    ``all_here``: whether all tokens that hold here are stored here.
+    ``all_local``: whether all tokens that are valid here are stored here.
     """
 
-    def __init__(self, here: Resolver, asked: RemoteTokens, all_here: Callable[[], bool]) -> None:
-        self._here = here
-        self._asked = asked
-        self._all_here = all_here
+    def __init__(self, local: Resolver, remote: RemoteTokens, all_local: Callable[[], bool]) -> None:
+        self._local = local
+        self._remote = remote
+        self._all_local = all_local
 
     def resolve(self, secret: str) -> Resolved:
-        return (self._here if self._all_here() else self._asked).resolve(secret)
+        return (self._local if self._all_local() else self._remote).resolve(secret)
 
     def learn(self, secret: str) -> Callable[[Callable[[Any], None]], None] | None:
-        return None if self._all_here() else self._asked.learn(secret)
+        return None if self._all_local() else self._remote.learn(secret)
 
 
 async def ask_primary(primary: Primary, datacenter: str, secret: str) -> TokenRules:
-    """What a token may do in this ``datacenter``.
+    """Resolves a token in the primary datacenter, to its rules for ``datacenter``.
 
-    Raises LocalTokenError for a local token of the primary, RpcError if the primary does not say.
+    Raises LocalTokenError for a local token of the primary, RpcError if there is no usable reply.
     """
     secret = secret or ANONYMOUS_SECRET
     try:
@@ -61,7 +61,7 @@ async def ask_primary(primary: Primary, datacenter: str, secret: str) -> TokenRu
         if _NOT_FOUND in str(error):
             return _UNKNOWN
         failure: Exception = error
-    except (AttributeError, LookupError, TypeError, ValueError, DecodeError) as error:  # what came is no such answer
+    except (AttributeError, LookupError, TypeError, ValueError, DecodeError) as error:  # malformed reply
         failure = error
     log.warning("The primary datacenter does not say what a token may do", extra=pairs(error=repr(failure)))
     raise RpcError(str(failure), sent=True) from failure

@@ -1,4 +1,4 @@
-"""The HTTP API of a client agent: ``/v1/agent/…`` is answered here, everything else is forwarded to a server.
+"""The HTTP API of a client agent: ``/v1/agent/…`` is served locally, everything else is forwarded to a server.
 
 Paths, methods, blocked endpoints and allowed networks are checked before forwarding.
 """
@@ -33,7 +33,7 @@ class ForwardedAnswer(Deferred):
         if request.method not in READ_METHODS:
             headers = {**headers, CLIENT_HEADER: request.peer.encode()}
         self._exchange = rpc.http(
-            node, request.method, request.target, headers, body, request.announced, self._answered,
+            node, request.method, request.target, headers, body, request.announced, self._on_response,
             request.stream if body is not None else None,
         )  # fmt: skip
 
@@ -41,7 +41,7 @@ class ForwardedAnswer(Deferred):
         self._exchange.cancel()
         super().cancel()
 
-    def _answered(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    def _on_response(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
         if isinstance(result, PyconsulError):
             self.resolve(error_response(result))
         elif body is None:
@@ -49,16 +49,16 @@ class ForwardedAnswer(Deferred):
         elif self._sends_body:
             self.resolve(StreamedResponse(result.status, head=result.head, pieces=body, size=result.size))
         else:
-            in_task(_whole(result, body)).then(self.resolve)
+            in_task(_buffered(result, body)).then(self.resolve)
 
 
-async def _whole(answer: HttpAnswer, body: AnswerBody) -> Response:
+async def _buffered(answer: HttpAnswer, body: AnswerBody) -> Response:
     """Reads the whole body. For HEAD requests, whose response needs the length."""
     return Response(answer.status, b"".join([piece async for piece in body]), answer.head)
 
 
 class ForwardedWait(ForwardedAnswer):
-    """A forwarded blocking read."""
+    """A forwarded blocking query."""
 
     __slots__ = ()
 
@@ -74,7 +74,7 @@ Forward = Callable[[Api, Request, Query], Answer]
 
 
 class Forwarded(Endpoint):
-    """An endpoint that forwards requests to a server, which checks them."""
+    """An endpoint that forwards requests to a server, which validates and authorizes them."""
 
     passed_on = True
 
@@ -98,10 +98,10 @@ def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Ro
     def forward(api: Api, request: Request, query: Query) -> Answer:
         if api.tokens.default and not token_of(query, request.headers):
             request.headers = {**request.headers, b"x-consul-token": api.tokens.default.encode()}
-        if request.target.startswith(b"/v1/query/"):  # whose results may depend on where the client is
+        if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
             request.headers = {b"x-forwarded-for": request.peer.encode(), **request.headers}
-        waits = request.method == b"GET" and query.get("index") not in ("", "0")
-        return (ForwardedWait if waits else ForwardedAnswer)(rpc, node, request)
+        blocks = request.method == b"GET" and query.get("index") not in ("", "0")
+        return (ForwardedWait if blocks else ForwardedAnswer)(rpc, node, request)
 
     return [
         type(route)(

@@ -1,6 +1,4 @@
-"""Chooses the server that a client agent uses. It changes after a failure, and now and then to balance the load.
-No IO.
-"""
+"""Chooses the server that a client agent uses: fails over after an error, and rebalances periodically. No IO."""
 
 from __future__ import annotations
 
@@ -30,7 +28,7 @@ class ServerList:
         return {server.rpc_address for server in self._servers}
 
     def update(self, servers: list[ServerInfo]) -> None:
-        """Replaces the list of servers. Known ones keep their places; new ones are added at the end in random order."""
+        """Replaces the list of servers. Known ones keep their order; new ones are appended in random order."""
         given = {server.name: server for server in servers}
         kept = [given.pop(old.name) for old in self._servers if old.name in given]
         new = list(given.values())

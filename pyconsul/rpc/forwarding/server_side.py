@@ -40,13 +40,13 @@ from pyconsul.telemetry.names import RPC_QUERY
 T = TypeVar("T")
 
 APPS_MAX = 256
-"""Client agents whose view of the API is kept."""
+"""The number of client agents whose ``App`` is cached."""
 
 
 class ForwardedConsensus:
     """This server's consensus, for forwarded requests: errors are marked as coming from another server."""
 
-    is_leader = False  # a refusal by the leader itself is one of another server too
+    is_leader = False  # even the leader's own errors come from another server, for the client agent
 
     def __init__(self, inner: ConsensusApi) -> None:
         self._inner = inner
@@ -57,16 +57,16 @@ class ForwardedConsensus:
 
     def read_now(self, mode: ReadMode) -> ReadMeta | None:
         meta = self._inner.read_now(mode)
-        return None if meta is None else _told_by_another(meta)
+        return None if meta is None else _forwarded_meta(meta)
 
     def read_then(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
         def mark(result: ReadMeta | PyconsulError) -> None:
-            done(_forwarded(result) if isinstance(result, PyconsulError) else _told_by_another(result))
+            done(_forwarded(result) if isinstance(result, PyconsulError) else _forwarded_meta(result))
 
         self._inner.read_then(mode, mark)
 
     async def read(self, mode: ReadMode) -> ReadMeta:
-        return _told_by_another(await _marked(self._inner.read(mode)))
+        return _forwarded_meta(await _marked(self._inner.read(mode)))
 
     def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
         def mark(result: R | PyconsulError) -> None:
@@ -96,9 +96,9 @@ class ForwardedConsensus:
         return await _marked(self._inner.raft_configuration(stale))
 
 
-async def _marked(asked: Awaitable[T]) -> T:
+async def _marked(call_result: Awaitable[T]) -> T:
     try:
-        return await asked
+        return await call_result
     except PyconsulError as error:
         _forwarded(error)
         raise
@@ -110,12 +110,12 @@ def _forwarded(error: PyconsulError) -> PyconsulError:
     return error
 
 
-def _told_by_another(meta: ReadMeta) -> ReadMeta:
+def _forwarded_meta(meta: ReadMeta) -> ReadMeta:
     return meta if meta.forwarded else msgspec.structs.replace(meta, forwarded=True)
 
 
 class ForwardedBackend:
-    """This server, for forwarded requests: where a request names no node, the client agent's node is meant."""
+    """This server, for forwarded requests: the default node of a request is the client agent's."""
 
     def __init__(self, inner: AgentBackend, node_name: str) -> None:
         self._inner = inner
@@ -161,8 +161,8 @@ class ForwardedApi(Api):
 class ForwardedHttp:
     """``serve`` handles a request for the HttpService.
 
-    The client agent has already checked blocked endpoints, networks and its rate. Size limits and tokens are checked
-    here. What an agent answers by itself is not for others.
+    The client agent has already checked blocked endpoints, networks and its rate limit. Size limits and tokens are
+    checked here. Agent-local endpoints are not served.
     """
 
     def __init__(
@@ -177,12 +177,12 @@ class ForwardedHttp:
     ) -> None:
         self.elsewhere: Callable[[Any, str], Answer] | None = None
         self.others: Others | None = None
-        """As those of Api."""
+        """Copied to each Api."""
         self._resolver = resolver
         self._metrics = metrics
         self._queries = metrics.count(RPC_QUERY)
-        self._kept: Kept[KeptBody] = Kept(KEPT_BYTES_MAX)
-        """For all client agents together."""
+        self._cache: Kept[KeptBody] = Kept(KEPT_BYTES_MAX)
+        """Shared by all client agents."""
         self._backend = backend
         self._routes = [route for route in routes if not any(each.by_agent for each in route.endpoints.values())]
         self._clock = clock
@@ -202,7 +202,7 @@ class ForwardedHttp:
         self._apps.clear()
 
     def serve(self, call: HttpCall, turns: Turns, body: AsyncIterator[bytes] | None, done: Done) -> Serving:
-        given = b"" if call.method in READ_METHODS else call.body  # a waiting read would keep it
+        given = b"" if call.method in READ_METHODS else call.body  # a blocking query would retain it
         peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
         request = Request(call.method, call.target, call.headers, given, call.announced, peer)
         request.stream = body
@@ -212,7 +212,7 @@ class ForwardedHttp:
         return serving
 
     def api(self, turns: Turns, node: str = "") -> Api:
-        """For callers that speak no HTTP. ``node``: what ``_agent`` stands for."""
+        """For callers other than HTTP. ``node``: what ``_agent`` stands for."""
         return self._app(node, turns).api
 
     def _app(self, node: str, turns: Turns) -> App:
@@ -224,7 +224,7 @@ class ForwardedHttp:
             api.learn = self._resolver.learn if self._resolver is not None else None
             api.elsewhere = self.elsewhere
             api.others = self.others
-            api.kept = self._kept
+            api.kept = self._cache
             api.turns = turns
             app = App(api, self._routes)
             self._apps[node, turns] = app
@@ -247,10 +247,10 @@ class Serving:
         self._stream: StreamedResponse | None = None
         answer = app.handle(request)
         if isinstance(answer, Response):
-            self._answered(answer)
+            self._on_response(answer)
             return
         self._deferred = answer
-        answer.then(self._answered)
+        answer.then(self._on_response)
 
     def cancel(self) -> None:
         deferred, self._deferred = self._deferred, None
@@ -263,7 +263,7 @@ class Serving:
         elif self._stream is not None and self._stream.hurry is not None:
             self._stream.hurry()
 
-    def _answered(self, response: Response) -> None:
+    def _on_response(self, response: Response) -> None:
         self._deferred = None
         if isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES:
             response = self._stream = as_stream(self._request, response)

@@ -1,4 +1,4 @@
-"""How client agents judge tokens: they ask a server, and rely on its answer for a while."""
+"""Token resolution on client agents: a server resolves the token, and the result is cached for the token TTL."""
 
 from __future__ import annotations
 
@@ -25,20 +25,22 @@ from pyconsul.telemetry.names import ACL_ASKED, ACL_KNOWN, ACL_RESOLVE
 
 KEPT_MAX = 4096
 SECRET_MAX = 1024
-"""Those of tokens have 36 characters."""
+"""Real secrets have 36 characters."""
 AGAIN_SECONDS = 5.0
-"""Until it asks again when no server has answered."""
+"""The retry interval when no server has replied."""
 SPARED_SECONDS = 30.0
-"""For so long after that, requests with a token that is known do not wait for the next answer either."""
+"""For this long after that, requests with a cached token do not wait for the refresh either."""
 UNASKED = "unknown"
-"""The accessor of tokens of which no server has said anything."""
+"""The accessor ID of tokens that no server has resolved."""
 
 Done = Callable[[PyconsulError | None], None]
 
 
 class TokenRules(msgspec.Struct, array_like=True):
-    """What a server says of a token. An empty accessor: it does not know it. ``rules`` None: it may do everything.
-    ``expires``: as in ``Resolved``."""
+    """A token as a server resolved it. An empty accessor: not found. ``rules`` None: it may do everything.
+
+    ``expires``: as in ``Resolved``.
+    """
 
     accessor: str
     rules: list[Rule] | None
@@ -46,12 +48,14 @@ class TokenRules(msgspec.Struct, array_like=True):
 
 
 CLIENT_TOKEN = Method[str, TokenRules]("client.token", SECOND)
-"""Argument: a secret."""
+"""Argument: a token secret."""
 
 
 class TokenAnswers:
-    """Registers the RPC method on a server. ``resolver`` None: access control is off, and everybody may do everything:
-    client agents may have it on already."""
+    """Registers the RPC method on a server.
+
+    ``resolver`` None: ACLs are disabled and everything is allowed. Client agents may have enabled them already.
+    """
 
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
@@ -76,26 +80,28 @@ class TokenAnswers:
         return TokenRules(resolved.accessor_id, rules, resolved.expires)
 
 
-class _Known(msgspec.Struct):
-    """``resolved`` None: no server knows the token, or they refuse it with the words in ``refusal``. ``spared_until``:
-    requests need not wait for another answer."""
+class _CacheEntry(msgspec.Struct):
+    """``resolved`` None: the token was not found, or the servers rejected it with the message ``refusal``.
+
+    ``grace_until``: until then, requests use the expired entry while it is refreshed.
+    """
 
     resolved: Resolved | None
     until: float
-    spared_until: float = 0.0
+    grace_until: float = 0.0
     refusal: str = ""
 
     @property
-    def has_rights(self) -> bool:
-        """Whether a server has told of it."""
+    def is_resolved(self) -> bool:
+        """Whether a server has resolved the token."""
         return self.resolved is not None and self.resolved.accessor_id != UNASKED
 
 
 class RemoteTokens:
-    """A ``Resolver`` for a client agent: call ``learn`` before ``resolve``.
+    """A caching ``Resolver`` for a client agent: call ``learn`` before ``resolve``.
 
-    ``ask`` asks a server. ``default``: whether requests may do what no rule speaks of. ``down_policy``: what holds
-    while no server answers.
+    ``ask`` resolves a token on a server. ``default``: whether the default policy is to allow. ``down_policy``: applies
+    while no server replies.
     """
 
     def __init__(
@@ -110,41 +116,43 @@ class RemoteTokens:
     ) -> None:
         self._hits, self._misses = metrics.count(ACL_KNOWN), metrics.count(ACL_ASKED)
         self._times = metrics.sample(ACL_RESOLVE)
-        self._ask_server = ask
+        self._resolve_remotely = ask
         self._clock = clock
         self._ttl_seconds = ttl_seconds
         self._down_policy = down_policy
         self._default = default
-        self._known: dict[str, _Known] = {}
-        self._asking: dict[str, list[Done]] = {}
+        self._cache: dict[str, _CacheEntry] = {}
+        self._pending: dict[str, list[Done]] = {}
         self._tasks = Tasks()
         self.stop = self._tasks.stop
 
     def resolve(self, secret: str) -> Resolved:
-        known = self._known.get(secret)
-        if known is not None and known.refusal:
-            raise CallerError(known.refusal, 403)
-        resolved = None if known is None else known.resolved
+        entry = self._cache.get(secret)
+        if entry is not None and entry.refusal:
+            raise CallerError(entry.refusal, 403)
+        resolved = None if entry is None else entry.resolved
         if resolved is None or (resolved.expires and self._clock.wall() >= resolved.expires):
             raise UnknownTokenError
         return resolved
 
     def learn(self, secret: str) -> Callable[[Done], None] | None:
-        """None: what is known will do. Otherwise a function that asks, and calls back when ``resolve`` can answer."""
+        """None if the cache suffices. Otherwise a function that fetches the token and calls back when ``resolve`` is
+        ready.
+        """
         if len(secret) > SECRET_MAX:
-            return None  # nobody has it
-        known, now = self._known.get(secret), self._clock.monotonic()
-        if known is not None and now < known.until:
+            return None  # no token is that long
+        entry, now = self._cache.get(secret), self._clock.monotonic()
+        if entry is not None and now < entry.until:
             self._hits.total += 1
             return None
         self._misses.total += 1
-        if known is not None and (self._down_policy == "async-cache" or now < known.spared_until):
-            self._ask(secret, lambda error: None)
+        if entry is not None and (self._down_policy == "async-cache" or now < entry.grace_until):
+            self._refresh(secret, lambda error: None)
             return None
-        return partial(self._ask, secret)
+        return partial(self._refresh, secret)
 
-    def _ask(self, secret: str, done: Done) -> None:
-        waiting = self._asking.setdefault(secret, [])
+    def _refresh(self, secret: str, done: Done) -> None:
+        waiting = self._pending.setdefault(secret, [])
         waiting.append(done)
         if len(waiting) == 1:
             self._tasks.start(self._fetch(secret))
@@ -153,47 +161,49 @@ class RemoteTokens:
         error: PyconsulError | None = None
         began = self._clock.monotonic()
         try:
-            found = await self._ask_server(secret)
+            found = await self._resolve_remotely(secret)
             rules = found.rules
             authorizer = MANAGE_ALL if rules is None else Authorizer(rules, default=self._default)
             resolved = Resolved(found.accessor, authorizer, found.expires) if found.accessor else None
-            self._keep(secret, resolved, self._ttl_seconds)
+            self._store(secret, resolved, self._ttl_seconds)
         except PyconsulError as failure:
             if not isinstance(failure, CallerError) or str(failure) == NO_SERVERS:
-                self._keep_without_servers(secret)
+                self._apply_down_policy(secret)
             elif failure.status == 403:
-                self._keep(secret, None, self._ttl_seconds, refusal=str(failure))
+                self._store(secret, None, self._ttl_seconds, refusal=str(failure))
             else:
                 error = failure
-        waiting = self._asking.pop(secret)
+        waiting = self._pending.pop(secret)
         self._times.add((self._clock.monotonic() - began) * 1000, len(waiting))
         for done in waiting:
             done(error)
 
-    def _keep(
-        self, secret: str, resolved: Resolved | None, seconds: float, spared_seconds: float = 0.0, refusal: str = ""
+    def _store(
+        self, secret: str, resolved: Resolved | None, seconds: float, grace_seconds: float = 0.0, refusal: str = ""
     ) -> None:
-        if len(self._known) >= KEPT_MAX and secret not in self._known:
-            self._make_room()
+        if len(self._cache) >= KEPT_MAX and secret not in self._cache:
+            self._evict()
         until = self._clock.monotonic() + seconds
-        known = _Known(resolved, until, refusal=refusal)
-        if known.has_rights:
-            known.spared_until = until + spared_seconds
-        self._known[secret] = known
+        entry = _CacheEntry(resolved, until, refusal=refusal)
+        if entry.is_resolved:
+            entry.grace_until = until + grace_seconds
+        self._cache[secret] = entry
 
-    def _make_room(self) -> None:
-        """Forgets secrets that are no tokens, of which anybody can send any number; else those known for longest."""
-        strange = [secret for secret, known in self._known.items() if not known.has_rights]
-        for secret in strange or list(self._known)[: KEPT_MAX // 4]:
-            del self._known[secret]
+    def _evict(self) -> None:
+        """Evicts invalid secrets, of which anybody can send any number. If there are none, evicts the oldest
+        entries.
+        """
+        invalid = [secret for secret, entry in self._cache.items() if not entry.is_resolved]
+        for secret in invalid or list(self._cache)[: KEPT_MAX // 4]:
+            del self._cache[secret]
 
-    def _keep_without_servers(self, secret: str) -> None:
-        known = self._known.get(secret)
-        if known is not None and (known.refusal or self._down_policy in ("extend-cache", "async-cache")):
-            self._keep(secret, known.resolved, AGAIN_SECONDS, SPARED_SECONDS, known.refusal)
+    def _apply_down_policy(self, secret: str) -> None:
+        entry = self._cache.get(secret)
+        if entry is not None and (entry.refusal or self._down_policy in ("extend-cache", "async-cache")):
+            self._store(secret, entry.resolved, AGAIN_SECONDS, SPARED_SECONDS, entry.refusal)
         else:
-            unasked = Resolved(UNASKED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
-            self._keep(secret, unasked, AGAIN_SECONDS, SPARED_SECONDS)
+            unresolved = Resolved(UNASKED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
+            self._store(secret, unresolved, AGAIN_SECONDS, SPARED_SECONDS)
 
 
 async def ask_for_rules(rpc: ClientRpc, secret: str) -> TokenRules:

@@ -1,7 +1,7 @@
-"""Calls and their answers, as bytes of a stream. No IO.
+"""Encodes and decodes the calls and replies of Consul's RPC. No IO.
 
-A call is two values of MessagePack: ``{"ServiceMethod", "Seq"}`` and the argument; an answer is ``{"ServiceMethod",
-"Seq", "Error"}`` and the result. It is the older MessagePack, in which texts and bytes are the same.
+A call is two MessagePack values: ``{"ServiceMethod", "Seq"}`` and the argument. A reply is ``{"ServiceMethod", "Seq",
+"Error"}`` and the result. Consul uses the old MessagePack format, which has one type for strings and bytes.
 """
 
 from __future__ import annotations
@@ -14,25 +14,26 @@ import msgpack
 from pyconsul.errors import DecodeError
 
 VALUES_MAX = 200_000
-"""One call may have so many values: as objects they take far more memory than as bytes. Consul's servers ask for all
-new tokens of another datacenter at once."""
+"""The limit of values per call: decoded, they take far more memory than as bytes. It is high because Consul's servers
+request all new tokens of another datacenter at once.
+"""
 SMALL_BYTES = 2048
-"""Values of up to so many bytes are made without counting what is in them."""
+"""Input up to this size is decoded without counting its values first."""
 
 
 class Call(NamedTuple):
-    """``argument``: texts that are not UTF-8 have surrogates in place of the bytes that do not fit."""
+    """``argument``: its strings are decoded with ``surrogateescape``, since they may be binary."""
 
     method: str
     number: int
     argument: Any
 
 
-def _extents() -> tuple[list[int], list[int], dict[int, tuple[int, int, int]]]:
-    """For each first byte of a value: how long it is, and how many values are in it.
+def _size_tables() -> tuple[list[int], list[int], dict[int, tuple[int, int, int]]]:
+    """Tables by the first byte of a value: its size, and how many values it contains.
 
-    The third result is for those that have their length behind that byte: in so many bytes, to which so much is added,
-    and how many values there are for each (0: it counts bytes).
+    The third is for types with a length prefix: the prefix's width, the bytes to add, and the values per counted item
+    (0: the prefix counts bytes).
     """
     sizes, inner = [1] * 256, [0] * 256
     for count in range(16):
@@ -44,29 +45,29 @@ def _extents() -> tuple[list[int], list[int], dict[int, tuple[int, int, int]]]:
         sizes[first] = 1 + size
     for first, size in zip(range(0xD4, 0xD9), (1, 2, 4, 8, 16), strict=True):
         sizes[first] = 2 + size
-    told = {0xDC: (2, 0, 1), 0xDD: (4, 0, 1), 0xDE: (2, 0, 2), 0xDF: (4, 0, 2)}
+    prefixed = {0xDC: (2, 0, 1), 0xDD: (4, 0, 1), 0xDE: (2, 0, 2), 0xDF: (4, 0, 2)}
     for firsts, more in (((0xC4, 0xC5, 0xC6), 0), ((0xC7, 0xC8, 0xC9), 1), ((0xD9, 0xDA, 0xDB), 0)):
-        told |= {first: (1 << power, more, 0) for power, first in enumerate(firsts)}
-    for first in told:
+        prefixed |= {first: (1 << power, more, 0) for power, first in enumerate(firsts)}
+    for first in prefixed:
         sizes[first] = 0
-    return sizes, inner, told
+    return sizes, inner, prefixed
 
 
-_SIZES, _INNER, _TOLD = _extents()
+_SIZES, _INNER, _PREFIXED = _size_tables()
 
 
 def as_bytes(text: str) -> bytes:
-    """What a text of a call was."""
+    """The original bytes of a string in a call."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def as_sent(data: bytes) -> str:
-    """The text that stands for bytes in a call."""
+    """The string that represents these bytes in a call."""
     return data.decode("utf-8", "surrogateescape")
 
 
 def unpack_all(text: str) -> list[Any]:
-    """The values in a text that stands for bytes. Raises DecodeError."""
+    """Decodes the MessagePack values embedded in a binary string. Raises DecodeError."""
     data = text.encode("utf-8", "surrogateescape")
     reader, found = ValueReader(len(data)), list[Any]()
     reader.feed(data)
@@ -81,9 +82,9 @@ _unpack = partial(msgpack.unpackb, raw=False, unicode_errors="surrogateescape", 
 
 
 class ValueReader:
-    """``feed`` what came, and ``take`` the next values, ``count`` of them, when they are ``is_complete``.
+    """An incremental decoder: ``feed`` it bytes, and ``take`` the next ``count`` values once it ``is_complete``.
 
-    ``waiting_bytes``: what is not taken yet. Nothing is made of a value before all of it is there.
+    ``waiting_bytes``: buffered and not taken yet. No value is decoded before all of it has arrived.
     """
 
     VALUES_MAX = VALUES_MAX
@@ -92,13 +93,13 @@ class ValueReader:
         self._bytes_max = bytes_max
         self._count = count
         self._data = bytearray()
-        self._begin()
+        self._reset()
 
-    def _begin(self) -> None:
-        self._made: list[Any] = []
-        """Values that were small enough to be made without a look at their size."""
+    def _reset(self) -> None:
+        self._decoded: list[Any] = []
+        """Values that were small enough to be decoded without a scan."""
         self._at = 0
-        """Behind the last value that was looked at, which may not be there as a whole."""
+        """The offset after the last scanned value, which may not have arrived completely."""
         self._missing = 1
         self._values = 0
         self._ends: list[int] = []
@@ -113,9 +114,9 @@ class ValueReader:
     def is_complete(self) -> bool:
         """Raises DecodeError for values that are too large.
 
-        It goes on from where the last look ended, so that a value in many pieces costs no more than one.
+        The scan resumes where it stopped, so a value in many chunks costs no more than in one.
         """
-        if not self._at and self._make_small():
+        if not self._at and self._decode_small():
             return True
         while len(self._ends) < self._count:
             if not self._find_end():
@@ -125,37 +126,37 @@ class ValueReader:
         return True
 
     def take(self) -> list[Any]:
-        """Raises DecodeError for what has no meaning."""
+        """Raises DecodeError for malformed values."""
         data, ends = self._data, self._ends
         try:
-            return self._made or [_unpack(data[begin:end]) for begin, end in zip([0, *ends], ends, strict=False)]
-        except (ValueError, TypeError, msgpack.UnpackException) as error:  # TypeError: a map as the name of a field
+            return self._decoded or [_unpack(data[begin:end]) for begin, end in zip([0, *ends], ends, strict=False)]
+        except (ValueError, TypeError, msgpack.UnpackException) as error:  # TypeError: a map as a key
             raise DecodeError(f"unreadable call: {error!r}") from error
         finally:
             del data[: ends[-1]]
-            self._begin()
+            self._reset()
 
-    def _make_small(self) -> bool:
-        """Makes all values at once if they are there. There are no more values than bytes."""
+    def _decode_small(self) -> bool:
+        """Decodes all values at once if the input is small and complete. It cannot have more values than bytes."""
         rest = bytes(self._data)
         if len(rest) > min(SMALL_BYTES, self._bytes_max):
             return False
-        made = list[Any]()
-        while len(made) < self._count:
+        decoded = list[Any]()
+        while len(decoded) < self._count:
             try:
-                made.append(_unpack(rest))
+                decoded.append(_unpack(rest))
                 rest = b""
             except msgpack.ExtraData as more:
-                made.append(more.unpacked)
+                decoded.append(more.unpacked)
                 rest = more.extra
-            except (ValueError, TypeError, msgpack.UnpackException):  # something is missing, or has no meaning
+            except (ValueError, TypeError, msgpack.UnpackException):  # incomplete or malformed
                 return False
-        self._made = made
+        self._decoded = decoded
         self._ends = [len(self._data) - len(rest)]
         return True
 
     def rest(self) -> bytes:
-        """What came behind the values that were taken."""
+        """The bytes after the values that were taken."""
         return bytes(self._data)
 
     def _find_end(self) -> bool:
@@ -167,7 +168,7 @@ class ValueReader:
             if length:
                 inner = _INNER[first]
             else:
-                width, more, each = _TOLD[first]
+                width, more, each = _PREFIXED[first]
                 if at + 1 + width > size:
                     break
                 count = int.from_bytes(data[at + 1 : at + 1 + width], "big")
@@ -189,7 +190,7 @@ class CallReader(ValueReader):
         super().__init__(bytes_max, 2)
 
     def next(self) -> Call:
-        """Raises DecodeError for what is no call."""
+        """Raises DecodeError for a malformed call."""
         head, argument = self.take()
         method, number = (head.get("ServiceMethod"), head.get("Seq")) if isinstance(head, dict) else (None, None)
         if not isinstance(method, str) or not isinstance(number, int):
@@ -208,17 +209,17 @@ def pack(value: Any) -> bytes:
 
 
 def pack_list_head(size: int) -> bytes:
-    """So many values follow."""
+    """The header of an array of ``size`` values."""
     head: bytes = _packer.pack_array_header(size)
     return head
 
 
 def pack_map_head(size: int) -> bytes:
-    """So many pairs of values follow."""
+    """The header of a map of ``size`` pairs."""
     head: bytes = _packer.pack_map_header(size)
     return head
 
 
 def encode_answer(call: Call, result: bytes, error: str = "") -> bytes:
-    """``result``: packed."""
+    """``result``: already packed."""
     return pack({"ServiceMethod": call.method, "Seq": call.number, "Error": error}) + result

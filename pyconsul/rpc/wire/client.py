@@ -1,4 +1,4 @@
-"""Calls the methods of one server, as Consul's agents do: many calls on one connection, each on a stream of its own."""
+"""A client of Consul's RPC for one server: many calls on one connection, each on its own yamux stream."""
 
 from __future__ import annotations
 
@@ -19,64 +19,64 @@ from pyconsul.rpc.wire.yamux import STREAM_IDS, OpeningSession
 MULTIPLEXED = b"\x04"
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 FIRST_BYTES = 4096
-"""Room that each call has from the beginning, also while it waits."""
+"""The initial buffer of each call, held while it waits, too."""
 
 Done = Callable[[Any], None]
-"""Takes the result, or the PyconsulError in its place. Called once, never before ``call`` returns."""
+"""Takes the result, or a PyconsulError. Called once, never before ``call`` returns."""
 
-_REFUSED = ("Permission denied", "ACL not found")
-_LIMITED = "rate limit"
+_DENIED = ("Permission denied", "ACL not found")
+_RATE_LIMITED = "rate limit"
 
 
 def refusal(text: str) -> CallerError:
-    """What a server said instead of a result. The status is that of the same refusal over HTTP."""
-    status = 403 if any(each in text for each in _REFUSED) else 429 if _LIMITED in text else 500
+    """The error for a server's error reply, with the status that the same error has over HTTP."""
+    status = 403 if any(each in text for each in _DENIED) else 429 if _RATE_LIMITED in text else 500
     error = CallerError(text, status)
     error.forwarded = True
     return error
 
 
-class _Sizes(ValueReader):
-    """Looks at what comes before anything is made of it: a few bytes could announce lists of any length."""
+class _SizeScanner(ValueReader):
+    """Checks a reply's limits before it is decoded: a few bytes could announce arrays of any length."""
 
     VALUES_MAX = 5_000_000
 
-    def look(self, piece: bytes) -> bool:
-        """Whether all is there. Raises DecodeError."""
-        self.feed(piece)
-        is_whole = self.is_complete()
+    def scan(self, chunk: bytes) -> bool:
+        """Whether the reply is complete. Raises DecodeError."""
+        self.feed(chunk)
+        complete = self.is_complete()
         seen = min(self._at, len(self._data))
         del self._data[:seen]
         self._at -= seen
-        return is_whole
+        return complete
 
 
-class _Answer:
-    """An answer that is arriving. It is decoded piece by piece, because it may be long."""
+class _PartialReply:
+    """A reply that is arriving. It is decoded incrementally, because it may be large."""
 
-    __slots__ = ("_came", "_sizes", "_unpacker", "_values")
+    __slots__ = ("_received", "_sizes", "_unpacker", "_values")
 
     def __init__(self) -> None:
-        self._came = 0
+        self._received = 0
         self._values: list[Any] = []
-        self._sizes = _Sizes(ANSWER_BYTES_MAX, 2)
+        self._sizes = _SizeScanner(ANSWER_BYTES_MAX, 2)
         self._unpacker = msgpack.Unpacker(
             raw=False, unicode_errors="surrogateescape", strict_map_key=False, max_buffer_size=ANSWER_BYTES_MAX,
             read_size=FIRST_BYTES,
         )  # fmt: skip
 
-    def feed(self, piece: bytes) -> bool:
+    def feed(self, chunk: bytes) -> bool:
         """Whether it is complete. Raises DecodeError."""
-        self._came += len(piece)
-        if self._came > ANSWER_BYTES_MAX:
+        self._received += len(chunk)
+        if self._received > ANSWER_BYTES_MAX:
             raise DecodeError(f"an answer of more than {ANSWER_BYTES_MAX} bytes")
-        is_whole = self._sizes.look(piece)
+        complete = self._sizes.scan(chunk)
         try:
-            self._unpacker.feed(piece)
+            self._unpacker.feed(chunk)
             self._values.extend(self._unpacker)
         except (ValueError, TypeError, msgpack.UnpackException) as error:
             raise DecodeError(f"unreadable answer: {error!r}") from error
-        return is_whole
+        return complete
 
     def result(self) -> Any:
         head, result = self._values[:2]
@@ -86,9 +86,9 @@ class _Answer:
 
 
 class Caller:
-    """The calls of this agent to one server. It dials when there is no connection, or that has no stream IDs left.
+    """This agent's calls to one server. Dials when there is no connection, or when that has no stream IDs left.
 
-    ``server_name``: for which its certificate has to be, if the dialler checks that.
+    ``server_name``: the name that its certificate must have, if hostnames are verified.
     """
 
     def __init__(self, address: str, dialler: Dialler, server_name: str = "") -> None:
@@ -98,10 +98,10 @@ class Caller:
         self.grpc = GrpcCaller(address, dialler, server_name)
         self._connection: CallingConnection | None = None
         self._exhausted: list[CallingConnection] = []
-        """Earlier connections, until their calls are answered."""
+        """Earlier connections, until their calls are complete."""
         self._dialling: asyncio.Task[None] | None = None
         self._queued: dict[int, tuple[bytes, Done]] = {}
-        """What is to be sent when there is a connection."""
+        """Calls to send once connected."""
         self._number = 0
         self._finishing = False
 
@@ -121,7 +121,7 @@ class Caller:
         return self._number
 
     def forget(self, number: int) -> None:
-        """The answer is not needed any more: the server is told, and ``done`` is not called."""
+        """Cancels a call: its stream is closed, and ``done`` is not called."""
         self._queued.pop(number, None)
         for connection in self._connections:
             connection.forget(number)
@@ -149,7 +149,7 @@ class Caller:
         self._close_if_finished()
 
     def finish(self) -> None:
-        """Closes as soon as all calls are answered."""
+        """Closes as soon as all calls are complete."""
         self._finishing = True
         self._close_if_finished()
 
@@ -161,7 +161,7 @@ class Caller:
             self.close()
 
     def close(self, reason: str = "closed") -> None:
-        """Closes; calls that are not answered fail for this reason."""
+        """Closes now; pending calls fail with this reason."""
         self.grpc.close(reason)
         if self._dialling is not None:
             self._dialling.cancel()
@@ -175,7 +175,7 @@ class Caller:
 
 
 class CallingConnection(Dialled):
-    """The dialling end of a connection. ``waiting``: the calls without an answer, by their numbers."""
+    """The client side of a connection. ``waiting``: the pending calls, by number."""
 
     def __init__(self, on_idle: Callable[[], None]) -> None:
         self._closed = False
@@ -185,12 +185,12 @@ class CallingConnection(Dialled):
         self._session = OpeningSession()
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
-        self._streams: dict[int, tuple[int, _Answer]] = {}
-        """The number of the call on each, and its answer."""
+        self._streams: dict[int, tuple[int, _PartialReply]] = {}
+        """For each stream, the number of its call and the reply so far."""
         self._stream_of: dict[int, int] = {}
-        self._later: deque[tuple[int, bytes]] = deque()
+        self._unsent_calls: deque[tuple[int, bytes]] = deque()
         """Calls that have no stream yet."""
-        self._flushes = False
+        self._flush_scheduled = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = prepared(transport)
@@ -207,7 +207,7 @@ class CallingConnection(Dialled):
             return
         self.calls_left -= 1
         self.waiting[number] = done
-        self._later.append((number, data))
+        self._unsent_calls.append((number, data))
         self._flush_soon()
 
     @property
@@ -227,29 +227,29 @@ class CallingConnection(Dialled):
         if self.closed:
             return
         try:
-            for stream, piece in self._session.feed(data):
-                self._take(stream, piece)
+            for stream, chunk in self._session.feed(data):
+                self._on_chunk(stream, chunk)
         except DecodeError as error:
             self._end(RpcError(str(error), sent=True))
             return
         self._flush_soon()
 
-    def _take(self, stream: int, piece: bytes | None) -> None:
+    def _on_chunk(self, stream: int, chunk: bytes | None) -> None:
         if stream not in self._streams:
             return
-        number, answer = self._streams[stream]
-        if piece is None:
-            self._answered(number, RpcError("the server ended the call", sent=True))
+        number, reply = self._streams[stream]
+        if chunk is None:
+            self._complete(number, RpcError("the server ended the call", sent=True))
             return
         try:
-            if answer.feed(piece):
-                self._answered(number, answer.result())
+            if reply.feed(chunk):
+                self._complete(number, reply.result())
             else:
-                self._session.take(stream, len(piece))
+                self._session.take(stream, len(chunk))
         except DecodeError as error:
-            self._answered(number, error)
+            self._complete(number, error)
 
-    def _answered(self, number: int, result: Any) -> None:
+    def _complete(self, number: int, result: Any) -> None:
         done = self.waiting.get(number)
         self.forget(number)
         if done is not None:
@@ -258,19 +258,19 @@ class CallingConnection(Dialled):
             self._on_idle()
 
     def _flush_soon(self) -> None:
-        if not self._flushes and not self.closed:
-            self._flushes = True
+        if not self._flush_scheduled and not self.closed:
+            self._flush_scheduled = True
             self._loop.call_soon(self._flush)
 
     def _flush(self) -> None:
-        self._flushes = False
+        self._flush_scheduled = False
         if self.closed or self._transport is None:
             return
-        while self._later and self._session.may_open:
-            number, data = self._later.popleft()
+        while self._unsent_calls and self._session.may_open:
+            number, data = self._unsent_calls.popleft()
             if number in self.waiting:
                 stream = self._session.open()
-                self._streams[stream] = number, _Answer()
+                self._streams[stream] = number, _PartialReply()
                 self._stream_of[number] = stream
                 self._session.send(stream, data)
         data = self._session.to_send()

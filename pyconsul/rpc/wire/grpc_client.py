@@ -1,4 +1,4 @@
-"""Calls streaming methods of one server by gRPC. Streams share connections, each with a window of its own."""
+"""A gRPC client for one server's streaming methods. Streams share connections; each has its own flow-control window."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from h2.events import Event
 
 STREAMS_MAX = 1024
-"""On one connection. The library for HTTP/2 looks at all of them whenever it opens one."""
+"""Per connection. h2 iterates over all streams whenever it opens one."""
 STREAM_ID_MAX = 2**31 - 1
 REQUEST_BYTES_MAX = 16_384
-"""One frame, which every server takes."""
+"""One HTTP/2 frame of the size that every server accepts."""
 
 
 class GrpcCaller:
-    """``server_name``: for which the server's certificate has to be, if the dialler checks that."""
+    """``server_name``: the name that the server's certificate must have, if hostnames are verified."""
 
     def __init__(self, address: str, dialler: Dialler, server_name: str = "") -> None:
         self._address = address
@@ -35,9 +35,10 @@ class GrpcCaller:
         self._connections: list[_Connection] = []
 
     async def stream(self, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
-        """The framed messages of the answer, in pieces as they come. The server sends no faster than they are taken.
+        """The framed messages of the reply, in chunks as they arrive. A slow consumer applies backpressure to the
+        server.
 
-        Raises EndedError with the server's status unless that is success, RpcError if the connection fails.
+        Raises EndedError with the server's status unless that is OK, RpcError if the connection fails.
         """
         data = framed(request)
         if len(data) > REQUEST_BYTES_MAX:
@@ -47,17 +48,17 @@ class GrpcCaller:
         number, stream = connection.open(path, data)
         try:
             while True:
-                await stream.came.wait()
+                await stream.arrived.wait()
                 if stream.data:
-                    piece, size, stream.data, stream.size = bytes(stream.data), stream.size, bytearray(), 0
-                    yield piece
-                    connection.widen(number, size)
+                    chunk, size, stream.data, stream.size = bytes(stream.data), stream.size, bytearray(), 0
+                    yield chunk
+                    connection.update_window(number, size)
                 elif stream.error is not None:
                     raise stream.error
                 elif number not in connection.streams:
                     return
                 else:
-                    stream.came.clear()
+                    stream.arrived.clear()
         finally:
             connection.forget(number)
 
@@ -75,19 +76,19 @@ class GrpcCaller:
 
 
 class _Stream:
-    """``data``: what has come and is not taken yet; ``size``: how much of the window it has used."""
+    """``data``: received and not consumed yet. ``size``: how much of the window it has used."""
 
-    __slots__ = ("came", "data", "error", "size")
+    __slots__ = ("arrived", "data", "error", "size")
 
     def __init__(self) -> None:
-        self.came = asyncio.Event()
+        self.arrived = asyncio.Event()
         self.data = bytearray()
         self.size = 0
         self.error: EndedError | RpcError | None = None
 
 
 class _Connection(Dialled):
-    """Takes streams while it is still being dialled, and closes after the last one. ``streams``: the open ones."""
+    """Accepts streams while it is still dialling, and closes after the last one. ``streams``: the open ones."""
 
     def __init__(self, address: str, dialler: Dialler, server_name: str) -> None:
         from h2.config import H2Configuration
@@ -112,7 +113,7 @@ class _Connection(Dialled):
         return self._closed
 
     def has_room(self, size: int) -> bool:
-        """For one more stream, with a request of this size."""
+        """Whether another stream fits, with a request of this size."""
         h2 = self._h2
         return (
             len(self.streams) < min(STREAMS_MAX, h2.remote_settings.max_concurrent_streams)
@@ -129,7 +130,7 @@ class _Connection(Dialled):
         self._flush()
         return number, stream
 
-    def widen(self, number: int, size: int) -> None:
+    def update_window(self, number: int, size: int) -> None:
         if number in self.streams:
             self._h2.increment_flow_control_window(size, number)
             self._flush()
@@ -164,11 +165,11 @@ class _Connection(Dialled):
         from h2 import events
 
         if isinstance(event, events.DataReceived) and event.flow_controlled_length:
-            self._h2.increment_flow_control_window(event.flow_controlled_length)  # a slow reader holds up no others
+            self._h2.increment_flow_control_window(event.flow_controlled_length)  # a slow reader blocks no other stream
             if (stream := self.streams.get(event.stream_id)) is not None:
                 stream.data += event.data
                 stream.size += event.flow_controlled_length
-                stream.came.set()
+                stream.arrived.set()
         elif isinstance(event, events.ResponseReceived | events.TrailersReceived) and event.stream_ended:
             self._end(event.stream_id, _error_in(dict(event.headers)))
         elif isinstance(event, events.StreamEnded | events.StreamReset):
@@ -179,7 +180,7 @@ class _Connection(Dialled):
     def _end(self, number: int, error: EndedError | RpcError | None) -> None:
         if (stream := self.streams.pop(number, None)) is not None:
             stream.error = error
-            stream.came.set()
+            stream.arrived.set()
 
     def _flush(self) -> None:
         if self._transport is not None and not self._closed and (data := self._h2.data_to_send()):

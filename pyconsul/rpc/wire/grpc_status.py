@@ -1,4 +1,4 @@
-"""What both ends of a gRPC connection share: its first byte, and the status with which a stream ends."""
+"""Shared by the gRPC client and server: the protocol byte, and the status codes that end a stream."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 2, 3, 10, 12, 14
 
 
 class EndedError(Exception):
-    """The stream ends with this code. After ABORTED, the client agent begins anew at once."""
+    """Ends a stream with this gRPC status. After ABORTED, a client agent subscribes again at once."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)

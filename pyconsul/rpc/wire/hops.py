@@ -1,19 +1,19 @@
-"""How often a call was passed on: datacenters that take each other for the primary would do it for ever."""
+"""Limits how often a call is forwarded. Two datacenters that each name the other as primary would loop forever."""
 
 from __future__ import annotations
 
 from pyconsul.errors import CallerError
 
 FIELD = "Hops"
-"""The count's name in the arguments of a call. Servers of Consul pass over it."""
+"""The hop count's field in a call's argument. Consul's servers ignore it."""
 PARAMETER = "hops"
-"""The same for endpoints."""
+"""Its query parameter for endpoints."""
 MOST = 3
-"""The secondary datacenter that is asked, the one that is named, the primary."""
+"""The longest valid route: the secondary datacenter that got the request, the one named in it, the primary."""
 
 
 def one_more(hops: int) -> dict[str, int]:
-    """The field for the next server. Raises CallerError."""
+    """The field to send to the next server. Raises CallerError at the limit."""
     if hops >= MOST:
         raise CallerError(
             "datacenters pass this on to each other: set the same primary_datacenter on the servers of all", 500

@@ -1,4 +1,4 @@
-"""The servers of other datacenters, and calls to them. Their methods are Consul's, whoever serves them."""
+"""The WAN router: tracks the servers of remote datacenters and calls them by Consul's RPC, with failover."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_CROSS_DC
 
-End = TypeVar("End", bound=Dialled)
+Conn = TypeVar("Conn", bound=Dialled)
 
 CALL_SECONDS = 60.0
-"""For an answer, if whoever asks gives no other time."""
+"""The default timeout of a call."""
 
 WAIT_SECONDS = 600.0
-"""The longest that a read waits for a change, if it names no time."""
+"""The longest wait of a blocking query that gives no ``MaxQueryTime``."""
 
 LOG_SECONDS = 1.0
 REBALANCE_SECONDS = (120.0, 180.0)
@@ -39,7 +39,7 @@ NONE_REACHABLE = "Remote DC has no server currently reachable"
 
 
 def seconds_for(argument: dict[str, Any]) -> float:
-    """How long a call may take. Servers add up to a sixteenth to the time that a read waits."""
+    """The timeout of a call. Servers add up to a sixteenth of jitter to the wait of a blocking query."""
     if not argument.get("MinQueryIndex"):
         return CALL_SECONDS
     return (argument.get("MaxQueryTime", 0) / SECOND or WAIT_SECONDS) * 17 / 16 + CALL_SECONDS
@@ -49,7 +49,7 @@ log = logging.getLogger("agent.server.rpc")
 
 
 class Neighbours:
-    """``server_name``: for which the certificates of a datacenter's servers are, as ``server.dc2.consul``."""
+    """``server_name`` gives the name in the certificates of a datacenter's servers, such as ``server.dc2.consul``."""
 
     def __init__(
         self,
@@ -65,14 +65,14 @@ class Neighbours:
         self.dialler = dialler
         self._random = random
         self.server_came: Callable[[str], None] = lambda datacenter: None
-        """Called when a datacenter has one more server that can be asked."""
+        """Called when a datacenter gains a live server."""
         self.forwarded_secret: Callable[[str], str] = str
-        """Gives the secret with which a caller's request goes to another datacenter."""
+        """Gives the token secret with which a request is forwarded to another datacenter."""
         self._servers: dict[str, ServerList] = {}
         self._callers: dict[str, Caller] = {}
         """By address."""
-        self._told: dict[str, float] = {}
-        """When the log last told of each datacenter that a call there failed."""
+        self._logged_at: dict[str, float] = {}
+        """When a failed call was last logged, by datacenter."""
 
     def update(self, servers: Iterable[ServerInfo]) -> None:
         """Takes the servers of all datacenters, in any status."""
@@ -91,14 +91,14 @@ class Neighbours:
             if len(alive) > before.get(name, 0):
                 self.server_came(name)
         for address in self._callers.keys() - addresses:
-            self._callers.pop(address).close(GONE)  # what waits there for an answer is asked elsewhere
+            self._callers.pop(address).close(GONE)  # its pending calls fail over
 
     def datacenters(self) -> list[str]:
-        """Those that are known, reachable or not."""
+        """The known remote datacenters, reachable or not."""
         return sorted(self._servers)
 
     def servers(self, datacenter: str) -> ServerList:
-        """Those that can be asked. Raises CallerError if there are none."""
+        """A datacenter's live servers. Raises CallerError if there are none."""
         servers = self._servers.get(datacenter)
         if servers is None:
             raise CallerError(NO_PATH, 500)
@@ -113,14 +113,14 @@ class Neighbours:
             caller = self._callers[address] = Caller(address, self.dialler, self._name_of(server))
         return caller
 
-    async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], End]) -> End:
-        """A connection for what is no call, which does TLS by itself. Raises RpcError."""
+    async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
+        """Dials a connection of another protocol than calls, which handles TLS itself. Raises RpcError."""
         connection = make(self.dialler.context, self._name_of(server))
         await self.dialler.reach(server.rpc_address, connection, "", own_tls=True)
         return connection
 
     def _name_of(self, server: ServerInfo) -> str:
-        """Empty: its certificate is for whomever."""
+        """The name that its certificate must have; empty if hostnames are not verified."""
         return self.server_name(server.datacenter) if self.dialler.server_name else ""
 
     def begin(
@@ -132,8 +132,10 @@ class Neighbours:
         repeatable: bool = True,
         seconds_max: float = CALL_SECONDS,
     ) -> Exchange:
-        """Calls a method there. ``argument``: with the datacenter. ``repeatable``: also after a server may have carried
-        it out. Raises CallerError if nobody can be asked."""
+        """Starts a call to a datacenter. ``argument`` includes ``Datacenter``.
+
+        ``repeatable``: retry even if a server may have executed it. Raises CallerError if no server is reachable.
+        """
         exchange = Exchange(self, datacenter, method, argument, done, repeatable)
         exchange.begin(seconds_max)
         self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
@@ -142,9 +144,10 @@ class Neighbours:
     async def ask(
         self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0, repeatable: bool = True
     ) -> Any:
-        """The result of a method there, whose argument gets the datacenter.
+        """Calls a method in a datacenter and returns its result. Adds ``Datacenter`` to the argument.
 
-        Raises CallerError if it is refused, RpcError if nobody answers in time."""
+        Raises CallerError for an error reply, RpcError if no server replies in time.
+        """
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
         def done(result: Any) -> None:
@@ -161,18 +164,19 @@ class Neighbours:
         return result
 
     async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
-        """As ``GrpcCaller.stream``. Until something has come, each server is tried once.
+        """Like ``GrpcCaller.stream``. Until data has arrived, each server is tried once.
 
-        Raises CallerError if nobody can be asked, too."""
+        Also raises CallerError if no server is reachable.
+        """
         servers, tried, began = self.servers(datacenter), set[str](), False
         self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
         while (server := self.servers(datacenter).current) is not None and server.rpc_address not in tried:
             tried.add(server.rpc_address)
             try:
-                async with aclosing(self.caller(server).grpc.stream(path, request)) as pieces:
-                    async for piece in pieces:
+                async with aclosing(self.caller(server).grpc.stream(path, request)) as chunks:
+                    async for chunk in chunks:
                         began = True
-                        yield piece
+                        yield chunk
             except RpcError:
                 servers.failed(server.rpc_address)
                 if began:
@@ -182,22 +186,22 @@ class Neighbours:
         raise RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
 
     def failed(self, datacenter: str, method: str, server: str, error: RpcError) -> None:
-        """Logs a call that nobody answered, unless a second has not passed since the last one."""
+        """Logs a call that got no reply, at most once a second per datacenter."""
         now = asyncio.get_running_loop().time()
-        if now - self._told.get(datacenter, -LOG_SECONDS) >= LOG_SECONDS:
-            self._told[datacenter] = now
+        if now - self._logged_at.get(datacenter, -LOG_SECONDS) >= LOG_SECONDS:
+            self._logged_at[datacenter] = now
             what = pairs(server=server, datacenter=datacenter, method=method, error=error)
             log.warning("RPC failed to server in DC", extra=what)
 
     async def rebalance(self) -> None:
-        """Asks other servers of each datacenter now and then, so that a restarted one gets calls again."""
+        """Shuffles each datacenter's servers periodically, so that a restarted one gets calls again."""
         while True:
             await asyncio.sleep(self._random.uniform(*REBALANCE_SECONDS))
             for servers in self._servers.values():
                 servers.rebalance()
 
     def redial(self) -> None:
-        """Makes new connections for later calls, because their rules have changed."""
+        """Makes later calls use new connections, because the TLS settings have changed."""
         callers, self._callers = self._callers, {}
         for caller in callers.values():
             caller.finish()
@@ -209,18 +213,27 @@ class Neighbours:
 
 
 class Exchange:
-    """One call until its answer. Each server is tried once."""
+    """A cross-datacenter call in flight. Each server is tried once."""
 
     __slots__ = (
-        "_argument", "_caller", "_datacenter", "_done", "_method", "_neighbours", "_number", "_repeatable", "_servers",
-        "_timer", "_tried",
+        "_argument",
+        "_caller",
+        "_datacenter",
+        "_done",
+        "_method",
+        "_number",
+        "_repeatable",
+        "_router",
+        "_servers",
+        "_timer",
+        "_tried",
     )  # fmt: skip
 
     def __init__(
-        self, neighbours: Neighbours, datacenter: str, method: str, argument: Any, done: Done, repeatable: bool
+        self, router: Neighbours, datacenter: str, method: str, argument: Any, done: Done, repeatable: bool
     ) -> None:
-        self._neighbours = neighbours
-        self._servers = neighbours.servers(datacenter)
+        self._router = router
+        self._servers = router.servers(datacenter)
         self._datacenter = datacenter
         self._method = method
         self._argument = argument
@@ -232,17 +245,17 @@ class Exchange:
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self, seconds_max: float) -> None:
-        self._timer = asyncio.get_running_loop().call_later(seconds_max, self._too_late, seconds_max)
-        self._ask()
+        self._timer = asyncio.get_running_loop().call_later(seconds_max, self._on_timeout, seconds_max)
+        self._send()
 
-    def _ask(self) -> None:
+    def _send(self) -> None:
         server = self._servers.current
         assert server is not None
         self._tried.add(server.rpc_address)
-        self._caller = self._neighbours.caller(server)
-        self._number = self._caller.call(self._method, self._argument, self._answered)
+        self._caller = self._router.caller(server)
+        self._number = self._caller.call(self._method, self._argument, self._on_reply)
 
-    def _answered(self, result: Any) -> None:
+    def _on_reply(self, result: Any) -> None:
         if self._done is None:
             return
         if isinstance(result, RpcError):
@@ -251,23 +264,23 @@ class Exchange:
             current = self._servers.current
             again = current is not None and current.rpc_address not in self._tried
             if again and (self._repeatable or not result.sent):
-                self._ask()
+                self._send()
                 return
-            self._neighbours.failed(self._datacenter, self._method, self._caller.address, result)
+            self._router.failed(self._datacenter, self._method, self._caller.address, result)
             result = self._failure(str(result), result.sent)
-        self._end(result)
+        self._finish(result)
 
-    def _too_late(self, seconds: float) -> None:
+    def _on_timeout(self, seconds: float) -> None:
         assert self._caller is not None
         self._caller.forget(self._number)
         error = self._failure(f"no answer in {seconds:g} s", sent=True)
-        self._neighbours.failed(self._datacenter, self._method, self._caller.address, error)
-        self._end(error)
+        self._router.failed(self._datacenter, self._method, self._caller.address, error)
+        self._finish(error)
 
     def _failure(self, why: str, sent: bool) -> RpcError:
         return RpcError(f"rpc error making call: {self._method} in datacenter {self._datacenter}: {why}", sent)
 
-    def _end(self, result: Any) -> None:
+    def _finish(self, result: Any) -> None:
         if self._timer is not None:
             self._timer.cancel()
         done, self._done = self._done, None
@@ -275,7 +288,7 @@ class Exchange:
             done(result)
 
     def cancel(self) -> None:
-        """The answer is not needed any more."""
+        """Cancels the call; ``done`` is not called."""
         if self._done is not None:
             self._done = None
             if self._timer is not None:

@@ -1,7 +1,7 @@
-"""yamux: many streams of bytes on one connection. No IO.
+"""yamux: multiplexes many byte streams on one connection. No IO.
 
-A frame has a header of 12 bytes: version 0, type, flags, stream, length. Each side may send so many bytes of a stream
-as the other has room for, its window.
+A frame has a header of 12 bytes: version 0, type, flags, stream ID, length. Each side may send as many bytes of a
+stream as the peer's receive window allows.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ DATA, WINDOW, PING, GO_AWAY = range(4)
 SYN, ACK, FIN, RST = 1, 2, 4, 8
 
 WINDOW_BYTES = 256 * 1024
-"""Each stream begins with a window of this size."""
+"""The initial window of a stream."""
 
 FRAME_BYTES = 64 * 1024
-"""So much is sent at once, so that the streams of a connection share it."""
+"""The largest data frame sent, so that streams share the connection fairly."""
 
 STREAMS_MAX = 16_384
-"""A waiting read takes one."""
+"""Each blocking query occupies one."""
 
 SEND_WINDOW_MAX = 2**32 - 1
 
 STREAM_IDS = 2**31 - 1
-"""So many streams can be opened on one connection: their IDs are odd, have 32 bits, and are never used again."""
+"""How many streams one connection can open: their IDs are odd, have 32 bits, and are never reused."""
 
 HEADER = struct.Struct(">BBHII")
 
@@ -36,63 +36,65 @@ def header(kind: int, flags: int, stream: int, length: int) -> bytes:
 
 
 class Stream:
-    """``window``: what the other side takes. ``room``: what it may send. ``unsent``: what waits for the window."""
+    """``window``: the send window. ``recv_window``: what the peer may still send. ``unsent``: data that waits for the
+    send window.
+    """
 
-    __slots__ = ("room", "taken", "unsent", "window")
+    __slots__ = ("consumed", "recv_window", "unsent", "window")
 
     def __init__(self) -> None:
-        self.window = self.room = WINDOW_BYTES
-        self.taken = 0
-        """How much was taken of what came, and is not yet told to the other side."""
+        self.window = self.recv_window = WINDOW_BYTES
+        self.consumed = 0
+        """Bytes consumed since the last window update."""
         self.unsent: deque[memoryview] = deque()
 
 
 class Session:
-    """The accepting side of a connection.
+    """The server side of a connection.
 
-    ``feed`` what came, which returns what each stream said; None: the other side has ended the stream, and reads no
-    more of it. Then write what ``to_send`` returns.
+    ``feed`` takes received bytes and returns each stream's data; None means that the peer has closed the stream and
+    reads no more of it. Then write what ``to_send`` returns.
     """
 
     def __init__(self) -> None:
         self.unsent_bytes = 0
-        """The size of all answers that wait for a window."""
+        """The bytes that wait for a send window, of all streams."""
         self.moves = 0
-        """Grows whenever the other side makes room for such an answer."""
+        """Counts the window updates that let such bytes proceed."""
         self._streams: dict[int, Stream] = {}
         self._out: list[bytes] = []
         self._head = b""
         self._stream = self._left = 0
-        """The frame that is arriving, and how many bytes of it are missing."""
-        self._ends = False
+        """The stream of the frame that is arriving, and how many of its bytes are missing."""
+        self._fin = False
 
     def __len__(self) -> int:
         return len(self._streams)
 
     def feed(self, data: bytes) -> list[tuple[int, bytes | None]]:
-        """Raises DecodeError for what breaks the protocol: the connection is of no use then."""
-        told: list[tuple[int, bytes | None]] = []
+        """Raises DecodeError for a protocol violation; the connection must be closed then."""
+        events: list[tuple[int, bytes | None]] = []
         at, size = 0, len(data)
         while at < size:
             if self._left:
-                piece = data[at : at + self._left]
-                at += len(piece)
-                self._left -= len(piece)
-                if self._stream in self._streams:  # what comes for others was on its way when they were reset
-                    told.append((self._stream, piece))
-                if not self._left and self._ends:
-                    self._ended(self._stream, told)
+                chunk = data[at : at + self._left]
+                at += len(chunk)
+                self._left -= len(chunk)
+                if self._stream in self._streams:  # data for other streams was in flight when they were reset
+                    events.append((self._stream, chunk))
+                if not self._left and self._fin:
+                    self._on_fin(self._stream, events)
                 continue
             missing = HEADER.size - len(self._head)
             self._head += data[at : at + missing]
             at += missing
             if len(self._head) == HEADER.size:
                 head, self._head = self._head, b""
-                self._frame(told, *HEADER.unpack(head))
-        return told
+                self._frame(events, *HEADER.unpack(head))
+        return events
 
     def _frame(
-        self, told: list[tuple[int, bytes | None]], version: int, kind: int, flags: int, number: int, length: int
+        self, events: list[tuple[int, bytes | None]], version: int, kind: int, flags: int, number: int, length: int
     ) -> None:
         if version or kind > GO_AWAY:
             raise DecodeError(f"yamux: no such frame: version {version}, type {kind}")
@@ -101,31 +103,33 @@ class Session:
                 self._out.append(header(PING, ACK, 0, length))
             return
         if kind == GO_AWAY:
-            return  # it begins no more streams
+            return  # the peer opens no more streams
         if flags & SYN:
-            self._begin(number)
+            self._accept(number)
         stream = self._streams.get(number)
         if flags & RST:
             self._drop(number)
-            told.append((number, None))
+            events.append((number, None))
             stream = None
         if kind == DATA:
             if stream is not None:
-                if length > stream.room:
-                    raise DecodeError(f"yamux: {length} bytes for stream {number}, which has room for {stream.room}")
-                stream.room -= length
-            self._stream, self._left, self._ends = number, length, bool(flags & FIN)
-            if self._ends and not length:
-                self._ended(number, told)
+                if length > stream.recv_window:
+                    raise DecodeError(
+                        f"yamux: {length} bytes for stream {number}, which has room for {stream.recv_window}"
+                    )
+                stream.recv_window -= length
+            self._stream, self._left, self._fin = number, length, bool(flags & FIN)
+            if self._fin and not length:
+                self._on_fin(number, events)
         else:
             if stream is not None and length:
                 stream.window = min(stream.window + length, SEND_WINDOW_MAX)
                 self.moves += bool(stream.unsent)
                 self._flush(number, stream)
             if flags & FIN:
-                self._ended(number, told)
+                self._on_fin(number, events)
 
-    def _begin(self, number: int) -> None:
+    def _accept(self, number: int) -> None:
         if not number % 2 or number in self._streams:
             raise DecodeError(f"yamux: stream {number} can't begin")
         if len(self._streams) >= STREAMS_MAX:
@@ -134,11 +138,11 @@ class Session:
         self._streams[number] = Stream()
         self._out.append(header(WINDOW, ACK, number, 0))
 
-    def _ended(self, number: int, told: list[tuple[int, bytes | None]]) -> None:
+    def _on_fin(self, number: int, events: list[tuple[int, bytes | None]]) -> None:
         if number in self._streams:
             self._drop(number)
             self._out.append(header(WINDOW, FIN, number, 0))
-            told.append((number, None))
+            events.append((number, None))
 
     def _drop(self, number: int) -> None:
         stream = self._streams.pop(number, None)
@@ -146,18 +150,18 @@ class Session:
             self.unsent_bytes -= sum(map(len, stream.unsent))
 
     def take(self, number: int, size: int) -> None:
-        """So many bytes of the stream need no room any more."""
+        """Marks bytes of the stream as consumed, so that the window can grow again."""
         stream = self._streams.get(number)
         if stream is None:
             return
-        stream.taken += size
-        if stream.taken >= WINDOW_BYTES // 2:
-            self._out.append(header(WINDOW, 0, number, stream.taken))
-            stream.room += stream.taken
-            stream.taken = 0
+        stream.consumed += size
+        if stream.consumed >= WINDOW_BYTES // 2:
+            self._out.append(header(WINDOW, 0, number, stream.consumed))
+            stream.recv_window += stream.consumed
+            stream.consumed = 0
 
     def send(self, number: int, data: bytes | bytearray) -> None:
-        """Sends it as soon as the other side has room. If the stream has ended, nobody wants it."""
+        """Sends as soon as the window allows. Data for a closed stream is dropped."""
         stream = self._streams.get(number)
         if stream is not None and data:
             stream.unsent.append(memoryview(data))
@@ -165,21 +169,21 @@ class Session:
             self._flush(number, stream)
 
     def reset(self, number: int) -> None:
-        """Ends a stream at once: what it says has no meaning."""
+        """Aborts a stream, after malformed data."""
         if number in self._streams:
             self._drop(number)
             self._out.append(header(WINDOW, RST, number, 0))
 
     def _flush(self, number: int, stream: Stream) -> None:
         while stream.unsent and stream.window:
-            piece = stream.unsent.popleft()
-            size = min(len(piece), stream.window, FRAME_BYTES)
-            if size < len(piece):
-                stream.unsent.appendleft(piece[size:])
+            chunk = stream.unsent.popleft()
+            size = min(len(chunk), stream.window, FRAME_BYTES)
+            if size < len(chunk):
+                stream.unsent.appendleft(chunk[size:])
             stream.window -= size
             self.unsent_bytes -= size
             self._out.append(header(DATA, 0, number, size))
-            self._out.append(bytes(piece[:size]))
+            self._out.append(bytes(chunk[:size]))
 
     def to_send(self) -> bytes:
         data = b"".join(self._out)
@@ -188,10 +192,10 @@ class Session:
 
 
 class OpeningSession(Session):
-    """The side that begins the streams, each for one call."""
+    """The client side, which opens a stream for each call."""
 
     UNCONFIRMED_MAX = 128
-    """Go's servers refuse streams while 256 wait to be taken."""
+    """Go's yamux refuses streams when its accept backlog of 256 is full."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -210,18 +214,18 @@ class OpeningSession(Session):
         return self._newest
 
     def end(self, number: int) -> None:
-        """Nothing more is said or read; perhaps the other side has ended the stream already."""
+        """Closes a stream in both directions. The peer may have closed it already."""
         if number in self._streams:
             self._drop(number)
             self._out.append(header(WINDOW, FIN, number, 0))
 
     def _frame(
-        self, told: list[tuple[int, bytes | None]], version: int, kind: int, flags: int, number: int, length: int
+        self, events: list[tuple[int, bytes | None]], version: int, kind: int, flags: int, number: int, length: int
     ) -> None:
-        self._unconfirmed.discard(number)  # whatever comes on it, the other side has taken the stream
-        super()._frame(told, version, kind, flags, number, length)
+        self._unconfirmed.discard(number)  # any frame shows that the peer has accepted the stream
+        super()._frame(events, version, kind, flags, number, length)
 
-    def _begin(self, number: int) -> None:
+    def _accept(self, number: int) -> None:
         raise DecodeError(f"yamux: a server can't begin stream {number}")
 
     def _drop(self, number: int) -> None:

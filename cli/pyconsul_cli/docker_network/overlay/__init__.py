@@ -1,1 +1,5 @@
-"""Networks that containers of several hosts share: what is stored of them, and what each host does about it. No IO."""
+"""The control plane of overlay networks: their stored records, and each host's reconciliation. No IO.
+
+The interface: ``controller.Controller`` acts through the ``Store`` and ``Engine`` protocols, ``view.View`` is the
+stored state, ``names`` resolves container names, and ``health`` finds problems between hosts.
+"""

@@ -1,7 +1,7 @@
-"""What may be done to the shared networks, and how the stored values then change.
+"""The operations on overlay networks, as changes of the stored values.
 
-Each function decides by one view. Its changes are a transaction that fails when any value that mattered has changed
-since; the caller then decides again by a new view. No change: it is so already. Raises Refused.
+Each function decides on one view. Its changes form a check-and-set transaction; on a conflict, the caller retries with
+a new view. No changes: the state is already as wanted. Raises Refused.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ S = TypeVar("S", IPv4Network, IPv6Network)
 
 
 class Refused(CallerError):
-    """It cannot be done; the text is for the user of ``docker``."""
+    """The operation is not possible; the message is for the user of ``docker``."""
 
 
 class NameTakenError(Refused):
-    """Another host has made a network with this name."""
+    """Another host has created a network with this name."""
 
 
 class NotSharedError(Refused):
@@ -40,7 +40,7 @@ class InUseError(Refused):
 
 
 class Container(NamedTuple):
-    """``id``: its short form. ``names``: in one network."""
+    """``id``: the short ID. ``names``: its DNS names in one network."""
 
     id: str
     names: list[str]
@@ -56,20 +56,22 @@ def network(view: View, vni: int) -> Network:
 def add_network(
     view: View, host: str, pool: IPv4Network, wanted: tuple[str, str], vni: int
 ) -> tuple[list[Change], Network]:
-    """Sets addresses aside for a network without a name yet: the ``wanted`` subnet with the part for containers, or, if
-    they are "", a free part of the pool."""
+    """Reserves a subnet for a network that has no name yet.
+
+    ``wanted``: the subnet and the IP range for containers; if they are "", a free subnet of the pool is taken.
+    """
     taken = {one.addresses(): one for one in view.all.networks}
-    wanted_subnet, part = wanted
+    wanted_subnet, ip_range = wanted
     if wanted_subnet:
-        subnet = _free(_subnet(wanted_subnet, IPv4Network), taken)
+        subnet = _check_no_overlap(_subnet(wanted_subnet, IPv4Network), taken)
     else:
         free = pools.free_subnet(pool, max(SUBNET_BITS, pool.prefixlen), taken)
         if free is None:
             raise Refused(f"all subnets of {pool} are in use: remove a network, or choose another one by --subnet")
         subnet = free
-    if part and not _subnet(part, IPv4Network).subnet_of(subnet):
-        raise Refused(f"the range {part} is not a part of {subnet}")
-    added = Network(vni, str(subnet), str(subnet.network_address + 1), host, part)
+    if ip_range and not _subnet(ip_range, IPv4Network).subnet_of(subnet):
+        raise Refused(f"the range {ip_range} is not a part of {subnet}")
+    added = Network(vni, str(subnet), str(subnet.network_address + 1), host, ip_range)
     return [view.with_networks([*view.all.networks, added]), view.with_endpoints(vni, Endpoints())], added
 
 
@@ -84,7 +86,7 @@ def _subnet(text: str, kind: type[S]) -> S:
     return subnet
 
 
-def _free(subnet: S, taken: Mapping[S, Network]) -> S:
+def _check_no_overlap(subnet: S, taken: Mapping[S, Network]) -> S:
     for other, owner in taken.items():
         if subnet.overlaps(other):
             raise Refused(f"{subnet} overlaps with {other} of the network {owner.name or 'that is being made'}")
@@ -92,7 +94,7 @@ def _free(subnet: S, taken: Mapping[S, Network]) -> S:
 
 
 def set_gateway(view: View, vni: int, address: str) -> list[Change]:
-    """The address that no container gets."""
+    """Sets the gateway address, which no container gets."""
     found = network(view, vni)
     if address == found.gateway:
         return []
@@ -103,18 +105,18 @@ def set_gateway(view: View, vni: int, address: str) -> list[Change]:
 
 
 def subnet6(wanted: str, random: int) -> str:
-    """The ``wanted`` IPv6 addresses for a network, or, if that is "", some that nobody has."""
+    """The ``wanted`` IPv6 subnet or, if that is "", a random unique local one."""
     return str(_subnet(wanted, IPv6Network) if wanted else pools.private_subnet6(random))
 
 
 def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[Change]:
-    """Its containers get IPv6 addresses, too. ``subnet`` is one that ``subnet6`` has returned."""
+    """Enables IPv6 for a network. ``subnet`` is a result of ``subnet6``."""
     found = network(view, vni)
     if (subnet, gateway) == (found.subnet6, found.gateway6):
         return []
     if found.name:
         raise Refused(f"the network {found.name} has {found.subnet6 or 'no IPv6 addresses'}, not {subnet}")
-    _check_address(_free(_subnet(subnet, IPv6Network), _taken6(view)), gateway)
+    _check_address(_check_no_overlap(_subnet(subnet, IPv6Network), _taken6(view)), gateway)
     return [_replaced(view, replace(found, subnet6=subnet, gateway6=gateway))]
 
 
@@ -123,16 +125,19 @@ def _taken6(view: View) -> dict[IPv6Network, Network]:
 
 
 def share_network(view: View, shared: Network, running: Mapping[str, Endpoint]) -> list[Change]:
-    """All hosts have it then. ``shared``: as its engine has it. If the store has lost it, it is there again, with
-    the endpoints that are ``running``. Raises NameTakenError when another one has its name."""
+    """Publishes a network to all hosts. ``shared``: as its engine has it.
+
+    If the store has lost it, it is restored with the ``running`` endpoints. Raises NameTakenError when another network
+    has its name.
+    """
     other, found = view.named(shared.name), view.networks.get(shared.vni)
     if other is not None and other.vni != shared.vni:
         raise NameTakenError(f"{other.maker} has made another network {shared.name}, which counts")
     if found is not None:
         return [] if found.name else [_replaced(view, shared)]
-    _free(shared.addresses(), {one.addresses(): one for one in view.all.networks})
+    _check_no_overlap(shared.addresses(), {one.addresses(): one for one in view.all.networks})
     if shared.subnet6:
-        _free(IPv6Network(shared.subnet6), _taken6(view))
+        _check_no_overlap(IPv6Network(shared.subnet6), _taken6(view))
     return [
         view.with_networks([*view.all.networks, shared]),
         view.with_endpoints(shared.vni, Endpoints(by_address=dict(running))),
@@ -154,15 +159,15 @@ def remove_network(view: View, vni: int) -> list[Change]:
 def add_endpoint(
     view: View, vni: int, host: str, wanted: str, busy: Collection[str] = (), is_ipv6: bool = False
 ) -> tuple[list[Change], str]:
-    """Takes the ``wanted`` address, or a free one, for a container of the host.
+    """Allocates the ``wanted`` address, or a free one, for a container of the host.
 
-    ``busy``: those that the host is just taking for others. Raises NotSharedError before the network has its name.
+    ``busy``: addresses that the host is allocating concurrently. Raises NotSharedError before the network has its name.
     """
     found = network(view, vni)
     if not found.name:
         raise NotSharedError("this network is still being made: try again (--aux-address cannot be used)")
     endpoints = view.endpoints[vni]
-    subnet, gateway, part = found.range(is_ipv6)
+    subnet, gateway, ip_range = found.range(is_ipv6)
     taken = {*endpoints.by_address, *busy}
     if wanted:
         _check_address(subnet, wanted)
@@ -171,7 +176,7 @@ def add_endpoint(
         if wanted in taken:
             raise Refused(f"{wanted} is in use on {endpoints.by_address.get(wanted, Endpoint(host)).host}")
     taken.update((gateway, str(subnet[0]), str(subnet[-1])))
-    address = wanted or pools.free_address(part, taken, endpoints.last6 if is_ipv6 else endpoints.last)
+    address = wanted or pools.free_address(ip_range, taken, endpoints.last6 if is_ipv6 else endpoints.last)
     if address is None:
         raise Refused(f"all addresses of {found.name} ({subnet}) are in use")
     if not wanted:
@@ -204,7 +209,7 @@ def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, C
 
 
 def forget_host(view: View, host: str) -> list[Change]:
-    """Everything that it holds is free, also for networks that it was making. Refused for a host that is alive."""
+    """Removes a dead host, and frees its addresses and its unfinished networks. Refused for a live host."""
     if host not in view.hosts:
         raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
     if view.sessions[host]:

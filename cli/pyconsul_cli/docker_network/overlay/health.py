@@ -1,4 +1,4 @@
-"""What is wrong between the hosts, and how to mend it."""
+"""Diagnoses problems between the hosts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyconsul_cli.docker_network.overlay.view import View
 
 
 def find_problems(view: View) -> list[str]:
-    """For people. A host that is not alive has nothing else wrong with it."""
+    """Messages with remedies. For a dead host, nothing else is reported."""
     problems = []
     for name, host in view.hosts.items():
         if not view.sessions[name]:
@@ -17,10 +17,12 @@ def find_problems(view: View) -> list[str]:
                 f"never comes back: pyconsul docker-network forget {shlex.quote(name)}"
             )
             continue
-        silent = [other for other in view.hosts if other != name and view.sessions[other] and other not in host.reaches]
-        if silent:
+        cut_off = [
+            other for other in view.hosts if other != name and view.sessions[other] and other not in host.reaches
+        ]
+        if cut_off:
             problems.append(
-                f"No packets of networks get from {name} to {', '.join(silent)} and back: UDP port 4789 must be open "
+                f"No packets of networks get from {name} to {', '.join(cut_off)} and back: UDP port 4789 must be open "
                 "between the hosts"
             )
     return problems

@@ -1,7 +1,7 @@
-"""Keeps one host's engine and the shared networks in step. All waiting is for the ``Store`` and the ``Engine``.
+"""Reconciles one host's engine with the shared networks. All IO goes through ``Store`` and ``Engine``.
 
-The engine asks for addresses, and tells what it gives back and removes. It tells neither the names of networks and
-containers, nor is it told of what happens on other hosts: that is what ``compare`` is for.
+The engine's driver calls request and release addresses and remove networks. They carry no names of networks or
+containers, and the engine does not learn of other hosts' changes: ``reconcile`` covers both.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ Step = Callable[[], Awaitable[None]]
 
 
 class EngineError(PyconsulError):
-    """The engine did not do it, or cannot be reached."""
+    """The engine rejected a request, or cannot be reached."""
 
 
 class EngineAwayError(EngineError):
-    """It cannot be reached."""
+    """The engine cannot be reached."""
 
 
 class LocalNetwork(NamedTuple):
@@ -44,20 +44,22 @@ class LocalNetwork(NamedTuple):
 
 class Store(Protocol):
     async def read(self) -> View:
-        """Nothing older than the call. Raises RetryError also when it is not shown everything."""
+        """A linearizable read. Also raises RetryError if the result is ACL-filtered."""
 
     async def commit(self, transaction: Sequence[Change]) -> bool:
-        """False: a key has changed, and nothing was done. Raises RetryError when it may have been done or not."""
+        """False: a key has changed, and nothing was written. Raises RetryError if the outcome is unknown."""
 
 
 class Engine(Protocol):
     """Raises EngineError."""
 
     async def networks(self, view: View) -> list[LocalNetwork]:
-        """``view``: by which those are recognised that this host has forgotten."""
+        """``view``: to identify networks that this host has no record of."""
 
     async def network(self, vni: int) -> Network | None:
-        """As this host remembers it, once it has a name. An engine that starts its containers does not answer yet."""
+        """From this host's records, once it has a name. An engine that is starting its containers does not reply
+        yet.
+        """
 
     async def make(self, network: Network) -> None: ...
 
@@ -65,8 +67,10 @@ class Engine(Protocol):
 
 
 class Keeper:
-    """``say`` gets what the administrator should know. ``options``: what this host's new networks have unless their
-    makers choose. Raises Refused for what the engine asks, RetryError when the store does not answer."""
+    """``warn`` gets messages for the administrator. ``options``: the default options of networks created on this host.
+
+    Raises Refused for an invalid call of the engine, RetryError when the store is unavailable.
+    """
 
     def __init__(
         self,
@@ -74,7 +78,7 @@ class Keeper:
         pool: IPv4Network,
         store: Store,
         engine: Engine,
-        say: Callable[[str], None],
+        warn: Callable[[str], None],
         options: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
         self._options = options
@@ -82,25 +86,27 @@ class Keeper:
         self._pool = pool
         self._store = store
         self._engine = engine
-        self._say = say
-        # What the engine has asked for lately. Only the rest can have been left behind.
+        self._warn = warn
+        # The engine's recent allocations. Only other ones can have leaked.
         self._new_networks: set[int] = set()
         self._new_endpoints: set[tuple[int, str]] = set()
         self._old_endpoints: set[tuple[int, str]] = set()
 
     def engine_started(self) -> None:
-        """The one before gets nothing done any more."""
-        for asked in (self._new_networks, self._new_endpoints, self._old_endpoints):
-            asked.clear()
+        """Forgets the pending allocations of the previous engine."""
+        for pending in (self._new_networks, self._new_endpoints, self._old_endpoints):
+            pending.clear()
 
     def time_passes(self) -> None:
-        """Call it every few minutes. What was asked for before the last call and is in no container yet is left behind:
-        an engine that gets no IPv6 address for a container does not give back the other one."""
+        """Call it every few minutes. An address allocated before the last call and still unused counts as leaked.
+
+        An engine that gets no IPv6 address for a container does not release the IPv4 address.
+        """
         self._new_endpoints -= self._old_endpoints
         self._old_endpoints = set(self._new_endpoints)
 
     async def add_network(self, random: int, subnet: str = "", part: str = "") -> Network:
-        """For a user's; it has no name yet. ``random`` has RANDOM_BITS."""
+        """Reserves a network that a user is creating; it has no name yet. ``random`` has RANDOM_BITS."""
 
         found: dict[int, Network] = {}
 
@@ -110,20 +116,20 @@ class Keeper:
             found[added.vni] = added
             return change, added.vni
 
-        return found[await self._take(self._new_networks, decide)]
+        return found[await self._allocate(self._new_networks, decide)]
 
     async def network(self, vni: int) -> Network:
         return changes.network(await self._store.read(), vni)
 
     async def find_network(self, subnet: str) -> int:
-        """The number of the one with this subnet."""
+        """The VNI of the network with this subnet."""
         for network in (await self._store.read()).all.networks:
             if subnet in (network.subnet, network.subnet6):
                 return network.vni
         raise Refused(f"no network has the subnet {subnet} any more")
 
     async def made_network(self, vni: int, chosen: Mapping[str, str]) -> Network:
-        """One that the engine is making, with the options that its maker has ``chosen``, and others."""
+        """A network that the engine is creating, with the ``chosen`` options merged over the defaults."""
         network = await self.network(vni)
         return network if network.name else replace(network, options={**self._options, **chosen})
 
@@ -134,7 +140,9 @@ class Keeper:
         await self._change(lambda view: (changes.set_ipv6(view, vni, subnet, gateway), None))
 
     async def add_endpoint(self, vni: int, wanted: str = "", is_ipv6: bool = False) -> str:
-        """An address for a container. Its network may not be shared yet, or was removed while this host was off."""
+        """Allocates a container's address. The network may not be shared yet, or was removed while this host was
+        down.
+        """
 
         def decide(view: View) -> tuple[list[Change], tuple[int, str]]:
             busy = {address for of, address in self._new_endpoints if of == vni}
@@ -142,40 +150,40 @@ class Keeper:
             return change, (vni, address)
 
         try:
-            return (await self._take(self._new_endpoints, decide))[1]
+            return (await self._allocate(self._new_endpoints, decide))[1]
         except NotSharedError:
-            # With a container in it, a network could not give way any more to another one with the same name.
+            # Share it first: once it has a container, it cannot yield to another network of the same name.
             shared = await self._engine.network(vni)
             if shared is None:
                 raise
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
-            return (await self._take(self._new_endpoints, decide))[1]
+            return (await self._allocate(self._new_endpoints, decide))[1]
 
     async def remove_endpoint(self, vni: int, address: str) -> None:
-        for asked in (self._new_endpoints, self._old_endpoints):
-            asked.discard((vni, address))
+        for pending in (self._new_endpoints, self._old_endpoints):
+            pending.discard((vni, address))
         await self._change(lambda view: (self._update_endpoints(view, vni, {address: None}), None))
 
     async def network_given_up(self, vni: int) -> None:
-        """Its addresses are free again, unless it got as far as being shared."""
+        """Frees its subnet, unless it is already shared."""
         self._new_networks.discard(vni)
         found = (await self._store.read()).networks.get(vni)
         if found is not None and not found.name:
             await self.network_removed(vni)
 
     async def network_removed(self, vni: int) -> None:
-        """By the user of this host. While containers of others use it, it stays, and ``compare`` makes it again."""
+        """The user has removed it here. If other hosts' containers use it, it stays, and ``reconcile`` recreates it."""
         try:
             await self._change(lambda view: (changes.remove_network(view, vni), None))
         except InUseError as reason:
-            self._say(str(reason))
+            self._warn(str(reason))
 
     async def compare(self) -> None:
-        """Shares what is new here, or what the store has lost, makes and removes what was made and removed elsewhere,
-        and frees what was left behind. Call it after every event, and from time to time. Raises EngineError and
-        RetryError, after having done whatever can be done.
+        """Shares networks that are new here or lost in the store, applies other hosts' creations and removals, and
+        frees leaked addresses. Call it after every event, and periodically.
 
-        It changes the store only if that is still as it was before the engine was asked. Else it is for the next call.
+        Raises EngineError or RetryError, after doing all that it can. It writes only if the store is unchanged since
+        before the engine was queried; otherwise the next call does it.
         """
         view = await self._store.read()
         local = {one.network.vni: one for one in await self._engine.networks(view)}
@@ -183,13 +191,13 @@ class Keeper:
         unshared = local.keys() - {network.vni for network in view.all.networks if network.name}
         steps: list[Step] = [partial(self._share_or_remove, view, local[vni]) for vni in unshared]
         for vni in view.networks.keys() - local.keys() - self._new_networks:
-            steps.append(partial(self._make_or_give_up, vni))
+            steps.append(partial(self._create_or_release, vni))
         for vni in view.endpoints:
-            steps.append(partial(self._compare_endpoints, view, vni, local[vni].endpoints if vni in local else {}))
-        await _all(steps)
+            steps.append(partial(self._reconcile_endpoints, view, vni, local[vni].endpoints if vni in local else {}))
+        await _run_all(steps)
 
     async def _share_or_remove(self, view: View, local: LocalNetwork) -> None:
-        """Nobody could remove a network with containers in it: the store has lost that."""
+        """A network with containers cannot have been removed, so the store must have lost it."""
         network, running = local
         try:
             if network.vni in view.networks or running:
@@ -199,19 +207,19 @@ class Keeper:
                 await self.network(network.vni)  # it may be newer than the view
         except Refused as reason:
             if running:
-                self._say(f"remove the containers of {network.name} on this host, which cannot be shared: {reason}")
+                self._warn(f"remove the containers of {network.name} on this host, which cannot be shared: {reason}")
             else:
-                self._say(f"removing the network {network.name} from this host: {reason}")
+                self._warn(f"removing the network {network.name} from this host: {reason}")
                 await self._engine.remove(network.vni)
 
-    async def _make_or_give_up(self, vni: int) -> None:
+    async def _create_or_release(self, vni: int) -> None:
         network = (await self._store.read()).networks.get(vni)  # it may have been removed meanwhile
         if network is not None and network.name:
             await self._engine.make(network)
         elif network is not None and network.maker == self._host:
             await self.network_given_up(vni)
 
-    async def _compare_endpoints(self, view: View, vni: int, running: dict[str, Container]) -> None:
+    async def _reconcile_endpoints(self, view: View, vni: int, running: dict[str, Container]) -> None:
         stored = view.endpoints[vni].by_address
         change = self._update_endpoints(view, vni, {**dict.fromkeys(stored), **running})
         if change:
@@ -219,10 +227,10 @@ class Keeper:
         for address in running.keys() & stored.keys():
             host = stored[address].host
             if host != self._host and (vni, address) not in self._new_endpoints:
-                self._say(f"containers here and on {host} have the same address {address}: restart one of them")
+                self._warn(f"containers here and on {host} have the same address {address}: restart one of them")
 
     def _update_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> list[Change]:
-        """None: the address is free, unless the engine has just asked for it."""
+        """None frees the address, unless the engine has just requested it."""
         known = {
             address: container
             for address, container in containers.items()
@@ -230,17 +238,17 @@ class Keeper:
         }
         return changes.update_endpoints(view, vni, self._host, known)
 
-    async def _take(self, new: set[T], decide: Decide[T]) -> T:
-        """What was decided is among the ``new`` ones from then on, unless it fails."""
+    async def _allocate(self, new: set[T], decide: Decide[T]) -> T:
+        """Commits an allocation and records it in ``new``, unless it fails."""
         taken: set[T] = set()
 
         def choose(view: View) -> tuple[list[Change], T]:
             new.difference_update(taken)
             taken.clear()
-            transaction, answer = decide(view)
-            taken.add(answer)
-            new.add(answer)
-            return transaction, answer
+            transaction, result = decide(view)
+            taken.add(result)
+            new.add(result)
+            return transaction, result
 
         try:
             return await self._change(choose)
@@ -250,13 +258,13 @@ class Keeper:
 
     async def _change(self, decide: Decide[T]) -> T:
         while True:
-            transaction, answer = decide(await self._store.read())
+            transaction, result = decide(await self._store.read())
             if not transaction or await self._store.commit(transaction):
-                return answer
+                return result
 
 
-async def _all(steps: Sequence[Step]) -> None:
-    """One after the other, whatever happens to those before. Raises the first error."""
+async def _run_all(steps: Sequence[Step]) -> None:
+    """Runs all steps in order, even after errors. Raises the first error."""
     errors = []
     for step in steps:
         try:

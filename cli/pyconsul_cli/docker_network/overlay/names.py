@@ -1,4 +1,4 @@
-"""Which containers of other hosts a name means, as Docker's own DNS would say."""
+"""Resolves container names across hosts, by the rules of Docker's embedded DNS."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ from pyconsul_cli.docker_network.overlay.records import Endpoint
 from pyconsul_cli.docker_network.overlay.view import View
 
 
-def find_addresses(view: View, vni: int, asker: str, name: str) -> list[str] | None:
-    """For a container with the address ``asker`` in that network: in all networks that it is in. None: nobody knows the
-    name. ``name`` may end with a dot and the name of a network. Containers of dead hosts are not found."""
+def find_addresses(view: View, vni: int, client: str, name: str) -> list[str] | None:
+    """Looks in all networks of the container that has the address ``client`` in network ``vni``. None: unknown name.
+
+    ``name`` may end with a dot and a network's name. Containers of dead hosts are not found.
+    """
     wanted = name.lower()
     found = []
-    for number in _networks_of(view, vni, asker):
+    for number in _networks_of(view, vni, client):
         suffix = f".{view.networks[number].name.lower()}"
         for address, endpoint in view.endpoints[number].by_address.items():
             is_meant = wanted in endpoint.names or wanted.removesuffix(suffix) in endpoint.names
@@ -20,17 +22,18 @@ def find_addresses(view: View, vni: int, asker: str, name: str) -> list[str] | N
     return found or None
 
 
-def may_ask_outside(view: View, vni: int, asker: str) -> bool:
-    """Whether a container may ask for names of the outside: not one that is in internal networks only, which could tell
-    secrets by its questions."""
-    networks = [view.networks[number] for number in _networks_of(view, vni, asker)]
+def may_ask_outside(view: View, vni: int, client: str) -> bool:
+    """Whether a container may resolve external names. One with only internal networks may not: it could leak data
+    through DNS.
+    """
+    networks = [view.networks[number] for number in _networks_of(view, vni, client)]
     return any(network.name and not network.internal for network in networks)
 
 
-def _networks_of(view: View, vni: int, asker: str) -> list[int]:
+def _networks_of(view: View, vni: int, client: str) -> list[int]:
     if vni not in view.endpoints:
         return []
-    own = view.endpoints[vni].by_address.get(asker)
+    own = view.endpoints[vni].by_address.get(client)
     if own is None or not own.container:
         return [vni]  # it has only just started
     return [

@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 class View:
-    """Keys that are not below PREFIX do not count. Raises DecodeError for values that nobody but a person can mend."""
+    """Ignores keys outside PREFIX. Raises DecodeError for corrupt values, which need manual repair."""
 
     def __init__(self, entries: Iterable[KVEntry]) -> None:
         self._entries = {entry.key.decode("utf-8", "replace"): entry for entry in entries}
@@ -47,14 +47,15 @@ class View:
         return next((network for network in self.all.networks if network.name == name), None)
 
     def peers(self, address: str) -> dict[str, str]:
-        """The keys of the hosts at other addresses than this one. Of several with the same address, one that is alive
-        counts: the others are its former names.
+        """The other hosts' public keys, by address; ``address`` is this host's.
+
+        Of several hosts with the same address, a live one wins: the others are its former names.
         """
         hosts = sorted(self.hosts.items(), key=lambda item: bool(self.sessions[item[0]]))
         return {host.address: host.key for _, host in hosts if host.address != address}
 
     def has(self, transaction: Iterable[Change]) -> bool:
-        """Whether all keys are as it would leave them."""
+        """Whether all keys have the values that the transaction would leave."""
         values = {key: entry.value for key, entry in self._entries.items()}
         return all(values.get(change.key) == change.after for change in transaction)
 
@@ -62,14 +63,14 @@ class View:
         return self._change(NETWORKS, Networks(list(networks)))
 
     def with_endpoints(self, vni: int, endpoints: Endpoints | None) -> Change:
-        """None: no endpoint can be added any more."""
+        """None deletes the key, so that no endpoint can be added any more."""
         return self._change(f"{ENDPOINTS}{vni}", endpoints)
 
     def without_host(self, name: str) -> Change:
         return self._change(f"{HOSTS}{name}", None)
 
     def _change(self, key: str, after: object) -> Change:
-        """Holds only as long as nobody else changes the same key."""
+        """A check-and-set on the key's current index."""
         before = self._entries.get(key)
         value = None if after is None else msgspec.json.encode(after)
         if before is None:
