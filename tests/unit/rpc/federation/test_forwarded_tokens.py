@@ -203,7 +203,7 @@ async def test_a_subscription_goes_to_the_next_server_and_ends_with_it(federatio
 @pytest.mark.parametrize("lacks", ["the protocol", "the method"])
 async def test_servers_that_do_not_stream_are_polled(federation: Federation, lacks: str) -> None:
     class WithoutStreaming(GrpcConnection):
-        def _answer(self, stream: Any) -> Any:
+        def _reply(self, stream: Any) -> Any:
             raise EndedError(UNIMPLEMENTED, "unknown service")
 
     protocols = federation.far.listener.protocols
