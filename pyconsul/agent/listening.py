@@ -76,9 +76,13 @@ class HttpAddresses:
                 self._logger.warning("HTTPS has no certificate, so all connections to it will fail: set tls.https")
             refusals = Refusals(self._logger.getChild("http"), "HTTPS connection refused")
             self._tls = TlsServer(
-                accepting(part), self._http.app.turns, refusals, config.limits.https_handshake_seconds,
-                PLAINTEXT_RESPONSE, handshakes=ClientLimit(config.limits.http_max_conns_per_client),
-            )  # fmt: skip
+                accepting(part),
+                self._http.app.turns,
+                refusals,
+                config.limits.https_handshake_seconds,
+                PLAINTEXT_RESPONSE,
+                handshakes=ClientLimit(config.limits.http_max_conns_per_client),
+            )
         for listen in config.addresses.https:
             await self._open(listen, "https", self._tls, config)
 

@@ -170,7 +170,7 @@ def _read(name: str, kind: str) -> str:
 
 def _in_folder(path: str, warnings: list[str]) -> list[str]:
     """The files in a directory, sorted by name. Symbolic links are followed, subdirectories ignored."""
-    names = sorted(os.listdir(path))  # noqa: PTH208 - the path is shown as it was written
+    names = sorted(os.listdir(path))  # noqa: PTH208 - messages quote the path as it was written
     joined = [f"{path.rstrip('/') or '/'}/{name}".replace("//", "/") for name in names]
     found = []
     for name in joined:

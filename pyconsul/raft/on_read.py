@@ -115,8 +115,8 @@ def ask(raft: Raft, context: int, lease: bool) -> None:
         reads = raft.reads
         (reads.leased if lease else reads.waiting).append(("", context))
     elif raft.role is Role.FOLLOWER and raft.leader_id and len(raft.follower_reads) < limit:
-        reads = raft.follower_reads
-        (reads.leased if lease else reads.waiting).append(context)
+        forwarded = raft.follower_reads
+        (forwarded.leased if lease else forwarded.waiting).append(context)
     else:
         raft.read_states.append(ReadState(context, 0))
 
