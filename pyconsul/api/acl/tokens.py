@@ -77,9 +77,14 @@ def read_self(call: Call) -> RecordRead:
 def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> dict[str, Any]:
     serialized = show_token(acl, existing(token, _now_ns(call.api)), secret=secret)
     if token is not None and "expanded" in call.query:
-        serialized |= show_expanded(acl, token, call.api.config.acl)
-        serialized["ResolvedByAgent"] = call.api.backend.node_name
+        serialized |= expansions(call.api, acl, token)
     return serialized
+
+
+def expansions(api: Api, acl: AclTables, token: Token) -> dict[str, Any]:
+    """What ``expanded`` adds. An RPC call names no agent, so the server names itself."""
+    agent = api.backend.node_name or api.config.node_name
+    return {**show_expanded(acl, token, api.config.acl), "ResolvedByAgent": agent}
 
 
 def existing(token: Token | None, now_ns: int) -> Token:

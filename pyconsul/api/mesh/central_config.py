@@ -17,7 +17,7 @@ from pyconsul.api.mesh.resolved_config import TRANSPARENT, Asking, Resolved, Ups
 from pyconsul.api.waiting import Wake, Watched
 from pyconsul.model.catalog import Service
 from pyconsul.model.config_fields import whole
-from pyconsul.model.proxy import PROXY, in_order
+from pyconsul.model.proxy import NO_PROXY, PROXY, in_order
 from pyconsul.state.catalog import CONNECT_PROXY
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store
@@ -93,7 +93,7 @@ def merged(store: Store, service: Service) -> Service:
         upstreams += [_implied(each, config) for each, config in found.upstreams.items() if each not in named]
     proxy.pop("EnvoyExtensions", None)
     proxy |= {name: each for name, each in (("EnvoyExtensions", extensions), ("Upstreams", upstreams)) if each}
-    return msgspec.structs.replace(service, proxy=in_order(PROXY, proxy) or None)
+    return msgspec.structs.replace(service, proxy=in_order(PROXY, NO_PROXY | proxy) if proxy else None)
 
 
 def _extensions(found: Resolved) -> list[Fields]:

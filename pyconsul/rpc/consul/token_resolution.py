@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, PERMISSION_DENIED
-from pyconsul.api.acl.as_json import show_expanded, show_policy, show_role, show_token
+from pyconsul.api.acl.as_json import show_policy, show_role, show_token
 from pyconsul.api.acl.shared import AclRead, RecordRead
-from pyconsul.api.acl.tokens import existing
+from pyconsul.api.acl.tokens import existing, expansions
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
 from pyconsul.codec.duration import SECOND
@@ -29,7 +29,7 @@ def _token_of(call: Call, acl: AclTables, secret: str) -> Token:
 def _token(call: Call) -> RecordRead:
     def find(acl: AclTables) -> dict[str, Any]:
         token = _token_of(call, acl, call.argument_text)
-        expanded = show_expanded(acl, token, call.api.config.acl) if "expanded" in call.query else {}
+        expanded = expansions(call.api, acl, token) if "expanded" in call.query else {}
         return {**show_token(acl, token), **expanded, "SourceDatacenter": call.api.backend.datacenter}
 
     return RecordRead(TOKENS, find)

@@ -13,14 +13,13 @@ from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
-from pyconsul.rpc.consul.methods.mappings import Fields, Mapping
+from pyconsul.rpc.consul.methods.mappings import Fields, Mapping, mode_fields
 from pyconsul.rpc.consul.methods.table import RESTORE_SNAPSHOT, SAVE_SNAPSHOT
 from pyconsul.rpc.consul.own import REQUEST
 from pyconsul.rpc.federation import responses, snapshots
 from pyconsul.rpc.wire import hops
 from pyconsul.rpc.wire.calls import as_bytes, as_sent
 from pyconsul.rpc.wire.router import Exchange, Neighbours, seconds_for
-from pyconsul.server.backend import ReadMode
 
 WITH_ADDRESSES = frozenset(
     (
@@ -46,7 +45,7 @@ class Elsewhere:
         self._router.servers(datacenter)
         secret = self._router.forwarded_secret(call.judged_token)
         if call.terms is ENDPOINTS[SAVE_SNAPSHOT]:
-            return in_task(snapshots.save(self._router, datacenter, secret, call.options.mode is ReadMode.STALE))
+            return in_task(snapshots.save(self._router, datacenter, secret, call.options.mode))
         if call.terms is ENDPOINTS[RESTORE_SNAPSHOT]:
             return in_task(snapshots.restore(self._router, datacenter, secret, call.pieces()))
         binding = next(each for each in self._bindings[id(call.terms)] if each.forwards(call))
@@ -59,8 +58,7 @@ class Elsewhere:
 def _read_options(call: Call) -> Fields:
     options = call.options
     return {
-        "AllowStale": options.mode is ReadMode.STALE,
-        "RequireConsistent": options.mode is ReadMode.CONSISTENT,
+        **mode_fields(options.mode),
         "MinQueryIndex": options.index if isinstance(call.terms, BlockingRead) or "index" in call.query else 0,
         "MaxQueryTime": max(0, options.wait_ns),
     }

@@ -15,10 +15,12 @@ from pyconsul.errors import RpcError
 from pyconsul.net.connection import Dialled, prepared
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.rpc.consul.methods.mappings import mode_fields
 from pyconsul.rpc.consul.snapshots import RESTORE, SAVE
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.rpc.wire.client import refusal
 from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.server.backend import ReadMode
 
 SNAPSHOT_PROTOCOL = b"\x05"
 REPLY_BYTES_MAX = 65_536
@@ -139,9 +141,9 @@ class _Connection(Dialled):
             self._transport.abort()
 
 
-async def save(router: Neighbours, datacenter: str, secret: str, stale: bool) -> Response:
+async def save(router: Neighbours, datacenter: str, secret: str, mode: ReadMode) -> Response:
     """Streams the archive, as fast as it is read. Raises CallerError or RpcError."""
-    request = {"Token": secret, "AllowStale": stale, "Op": SAVE}
+    request = {"Token": secret, "Op": SAVE, **mode_fields(mode)}
     connection, reply, rest = await _begin(router, datacenter, request, None)
     index = reply.get("Index")
     head = b"X-Consul-Index: %d\r\n" % index if isinstance(index, int) else b""

@@ -101,6 +101,7 @@ _EXPANSIONS: dict[str, Callable[[Any], Any]] = {
     "ExpandedPolicies": shapes.each(shapes.POLICY),
     "ExpandedRoles": shapes.each(shapes.ROLE),
     **dict.fromkeys(("ResolvedByAgent", "AgentACLDefaultPolicy", "AgentACLDownPolicy"), shapes.same),
+    **dict.fromkeys(("NamespaceDefaultPolicyIDs", "NamespaceDefaultRoleIDs"), shapes.same),
 }
 
 

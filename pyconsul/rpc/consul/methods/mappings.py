@@ -87,6 +87,10 @@ def read_options(argument: Argument) -> ReadOptions:
     return ReadOptions(mode, max(0, argument.number("MinQueryIndex")), argument.number("MaxQueryTime"))
 
 
+def mode_fields(mode: ReadMode) -> Fields:
+    return {"AllowStale": mode is ReadMode.STALE, "RequireConsistent": mode is ReadMode.CONSISTENT}
+
+
 # Query parameters that are not sent
 
 
