@@ -203,7 +203,7 @@ class NotingEndpoints(Endpoints):
 
     asked: list[Asked]
 
-    def ask(self, turns: Turns, asked: Asked, *more: Any) -> Any:
+    def request(self, turns: Turns, asked: Asked, *more: Any) -> Any:
         self.asked.append(asked)
         return text_response(500, "noted")
 

@@ -1,5 +1,5 @@
-"""Serves Consul's RPC and gRPC methods, to its client agents and to servers of other datacenters.
+"""Serves Consul's own RPC and gRPC, for Consul's client agents and for the servers of other datacenters.
 
-Most methods are translated to an HTTP endpoint. The interface: ``port.protocols`` gives the listeners, ``endpoints``
-connects them to the API, and ``methods`` has the table of methods.
+The interface is ``port.protocols``, which takes ``endpoints.Endpoints``, and the method table ``methods.METHODS``.
+The design is in docs/design/consul-agents.md.
 """

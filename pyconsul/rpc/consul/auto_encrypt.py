@@ -80,7 +80,7 @@ class CertificateAnswers:
 
     async def _roots(self, turns: Turns) -> Any:
         """The CA's roots, as JSON."""
-        response = await response_of(self._endpoints.ask(turns, Asked("GET /v1/connect/ca/roots"), b"", b""))
+        response = await response_of(self._endpoints.request(turns, Asked("GET /v1/connect/ca/roots"), b"", b""))
         if not has_value(response):
             raise CallerError(error_of(response), 500)
         return msgspec.json.decode(await whole_body(response, turns))

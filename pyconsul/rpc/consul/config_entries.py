@@ -1,4 +1,4 @@
-"""Config entries in calls: bytes that begin with the kind, because it says what the fields are."""
+"""Config entries in RPC: packed as bytes that begin with the kind, because it determines the fields."""
 
 from __future__ import annotations
 
@@ -9,26 +9,25 @@ from pyconsul.model.config_fields import check_kind, from_record, to_record
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_sent, pack, unpack_all
 
-Told = dict[str, Any]
-"""What a read tells of itself."""
+QueryMeta = dict[str, Any]
 
 
-def one(entry: Any, told: Told) -> bytes:
+def get_reply(entry: Any, meta: QueryMeta) -> bytes:
     """An entry, or that there is none."""
     if entry is None:
-        return pack("") + pack(told)
-    return pack(entry["Kind"]) + pack(_record(entry)) + pack(told)
+        return pack("") + pack(meta)
+    return pack(entry["Kind"]) + pack(_record(entry)) + pack(meta)
 
 
-def of_kind(entries: list[Any], told: Told) -> bytes:
+def list_reply(entries: list[Any], meta: QueryMeta) -> bytes:
     kind = entries[0]["Kind"] if entries else ""
-    return pack(len(entries)) + pack(kind) + pack({**told, "Kind": kind, "Entries": list(map(_record, entries))})
+    return pack(len(entries)) + pack(kind) + pack({**meta, "Kind": kind, "Entries": list(map(_record, entries))})
 
 
-def of_all_kinds(entries: list[Any], told: Told) -> bytes:
-    """Their number, for each its kind and itself, and what the read tells of itself."""
+def list_all_reply(entries: list[Any], meta: QueryMeta) -> bytes:
+    """Their number, for each its kind and itself, and the query meta."""
     packed = b"".join([pack(entry["Kind"]) + pack(_record(entry)) for entry in entries])
-    return pack(len(entries)) + packed + pack(told)
+    return pack(len(entries)) + packed + pack(meta)
 
 
 def _record(entry: dict[str, Any]) -> Any:
@@ -46,19 +45,19 @@ def _record(entry: dict[str, Any]) -> Any:
 def entry_in(argument: Argument) -> Argument:
     """The entry that a call writes or deletes. Raises DecodeError."""
     check_kind(argument.text("Kind"))
-    entry = argument.given.get("Entry")  # that of proxy-defaults is packed
+    entry = argument.fields.get("Entry")  # that of proxy-defaults is packed
     return Argument(next(iter(unpack_all(entry)), None) if isinstance(entry, str) else entry)
 
 
 def body_of(argument: Argument) -> dict[str, Any]:
     """The same as a JSON body."""
     kind, entry = argument.text("Kind"), entry_in(argument)
-    fields = {name: item for name, item in entry.given.items() if name not in ("CreateIndex", "ModifyIndex")}
+    fields = {name: item for name, item in entry.fields.items() if name not in ("CreateIndex", "ModifyIndex")}
     return {**from_record(kind, fields), "Kind": kind, "Name": entry.text("Name")}
 
 
 def argument_of(value: Any) -> Argument:
-    """Reads the argument of a call. That of a changed config entry is bytes: kind, then fields. Raises DecodeError."""
+    """Reads the argument of a call. For a config entry's write it is bytes: kind, then fields. Raises DecodeError."""
     if not isinstance(value, str):
         return Argument(value)
     values = unpack_all(value)
@@ -68,5 +67,5 @@ def argument_of(value: Any) -> Argument:
 
 
 def packed_argument(fields: dict[str, Any]) -> str:
-    """The argument of a changed config entry, as ``argument_of`` reads it."""
+    """The argument of such a write, as ``argument_of`` reads it."""
     return as_sent(pack(fields["Kind"]) + pack({name: value for name, value in fields.items() if name != "Kind"}))

@@ -1,4 +1,4 @@
-"""How callers that speak no HTTP ask this server's endpoints, and read what they answer."""
+"""Calls this server's endpoints without HTTP, and reads their responses."""
 
 from __future__ import annotations
 
@@ -40,17 +40,19 @@ ENDPOINTS = {
     for method, endpoint in route.endpoints.items()
 }
 
-_meta = re.compile(rb"X-Consul-(Index|Knownleader|Lastcontact|Results-Filtered-By-Acls): (\w+)\r\n", re.IGNORECASE)
+_META_HEADER = re.compile(
+    rb"X-Consul-(Index|Knownleader|Lastcontact|Results-Filtered-By-Acls): (\w+)\r\n", re.IGNORECASE
+)
 _NOTHING_TO_DELETE = re.compile(r"Cannot find (.+) to delete")
-"""Words of agents, which they say with 404 when a server has used others."""
+"""The text of a 404 over HTTP. Over RPC, Consul's agents expect another."""
 _MS = 1_000_000
 _rows = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 class Asked(NamedTuple):
-    """What is asked of an endpoint. ``endpoint``: method and path. ``body``: bytes as they are, all else is JSON.
+    """A request to an endpoint. ``endpoint``: method and path. ``body``: bytes, or a value for JSON.
 
-    ``node``, ``client``: the name of the agent that was asked and the address of who asked it, where they count.
+    ``node``, ``client``: the name of the calling agent and the address of its client, for prepared queries.
     """
 
     endpoint: str
@@ -63,44 +65,44 @@ class Asked(NamedTuple):
 
 
 class Endpoints:
-    """Those of a server."""
+    """The endpoints of a server."""
 
-    def __init__(self, http: ForwardedHttp, datacenter: str, neighbours: Neighbours | None = None) -> None:
-        self.neighbours = neighbours
-        """Those to whom calls for other datacenters are passed on."""
+    def __init__(self, http: ForwardedHttp, datacenter: str, router: Neighbours | None = None) -> None:
+        self.router = router
+        """Forwards calls for remote datacenters."""
         self._http = http
         self._datacenter = datacenter.encode()
 
     def api(self, turns: Turns) -> Api:
         return self._http.api(turns)
 
-    def ask(
+    def request(
         self,
         turns: Turns,
-        asked: Asked,
+        request: Asked,
         secret: bytes,
         datacenter: bytes,
         stream: AsyncIterator[bytes] | None = None,
     ) -> Response | Deferred:
         """``secret``: of the token. ``stream``: a body of any length.
 
-        Raises DecodeError if JSON does not have what is asked.
+        Raises DecodeError if the body cannot be encoded as JSON.
         """
-        return ENDPOINTS[asked.endpoint].ask(
-            self._http.api(turns, asked.node),
-            asked.argument,
-            asked.options,
+        return ENDPOINTS[request.endpoint].ask(
+            self._http.api(turns, request.node),
+            request.argument,
+            request.options,
             datacenter="" if datacenter == self._datacenter else to_text(datacenter),
             token=to_text(secret),
-            body=asked.body if isinstance(asked.body, bytes) else _json(asked.body),
+            body=request.body if isinstance(request.body, bytes) else _json(request.body),
             stream=stream,
-            peer=asked.client,
-            more=asked.query,
+            peer=request.client,
+            more=request.query,
         )
 
 
 def _json(value: Any) -> bytes:
-    """Go's texts are any bytes: agents cut a check's output inside a letter. They go as they came, as over HTTP."""
+    """Go's strings are any bytes: agents truncate a check's output inside a character. They pass, as over HTTP."""
     try:
         try:
             return encode(value)
@@ -111,44 +113,44 @@ def _json(value: Any) -> bytes:
 
 
 async def pieces_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
-    """The body as it is made, with time for others in between. Each piece of a long JSON list is a list."""
+    """The body in chunks, with a pause after each. Each chunk of a long JSON list is a list."""
     if not isinstance(response, StreamedResponse):
         yield response.body
         return
-    async with aclosing(response.pieces) as pieces:
-        async for piece in pieces:
-            if piece:
-                yield piece
+    async with aclosing(response.pieces) as chunks:
+        async for chunk in chunks:
+            if chunk:
+                yield chunk
             await pause()
 
 
-def rows_in(piece: bytes) -> Iterator[list[msgspec.Raw]]:
-    """The items of a list, so many at a time as are quick to look at."""
-    rows = _rows(piece)
+def rows_in(chunk: bytes) -> Iterator[list[msgspec.Raw]]:
+    """The items of a list, in batches that fit a time slice."""
+    rows = _rows(chunk)
     for begin in range(0, len(rows), PART_ROWS):
         yield rows[begin : begin + PART_ROWS]
 
 
 async def whole_body(response: Response, turns: Turns) -> bytes:
-    """The body of an answer that is no long list."""
-    return b"".join([piece async for piece in pieces_of(response, turns.next)])
+    """The body of a response that is no long list."""
+    return b"".join([chunk async for chunk in pieces_of(response, turns.next)])
 
 
 async def joined_body(response: Response, turns: Turns) -> bytes:
     """The same, also of a long list."""
-    pieces = [piece async for piece in pieces_of(response, turns.next)]
-    if len(pieces) < 2 or not response.is_json or not all(piece.startswith(b"[") for piece in pieces):
-        return b"".join(pieces)
-    return b"[%b]" % b",".join(piece[1:-1] for piece in pieces if len(piece) > 2)
+    chunks = [chunk async for chunk in pieces_of(response, turns.next)]
+    if len(chunks) < 2 or not response.is_json or not all(chunk.startswith(b"[") for chunk in chunks):
+        return b"".join(chunks)
+    return b"[%b]" % b",".join(chunk[1:-1] for chunk in chunks if len(chunk) > 2)
 
 
 def has_value(response: Response) -> bool:
-    """Some errors are told in a value, as those of a transaction."""
+    """Some errors come as a JSON value, such as those of a transaction."""
     return response.status < 400 or JSON_HEAD in response.head
 
 
 def error_of(response: Response) -> str:
-    """Why there is no value. That it was a call that failed, client agents say by themselves."""
+    """The RPC error for a response without a value. Client agents add the prefix themselves."""
     text = to_text(response.body).removeprefix(FORWARDED_PREFIX)
     if missing := _NOTHING_TO_DELETE.fullmatch(text):
         return f"{missing[1]} does not exist: ACL not found"
@@ -156,8 +158,8 @@ def error_of(response: Response) -> str:
 
 
 def told_by(head: bytes) -> dict[str, Any]:
-    """What a read tells of itself in the head of its answer, by Go's names."""
-    found = {name.lower(): value for name, value in _meta.findall(head)}
+    """Consul's ``QueryMeta``, from the headers of a response."""
+    found = {name.lower(): value for name, value in _META_HEADER.findall(head)}
     return {
         "Index": int(found.get(b"index", 0)),
         "KnownLeader": found.get(b"knownleader", b"true") == b"true",

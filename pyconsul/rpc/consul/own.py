@@ -1,4 +1,4 @@
-"""Methods that no endpoint answers, because agents that speak HTTP answer them by themselves."""
+"""Handlers of the RPC methods that no endpoint serves, because over HTTP each agent does their work itself."""
 
 from __future__ import annotations
 
@@ -19,73 +19,73 @@ from pyconsul.rpc.wire.argument import Argument
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.tokens import judged
 
-Answer = Callable[[Api, Argument], Awaitable[Any]]
+Handler = Callable[[Api, Argument], Awaitable[Any]]
 """Returns the result. Raises PyconsulError."""
 
 
-async def ping(api: Api, given: Argument) -> Any:
+async def ping(api: Api, argument: Argument) -> Any:
     return {}
 
 
-async def fire(api: Api, given: Argument) -> Any:
+async def fire_event(api: Api, argument: Argument) -> Any:
     """The event is encoded already."""
-    name = given.text("Name")
+    name = argument.text("Name")
     if api.resolver is not None:
-        (await judged(api.resolver, given.token)).require("event:write", name)
-    payload = given.data("Payload")
+        (await judged(api.resolver, argument.token)).require("event:write", name)
+    payload = argument.data("Payload")
     check_size(EVENT_PREFIX + name, payload)
     api.backend.agent.fire_event(EVENT_PREFIX + name, payload)
     return {"Index": 0, "KnownLeader": True}
 
 
-async def sign_intermediate(api: Api, given: Argument) -> Any:
-    """A certificate with which a secondary datacenter signs by itself."""
+async def sign_intermediate(api: Api, argument: Argument) -> Any:
+    """Signs the intermediate CA of a secondary datacenter."""
     check_enabled(api)
     if api.primary:
         raise CallerError("not the primary datacenter", 500)
     if api.resolver is not None:
-        (await judged(api.resolver, given.token)).require("operator:write")
-    return await api.backend.authority.certify_signer(given.text("CSR"))
+        (await judged(api.resolver, argument.token)).require("operator:write")
+    return await api.backend.authority.certify_signer(argument.text("CSR"))
 
 
-async def former_intentions(api: Api, given: Argument) -> Any:
-    """Those that are not in config entries. A new secondary datacenter of Consul uses no intentions until its primary
-    has none of these, and until it has copied the config entries up to this index."""
+async def legacy_intentions(api: Api, argument: Argument) -> Any:
+    """Intentions outside of config entries: there are none. A new secondary datacenter of Consul uses no intentions
+    until it has seen that, and has replicated the config entries up to this index."""
     check_enabled(api)
     await api.consensus.read(ReadMode.DEFAULT)
     index = api.consensus.store.config_entries.index
     return {"Index": index, "KnownLeader": True, "Intentions": [], "DataOrigin": "legacy"}
 
 
-async def keyring_of_datacenter(api: Api, given: Argument) -> Any:
-    """Keys of this datacenter's own pool, for the server that asks all."""
-    operation = given.text("Operation")
+async def local_keyring(api: Api, argument: Argument) -> Any:
+    """Operates on this datacenter's LAN keyring, for the server that calls all datacenters."""
+    operation = argument.text("Operation")
     if api.resolver is not None:
-        right = "keyring:read" if operation == "list" else "keyring:write"
-        (await judged(api.resolver, given.token)).require(right)
+        permission = "keyring:read" if operation == "list" else "keyring:write"
+        (await judged(api.resolver, argument.token)).require(permission)
     wanted = next((each for each in get_args(KeyOperation) if each == operation), None)
     if wanted is None:
         raise CallerError(f"Invalid keyring operation '{operation}'")
-    answers = await api.backend.agent.keyring(wanted, given.text("Key"), given.number("RelayFactor"), True)
+    pools = await api.backend.agent.keyring(wanted, argument.text("Key"), argument.number("RelayFactor"), True)
     return {
         "Responses": [
             {
                 "WAN": False, "Datacenter": each.datacenter, "Segment": "", "Messages": each.messages,
                 "Keys": each.keys, "PrimaryKeys": each.primary_keys, "NumNodes": each.nodes, "Error": each.error,
             }
-            for each in answers
+            for each in pools
         ]
     }  # fmt: skip
 
 
-async def request(api: Api, given: Argument) -> Any:
+async def whole_request(api: Api, argument: Argument) -> Any:
     """A request to an endpoint for which Consul has no method, from a server of another datacenter."""
-    endpoint = ENDPOINTS.get(given.text("Endpoint"))
+    endpoint = ENDPOINTS.get(argument.text("Endpoint"))
     if endpoint is None or endpoint.by_agent:
         raise CallerError("this server is too old for it", 501)
-    query = given.texts("Query")
+    query = argument.texts("Query")
     answer = endpoint.ask(
-        api, given.data("Argument"), read_options(given), token=given.token, body=given.data("Body"),
+        api, argument.data("Argument"), read_options(argument), token=argument.token, body=argument.data("Body"),
         more=zip(query[::2], query[1::2], strict=False),
     )  # fmt: skip
     response = await response_of(answer)
@@ -95,19 +95,19 @@ async def request(api: Api, given: Argument) -> Any:
 
 REQUEST = "Pyconsul.Request"
 
-_OWN: dict[str, Answer] = {
-    REQUEST: request,
+_HANDLERS: dict[str, Handler] = {
+    REQUEST: whole_request,
     "Status.Ping": ping,
-    "Internal.EventFire": fire,
+    "Internal.EventFire": fire_event,
     "ConnectCA.Sign": sign,
     "ConnectCA.SignIntermediate": sign_intermediate,
 }
 
 
-def own_answer(method: str, given: Argument) -> Answer | None:
-    """None: an endpoint answers."""
-    if method == "Internal.KeyringOperation" and given.flag("Forwarded"):
-        return keyring_of_datacenter
-    if method == "Intention.List" and given.flag("Legacy"):
-        return former_intentions
-    return _OWN.get(method)
+def own_answer(method: str, argument: Argument) -> Handler | None:
+    """None: the method table has it."""
+    if method == "Internal.KeyringOperation" and argument.flag("Forwarded"):
+        return local_keyring
+    if method == "Intention.List" and argument.flag("Legacy"):
+        return legacy_intentions
+    return _HANDLERS.get(method)

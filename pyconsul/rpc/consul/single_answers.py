@@ -67,6 +67,6 @@ def _options(request: Request) -> ReadOptions:
 
 
 async def _call_endpoint(asked: Asked, request: Request, endpoints: Endpoints, turns: Turns) -> None:
-    response = await response_of(endpoints.ask(turns, asked, request.headers.get(b"x-consul-token", b""), b""))
+    response = await response_of(endpoints.request(turns, asked, request.headers.get(b"x-consul-token", b""), b""))
     if response.status >= 400:
         raise EndedError(UNKNOWN, error_of(response))

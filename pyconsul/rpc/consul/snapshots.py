@@ -122,7 +122,9 @@ class SnapshotConnection(asyncio.Protocol):
             yield chunk
 
     async def _serve(self, asked: Asked, secret: bytes, datacenter: bytes) -> None:
-        response = await response_of(self._endpoints.ask(self._turns, asked, secret, datacenter, stream=self._chunks()))
+        response = await response_of(
+            self._endpoints.request(self._turns, asked, secret, datacenter, stream=self._chunks())
+        )
         error = "" if has_value(response) else error_of(response)
         meta = told_by(response.head)
         self._transport.write(pack({"Error": error, **meta}))

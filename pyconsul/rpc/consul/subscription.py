@@ -95,7 +95,7 @@ class Subscription:
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         """The framed events."""
-        neighbours, datacenter = self._endpoints.neighbours, to_text(self._datacenter)
+        neighbours, datacenter = self._endpoints.router, to_text(self._datacenter)
         if neighbours is not None and datacenter not in ("", neighbours.datacenter):
             began = False
             try:
@@ -152,7 +152,7 @@ class Subscription:
         options = ReadOptions(ReadMode.STALE, index, self._wait_ns)
         asked = Asked(TOPICS[self._topic], self._name, query, options=options)
         reading = asyncio.ensure_future(
-            response_of(self._endpoints.ask(self._turns, asked, self._secret, self._datacenter))
+            response_of(self._endpoints.request(self._turns, asked, self._secret, self._datacenter))
         )
         try:
             while True:

@@ -1,5 +1,5 @@
-"""Cross-datacenter forwarding: sends a request with ``?dc=`` to that datacenter's servers by Consul's RPC, and renders
-the reply as HTTP.
+"""WAN federation: sends requests to the servers of remote datacenters, in Consul's RPC.
 
-The interface is ``forward``; ``search`` runs DNS lookups and prepared queries in remote datacenters.
+The interface is ``forward.DatacenterForwarder`` for HTTP requests with ``?dc=``, and ``search.RemoteSearch`` for DNS,
+the failover of prepared queries, the keyring and usage.
 """

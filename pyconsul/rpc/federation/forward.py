@@ -13,7 +13,7 @@ from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
-from pyconsul.rpc.consul.methods.mappings import Fields, Mapping, mode_fields
+from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, mode_fields
 from pyconsul.rpc.consul.methods.table import RESTORE_SNAPSHOT, SAVE_SNAPSHOT
 from pyconsul.rpc.consul.own import REQUEST
 from pyconsul.rpc.federation import responses, snapshots
@@ -80,7 +80,7 @@ def _whole_request(endpoint: str) -> RpcBinding:
             error = CallerError("the servers of that datacenter do not have this: they are Consul's", 501)
         return call.failed(error)
 
-    return RpcBinding(REQUEST, endpoint, Mapping(encode=encode), respond=respond, on_error=on_error)
+    return RpcBinding(REQUEST, endpoint, FieldMap(encode=encode), respond=respond, on_error=on_error)
 
 
 class _ForwardedCall(Deferred):

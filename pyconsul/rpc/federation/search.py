@@ -1,4 +1,4 @@
-"""Searches the catalogs of other datacenters, for DNS and for prepared queries that fail over."""
+"""Queries remote datacenters: for DNS, the failover of prepared queries, the keyring and usage."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from pyconsul.server.others import FoundElsewhere
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 
-ALL_SECONDS = 20.0
-"""For what needs an answer of each datacenter."""
+FAN_OUT_SECONDS = 20.0
+"""The timeout of a call to all datacenters."""
 SEARCH_SECONDS = 4.0
-"""Then whoever asked by DNS has given up, and a query is better off with the next datacenter."""
+"""The timeout of a lookup. By then a DNS client has given up, and a query is better off with the next datacenter."""
 
 
 class FarSearch:
@@ -32,28 +32,28 @@ class FarSearch:
 
     def __init__(
         self,
-        neighbours: Neighbours,
+        router: Neighbours,
         nearest: Callable[[], list[str]],
         translates: Callable[[], bool],
         logger: logging.Logger,
     ) -> None:
         self._translates = translates
-        self._neighbours = neighbours
+        self._router = router
         self._nearest = nearest
         self._logger = logger
 
     def knows(self, datacenter: str) -> bool:
-        return datacenter in self._neighbours.datacenters()
+        return datacenter in self._router.datacenters()
 
-    async def _ask(self, datacenter: str, method: str, secret: str, **fields: Any) -> Any:
-        argument = {"Token": self._neighbours.forwarded_secret(secret), "AllowStale": True, **fields}
-        found = await self._neighbours.ask(datacenter, method, argument, SEARCH_SECONDS)
+    async def _call(self, datacenter: str, method: str, secret: str, **fields: Any) -> Any:
+        argument = {"Token": self._router.forwarded_secret(secret), "AllowStale": True, **fields}
+        found = await self._router.ask(datacenter, method, argument, SEARCH_SECONDS)
         if not isinstance(found, dict):
             raise DecodeError(f"unreadable answer to {method} from datacenter {datacenter}")
         return await responses.all_over_wan(found) if self._translates() else found
 
     async def node(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
-        found = (await self._ask(datacenter, "Catalog.NodeServices", secret, Node=name)).get("NodeServices")
+        found = (await self._call(datacenter, "Catalog.NodeServices", secret, Node=name)).get("NodeServices")
         if not found or not found.get("Node"):
             return FoundElsewhere([], datacenter)
         health = _health({"Node": found["Node"], "Service": {}, "Checks": []})
@@ -61,26 +61,26 @@ class FarSearch:
 
     async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> FoundElsewhere:
         tags = {"TagFilter": True, "ServiceTags": [tag]} if tag else {}
-        result = await self._ask(datacenter, "Health.ServiceNodes", secret, ServiceName=name, Connect=connect, **tags)
+        result = await self._call(datacenter, "Health.ServiceNodes", secret, ServiceName=name, Connect=connect, **tags)
         return FoundElsewhere(await _instances(result), datacenter)
 
     async def execute(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
         try:
-            result = await self._ask(datacenter, "PreparedQuery.Execute", secret, QueryIDOrName=name)
+            result = await self._call(datacenter, "PreparedQuery.Execute", secret, QueryIDOrName=name)
         except CallerError as error:
             if NOT_FOUND in str(error):
                 return FoundElsewhere([], datacenter)
             raise
         return await _executed(result, datacenter)
 
-    async def _ask_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
-        """All datacenters at the same time. Raises PyconsulError if one does not answer."""
-        argument = {"Token": self._neighbours.forwarded_secret(secret), **fields}
-        others = self._neighbours.datacenters()
-        return await asyncio.gather(*(self._neighbours.ask(name, method, argument, ALL_SECONDS) for name in others))
+    async def _call_all(self, method: str, secret: str, **fields: Any) -> list[Any]:
+        """All datacenters at the same time. Raises PyconsulError if one does not reply."""
+        argument = {"Token": self._router.forwarded_secret(secret), **fields}
+        others = self._router.datacenters()
+        return await asyncio.gather(*(self._router.ask(name, method, argument, FAN_OUT_SECONDS) for name in others))
 
     async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringAnswer]:
-        results = await self._ask_all(
+        results = await self._call_all(
             "Internal.KeyringOperation", secret, Operation=operation, Key=key, RelayFactor=relay_factor, Forwarded=True
         )
         return [
@@ -93,7 +93,7 @@ class FarSearch:
         ]  # fmt: skip
 
     async def usage(self, secret: str) -> dict[str, Any]:
-        results = await self._ask_all("Operator.Usage", secret)
+        results = await self._call_all("Operator.Usage", secret)
         return {
             name: found for result in results for name, found in (responses.readable(result)["Usage"] or {}).items()
         }
@@ -104,7 +104,7 @@ class FarSearch:
             tried += 1
             definition = msgspec.to_builtins(query)
             try:
-                result = await self._ask(
+                result = await self._call(
                     datacenter, "PreparedQuery.ExecuteRemote", secret, Query=definition, Limit=limit,
                     Connect=query.service.connect,
                 )  # fmt: skip
@@ -120,7 +120,7 @@ class FarSearch:
         return (found or FoundElsewhere([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
 
     def _candidates(self, query: PreparedQuery) -> Iterator[str]:
-        """The nearest ones first, then those with names. None twice, and none that nobody knows."""
+        """The nearest ones first, then those that the query names. None twice, and no unknown ones."""
         failover, others = query.service.failover, self._nearest()[1:]
         given = [*(failover.datacenters or ()), *(target.datacenter for target in failover.targets or ())]
         yield from dict.fromkeys([*others[: failover.nearest_n], *(name for name in given if name in others)])

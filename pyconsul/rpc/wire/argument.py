@@ -1,4 +1,4 @@
-"""The argument of a call: a map with Go's names of fields. What is missing is empty."""
+"""The argument of an RPC call: a map with Go's field names. A missing field has its zero value."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ T = TypeVar("T")
 class Argument:
     """Each method raises DecodeError for a value of another type."""
 
-    __slots__ = ("given",)
+    __slots__ = ("fields",)
 
-    def __init__(self, given: Any) -> None:
-        self.given: dict[str, Any] = _typed(given, dict, "", {})
+    def __init__(self, fields: Any) -> None:
+        self.fields: dict[str, Any] = _typed(fields, dict, "", {})
 
     @property
     def token(self) -> str:
@@ -24,39 +24,39 @@ class Argument:
 
     def with_token(self, secret: str) -> dict[str, Any]:
         """Its fields, with another secret in each place that ``token`` reads."""
-        nested = self.part("WriteRequest").given
-        return {**self.given, "Token": secret, **({"WriteRequest": {**nested, "Token": secret}} if nested else {})}
+        nested = self.part("WriteRequest").fields
+        return {**self.fields, "Token": secret, **({"WriteRequest": {**nested, "Token": secret}} if nested else {})}
 
     def text(self, name: str) -> str:
-        value = self.given.get(name)
+        value = self.fields.get(name)
         if type(value) is str:  # most are
             return value
-        return _typed(self.given.get(name), str, name, "")
+        return _typed(self.fields.get(name), str, name, "")
 
     def data(self, name: str) -> bytes:
-        """A text as the bytes that it was."""
+        """A string as the bytes that were sent."""
         value = self.text(name)
         return value.encode("utf-8", "surrogateescape") if value else b""
 
     def number(self, name: str) -> int:
-        return _typed(self.given.get(name), int, name, 0)
+        return _typed(self.fields.get(name), int, name, 0)
 
     def flag(self, name: str) -> bool:
-        value = self.given.get(name)
+        value = self.fields.get(name)
         return value if value is False else _typed(value, bool, name, False)
 
     def part(self, name: str) -> Argument:
-        return Argument(_typed(self.given.get(name), dict, name, {}))
+        return Argument(_typed(self.fields.get(name), dict, name, {}))
 
     def parts(self, name: str) -> list[Argument]:
-        return [Argument(item) for item in _typed(self.given.get(name), list, name, [])]
+        return [Argument(item) for item in _typed(self.fields.get(name), list, name, [])]
 
     def texts(self, name: str) -> list[str]:
-        return [_typed(item, str, name, "") for item in _typed(self.given.get(name), list, name, [])]
+        return [_typed(item, str, name, "") for item in _typed(self.fields.get(name), list, name, [])]
 
     def pairs(self, name: str) -> list[tuple[str, str]]:
-        """The items of a map of texts."""
-        found = _typed(self.given.get(name), dict, name, {})
+        """The items of a map of strings."""
+        found = _typed(self.fields.get(name), dict, name, {})
         return [(_typed(key, str, name, ""), _typed(item, str, name, "")) for key, item in found.items()]
 
 

@@ -11,11 +11,11 @@ from pyconsul.codec.times import format_time, unpack_time
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
 from pyconsul.rpc.consul import for_secondaries, shapes, token_resolution
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding
 from pyconsul.rpc.consul.methods.mappings import (
+    FieldMap,
     Fields,
-    Mapping,
     body,
     body_fields,
     checked,
@@ -37,19 +37,19 @@ from pyconsul.rpc.wire.calls import as_bytes
 
 def _decode_record(record: Argument) -> Fields:
     """Times are bytes in RPC."""
-    fields = {name: item for name, item in record.given.items() if item and name not in ("Hash", "CreateTime")}
+    fields = {name: item for name, item in record.fields.items() if item and name not in ("Hash", "CreateTime")}
     if isinstance(expires := fields.get("ExpirationTime"), str):
         fields["ExpirationTime"] = format_time(unpack_time(as_bytes(expires)))
     return fields
 
 
-def _replaces(field: str, id_: str) -> Mapping:
-    return Mapping(serves=lambda argument: not argument.flag("Create") and argument.part(field).text(id_))
+def _replaces(field: str, id_: str) -> FieldMap:
+    return FieldMap(serves=lambda argument: not argument.flag("Create") and argument.part(field).text(id_))
 
 
 def _set(kind: str, place: str, shape: Shape, form: Form) -> Rows:
     """Replaces a record that has an ID, or else creates one."""
-    record, respond = body(kind, _decode_record), replies.plain(form)
+    record, respond = body(kind, _decode_record), render.plain(form)
     return (
         RpcBinding(f"ACL.{kind}Set", f"PUT /v1/acl/{place}/{{id}}", _replaces(kind, "ID"), record, path(f"{kind}.ID"),
                    shape=shape, respond=respond),
@@ -62,24 +62,24 @@ def _noun(place: str) -> str:
     return place.partition("/")[0].replace("-", " ")
 
 
-def _read(kind: str, place: str, *mappings: Mapping, shape: Shape = shapes.same, form: Form) -> RpcBinding:
+def _read(kind: str, place: str, *mappings: FieldMap, shape: Shape = shapes.same, form: Form) -> RpcBinding:
     def respond(call: Call, record: Any, reply: Fields) -> Response:
         if record is None:
             return text_response(404, f"Requested {_noun(place)} does not exist: ACL not found")
-        return json_response(form(record), head=replies.meta_head(reply))
+        return json_response(form(record), head=render.meta_head(reply))
 
     method, endpoint = f"ACL.{kind}Read", f"GET /v1/acl/{place}"
     return RpcBinding(method, endpoint, *mappings, field=kind, shape=shape, may_miss=True, respond=respond)
 
 
-def _list(kind: str, place: str, *mappings: Mapping, field: str, shape: Shape = shapes.same, form: Form) -> RpcBinding:
-    respond = replies.read(form, mode=False)
+def _list(kind: str, place: str, *mappings: FieldMap, field: str, shape: Shape = shapes.same, form: Form) -> RpcBinding:
+    respond = render.read(form, mode=False)
     return RpcBinding(f"ACL.{kind}List", f"GET /v1/acl/{place}", *mappings, field=field, shape=shape, respond=respond)
 
 
 def _batch(method: str, place: str, ids: str, field: str, shape: Shape) -> RpcBinding:
     """Records by their IDs, which go in one text: there may be tens of thousands."""
-    mapping = Mapping(("ids",), lambda argument: [("ids", " ".join(argument.texts(ids)))])
+    mapping = FieldMap(("ids",), lambda argument: [("ids", " ".join(argument.texts(ids)))])
     return RpcBinding(method, f"GET {place}", mapping, field=field, shape=shape)
 
 
@@ -92,7 +92,7 @@ def _delete(kind: str, place: str, field: str, reply: Any) -> RpcBinding:
         return text_response(404, missing) if is_missing else call.failed(error)
 
     method, endpoint = f"ACL.{kind}Delete", f"DELETE /v1/acl/{place}"
-    return RpcBinding(method, endpoint, path(field), shape=lambda value: reply, respond=replies.true, on_error=on_error)
+    return RpcBinding(method, endpoint, path(field), shape=lambda value: reply, respond=render.true, on_error=on_error)
 
 
 # Tokens
@@ -117,14 +117,14 @@ def _token(call: Call, value: Any, reply: Fields) -> Response:
     if reply.get("Token") is None:
         raise CallerError("token does not exist: ACL not found", 403)
     form: Form = responses.expanded_token if "expanded" in call.query else responses.only_token
-    return json_response(form(reply), head=replies.meta_head(reply))
+    return json_response(form(reply), head=render.meta_head(reply))
 
 
 def _tokens(call: Call, tokens: Any, reply: Fields) -> Response:
     """The primary's list stands in for that of a datacenter without tokens, but not with its local ones."""
     if call.api.primary_of_tokens not in ("", call.datacenter):
         tokens = [each for each in tokens or () if not each.get("Local")]
-    return replies.read(responses.TOKEN, mode=False)(call, tokens, reply)
+    return render.read(responses.TOKEN, mode=False)(call, tokens, reply)
 
 
 def _check_accessor(call: Call) -> None:
@@ -146,8 +146,8 @@ def _decode_login(auth: Argument) -> Fields:
     return {**{name: auth.text(name) for name in ("AuthMethod", "BearerToken")}, "Meta": dict(auth.pairs("Meta"))}
 
 
-def _new_token(method: str, endpoint: str, *mappings: Mapping) -> RpcBinding:
-    return RpcBinding(method, endpoint, *mappings, shape=shapes.TOKEN, respond=replies.plain(responses.TOKEN))
+def _new_token(method: str, endpoint: str, *mappings: FieldMap) -> RpcBinding:
+    return RpcBinding(method, endpoint, *mappings, shape=shapes.TOKEN, respond=render.plain(responses.TOKEN))
 
 
 _TOKEN = "/v1/acl/token"
@@ -156,14 +156,14 @@ _BY_ACCESSOR = fixed("TokenIDType", "accessor")._replace(
     serves=lambda argument: argument.text("TokenIDType") in ("", "accessor")
 )
 _OWN_SECRET = path("TokenID")._replace(encode=lambda call: {"TokenID": call.judged_token})
-_LOCAL_AND_GLOBAL = Mapping(
+_LOCAL_AND_GLOBAL = FieldMap(
     encode=lambda call: {"IncludeLocal": True, "IncludeGlobal": True},
     serves=lambda argument: argument.flag("IncludeLocal") == argument.flag("IncludeGlobal"),
 )
 _CLONE = (
-    Mapping((), lambda argument: argument.part("ACLToken").data("AccessorID") + CLONE.encode(), into="argument"),
+    FieldMap((), lambda argument: argument.part("ACLToken").data("AccessorID") + CLONE.encode(), into="argument"),
     body("", lambda argument: filled({"Description": argument.part("ACLToken").text("Description")}), _encode_clone),
-    Mapping(forwards=lambda call: call.argument_text.endswith(CLONE)),
+    FieldMap(forwards=lambda call: call.argument_text.endswith(CLONE)),
 )
 _TOKEN_BODY, _METHOD_BODY = body("ACLToken", _decode_record), body("AuthMethod", _decode_record)
 _OF_POLICY, _OF_METHOD = text("policy", "Policy"), text("authmethod", "AuthMethod")
@@ -173,12 +173,12 @@ ROWS: Rows = (
     _new_token("ACL.BootstrapTokens", "PUT /v1/acl/bootstrap",
                body("", lambda argument: filled({"BootstrapSecret": argument.text("BootstrapSecret")}) or b"")),
     RpcBinding("ACL.ReplicationStatus", "GET /v1/acl/replication",
-               shape=shapes.REPLICATION, respond=replies.plain(responses.REPLICATION)),
+               shape=shapes.REPLICATION, respond=render.plain(responses.REPLICATION)),
     RpcBinding("ACL.Authorize", "POST /v1/internal/acl/authorize",
-               body("", lambda argument: [each.given for each in argument.parts("Requests")], _encode_authorizations),
-               respond=replies.plain(lambda results: list(map(_ALLOWED, results or ()))), repeatable=True),
+               body("", lambda argument: [each.fields for each in argument.parts("Requests")], _encode_authorizations),
+               respond=render.plain(lambda results: list(map(_ALLOWED, results or ()))), repeatable=True),
     _new_token("ACL.Login", "POST /v1/acl/login", body("Auth", _decode_login)),
-    RpcBinding("ACL.Logout", "POST /v1/acl/logout", shape=lambda value: True, respond=replies.no_body),
+    RpcBinding("ACL.Logout", "POST /v1/acl/logout", shape=lambda value: True, respond=render.no_body),
 
     RpcBinding("ACL.TokenRead", f"GET {_TOKEN}/{{accessor}}", _BY_ACCESSOR, path("TokenID"), _EXPANDED,
                field="", shape=_token_reply, respond=_token),
@@ -193,8 +193,8 @@ ROWS: Rows = (
     _new_token("ACL.TokenClone", f"PUT {_TOKEN}/{{accessor}}", *_CLONE),
     _new_token("ACL.TokenSet", f"PUT {_TOKEN}/{{accessor}}", _replaces("ACLToken", "AccessorID"),
                checked(_check_accessor), _TOKEN_BODY, path("ACLToken.AccessorID"),
-               Mapping(encode=lambda call: {"Create": not call.argument})),
-    _new_token("ACL.TokenSet", f"PUT {_TOKEN}", _TOKEN_BODY, Mapping(encode=lambda call: {"Create": True})),
+               FieldMap(encode=lambda call: {"Create": not call.argument})),
+    _new_token("ACL.TokenSet", f"PUT {_TOKEN}", _TOKEN_BODY, FieldMap(encode=lambda call: {"Create": True})),
     _delete("Token", "token/{accessor}", "TokenID", ""),
 
     _read("Policy", "policy/{id}", if_set("PolicyID"), path("PolicyID"), shape=shapes.POLICY, form=responses.POLICY),
@@ -217,9 +217,9 @@ ROWS: Rows = (
           shape=shapes.AUTH_METHOD, form=responses.AUTH_METHOD),
     _list("AuthMethod", "auth-methods", field="AuthMethods", shape=shapes.AUTH_METHOD, form=responses.LISTED_METHOD),
     RpcBinding("ACL.AuthMethodSet", "PUT /v1/acl/auth-method", _METHOD_BODY,
-               shape=shapes.AUTH_METHOD, respond=replies.plain(responses.AUTH_METHOD)),
+               shape=shapes.AUTH_METHOD, respond=render.plain(responses.AUTH_METHOD)),
     RpcBinding("ACL.AuthMethodSet", "PUT /v1/acl/auth-method/{method}", _METHOD_BODY, path("AuthMethod.Name"),
-               respond=replies.plain(responses.AUTH_METHOD)),
+               respond=render.plain(responses.AUTH_METHOD)),
     _delete("AuthMethod", "auth-method/{method}", "AuthMethodName", True),
 
     _read("BindingRule", "binding-rule/{id}", path("BindingRuleID"), form=responses.BINDING_RULE),

@@ -9,8 +9,8 @@ from pyconsul.api.call import Call
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, Asked
-from pyconsul.rpc.consul.methods.mappings import Fields, Mapping, read_options, text
-from pyconsul.rpc.consul.methods.replies import Respond
+from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, read_options, text
+from pyconsul.rpc.consul.methods.render import Respond
 from pyconsul.rpc.consul.shapes import Shape, same
 from pyconsul.rpc.wire.argument import Argument
 
@@ -18,7 +18,7 @@ COMMON_PARAMETERS = frozenset(("dc", "stale", "consistent", "max_stale", "index"
 """Every forwarded call carries these; ``cached`` is always a miss."""
 
 _FILTER = text("filter", "Filter")
-_OPTIONS = Mapping(decode=read_options, into="options")
+_OPTIONS = FieldMap(decode=read_options, into="options")
 
 
 class RpcBinding:
@@ -43,7 +43,7 @@ class RpcBinding:
         self,
         method: str,
         endpoint: str,
-        *mappings: Mapping,
+        *mappings: FieldMap,
         served_by: str = "",
         field: str | None = None,
         join: Callable[[Any, Fields], Any] | None = None,

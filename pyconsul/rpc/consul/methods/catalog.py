@@ -13,11 +13,11 @@ from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, PASSING, REGISTERED_NODE, SERVICE
 from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding, empty_reply
 from pyconsul.rpc.consul.methods.mappings import (
+    FieldMap,
     Fields,
-    Mapping,
     body,
     filled,
     fixed,
@@ -35,7 +35,7 @@ NEAR = text("near", "Source.Node")._replace(
     encode=lambda call: {"Source.Node": call.near, "Source.Datacenter": call.datacenter} if call.near else {}
 )
 """Consul sorts only by the distance from a node of the datacenter that answers."""
-_NODE_META = Mapping(
+_NODE_META = FieldMap(
     ("node-meta",),
     lambda argument: [("node-meta", f"{name}:{value}") for name, value in argument.pairs("NodeMetaFilters")],
     lambda call: {"NodeMetaFilters": node_meta_filter(call)},
@@ -51,7 +51,7 @@ def _decode_tags(argument: Argument) -> list[tuple[str, str]]:
     return [("tag", tag) for tag in wanted]
 
 
-_TAGS = Mapping(
+_TAGS = FieldMap(
     ("tag",),
     _decode_tags,
     lambda call: {"TagFilter": True, "ServiceTags": call.query.all("tag")} if "tag" in call.query else {},
@@ -67,7 +67,7 @@ def unless_of_peer(first: RpcBinding, *others: RpcBinding) -> Rows:
 # Reads
 
 
-def _instances(endpoint: str, *mappings: Mapping, respond: replies.Respond | None = None) -> RpcBinding:
+def _instances(endpoint: str, *mappings: FieldMap, respond: render.Respond | None = None) -> RpcBinding:
     shared = NEAR, _NODE_META, _MERGED
     return RpcBinding(
         "Catalog.ServiceNodes",
@@ -86,18 +86,18 @@ def _passing(call: Call, instances: list[Fields] | None) -> list[Fields] | None:
     return [each for each in instances or () if all(check["Status"] == PASSING for check in each["Checks"] or ())]
 
 
-def _health(kind: str, *mappings: Mapping) -> RpcBinding:
+def _health(kind: str, *mappings: FieldMap) -> RpcBinding:
     return RpcBinding(
         "Health.ServiceNodes", f"GET /v1/health/{kind}/{{service}}", path("ServiceName"), *mappings,
         NEAR, _NODE_META, _MERGED, _PEER, on_reply("passing", _passing),
-        field="Nodes", shape=shapes.INSTANCE, respond=replies.read(lambda each: show_health(responses.health(each))),
+        field="Nodes", shape=shapes.INSTANCE, respond=render.read(lambda each: show_health(responses.health(each))),
     )  # fmt: skip
 
 
-def _checks(method: str, endpoint: str, *mappings: Mapping) -> Rows:
+def _checks(method: str, endpoint: str, *mappings: FieldMap) -> Rows:
     return unless_of_peer(
         RpcBinding(method, endpoint, *mappings, NEAR, _NODE_META,
-                   field="HealthChecks", shape=shapes.CHECK, respond=replies.read(responses.check))
+                   field="HealthChecks", shape=shapes.CHECK, respond=render.read(responses.check))
     )  # fmt: skip
 
 
@@ -129,11 +129,11 @@ def _decode_registration(argument: Argument) -> Fields:
         raise DecodeError("cannot register requests with PeerName in them")
     return filled(
         {
-            **_node_to_json(argument.given),
-            "Service": _service_to_json(service.given),
-            "Check": _check_to_json(check.given),
-            "Checks": [_check_to_json(each.given) for each in checks],
-            "SkipNodeUpdate": argument.given.get("SkipNodeUpdate"),
+            **_node_to_json(argument.fields),
+            "Service": _service_to_json(service.fields),
+            "Check": _check_to_json(check.fields),
+            "Checks": [_check_to_json(each.fields) for each in checks],
+            "SkipNodeUpdate": argument.fields.get("SkipNodeUpdate"),
         }
     )
 
@@ -150,25 +150,25 @@ def _decode_deregistration(argument: Argument) -> Fields:
 
 
 def _decode_coordinate(argument: Argument) -> Fields:
-    return {"Node": argument.text("Node"), "Segment": argument.text("Segment"), "Coord": argument.part("Coord").given}
+    return {"Node": argument.text("Node"), "Segment": argument.text("Segment"), "Coord": argument.part("Coord").fields}
 
 
 _CONNECT = fixed("Connect", True)
-_INSTANCES = replies.read(responses.instance)
-_NODE_SERVICES = replies.read(_node_services, empty=None)
+_INSTANCES = render.read(responses.instance)
+_NODE_SERVICES = render.read(_node_services, empty=None)
 _SEGMENT = on_reply("segment", _in_segment)
 
 ROWS: Rows = (
     RpcBinding("Catalog.Register", "PUT /v1/catalog/register", body("", _decode_registration, _encode_registration),
-               shape=empty_reply, respond=replies.true),
+               shape=empty_reply, respond=render.true),
     RpcBinding("Catalog.Deregister", "PUT /v1/catalog/deregister", unsupported("PeerName", mesh_reads.NO_PEERINGS),
-               body("", _decode_deregistration), shape=empty_reply, respond=replies.true),
+               body("", _decode_deregistration), shape=empty_reply, respond=render.true),
     RpcBinding("Catalog.ListDatacenters", "GET /v1/catalog/datacenters"),
     *unless_of_peer(RpcBinding("Catalog.ListNodes", "GET /v1/catalog/nodes", NEAR, _NODE_META,
-                               field="Nodes", shape=shapes.NODE, respond=replies.read(responses.node))),
+                               field="Nodes", shape=shapes.NODE, respond=render.read(responses.node))),
     RpcBinding("Catalog.ListServices", "GET /v1/catalog/services", _NODE_META,
                unsupported("PeerName", "listing service names imported from a peer is not supported"),
-               field="Services", respond=replies.read(empty={})),
+               field="Services", respond=render.read(empty={})),
     *unless_of_peer(
         _instances(f"GET {service_dump.AT_ADDRESS_PATH}", if_set("ServiceAddress"), path("ServiceAddress")),
         _instances("GET /v1/catalog/connect/{service}", _CONNECT, path("ServiceName"), respond=_INSTANCES),
@@ -179,7 +179,7 @@ ROWS: Rows = (
     *unless_of_peer(RpcBinding("Catalog.NodeServiceList", "GET /v1/catalog/node-services/{node}", path("Node"), _MERGED,
                                field="NodeServices", shape=shapes.NODE_SERVICE_LIST, respond=_NODE_SERVICES)),
     RpcBinding("Catalog.GatewayServices", "GET /v1/catalog/gateway-services/{gateway}", path("ServiceName"),
-               field="Services", respond=replies.read(responses.BEHIND_GATEWAY)),
+               field="Services", respond=render.read(responses.BEHIND_GATEWAY)),
     *unless_of_peer(RpcBinding("Catalog.ServiceList", f"GET {mesh_reads.SERVICE_NAMES}", field="Services")),
     RpcBinding("Catalog.VirtualIPForService", f"GET {mesh_reads.VIRTUAL_ADDRESS}", path("ServiceName")),
 
@@ -192,9 +192,9 @@ ROWS: Rows = (
 
     RpcBinding("Coordinate.ListDatacenters", "GET /v1/coordinate/datacenters"),
     RpcBinding("Coordinate.ListNodes", "GET /v1/coordinate/nodes", _SEGMENT,
-               field="Coordinates", respond=replies.read(responses.COORDINATE, mode=False)),
+               field="Coordinates", respond=render.read(responses.COORDINATE, mode=False)),
     RpcBinding("Coordinate.Node", "GET /v1/coordinate/node/{node}", path("Node"), _SEGMENT,
-               field="Coordinates", may_miss=True, respond=replies.read(responses.COORDINATE, mode=False, or_404=True)),
+               field="Coordinates", may_miss=True, respond=render.read(responses.COORDINATE, mode=False, or_404=True)),
     RpcBinding("Coordinate.Update", "PUT /v1/coordinate/update", body("", _decode_coordinate),
-               shape=empty_reply, respond=replies.no_body),
+               shape=empty_reply, respond=render.no_body),
 )  # fmt: skip

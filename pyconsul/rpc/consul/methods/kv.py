@@ -21,11 +21,11 @@ from pyconsul.model.user_event import encode_user_event
 from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, Response, json_response, text_response
 from pyconsul.rpc.consul import shapes
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, id_reply
 from pyconsul.rpc.consul.methods.mappings import (
+    FieldMap,
     Fields,
-    Mapping,
     body,
     checked,
     fixed,
@@ -47,30 +47,30 @@ from pyconsul.state.txn import is_read
 
 _KEY = "/v1/kv/{key}"
 _SEPARATORS = text("seperator", "Seperator")._replace(decode=None), text("separator", "Seperator")
-_VALUE = Mapping((), getter("DirEnt.Value", Argument.data), lambda call: {"DirEnt.Value": value_of(call)}, "body")
+_VALUE = FieldMap((), getter("DirEnt.Value", Argument.data), lambda call: {"DirEnt.Value": value_of(call)}, "body")
 _PUT = f"PUT {_KEY}", checked(check_put), number("flags", "DirEnt.Flags", parse_number), _VALUE
 _DELETE = f"DELETE {_KEY}", checked(check_delete)
 _CAS = having(number("cas", "DirEnt.ModifyIndex", parse_number), empty="0")
 
 
-def _apply(operation: str, endpoint: str, *mappings: Mapping, condition: Mapping | None = None) -> RpcBinding:
+def _apply(operation: str, endpoint: str, *mappings: FieldMap, condition: FieldMap | None = None) -> RpcBinding:
     """Consul's servers report success only for a write with a condition."""
     mappings = (*mappings, fixed("Op", operation), path("DirEnt.Key"), *([condition] if condition else []))
-    return RpcBinding("KVS.Apply", endpoint, *mappings, respond=replies.true_or_false if condition else replies.true)
+    return RpcBinding("KVS.Apply", endpoint, *mappings, respond=render.true_or_false if condition else render.true)
 
 
 def _key_names(call: Call, names: Any, reply: Fields) -> Response:
-    return replies.read(mode=False, or_404=bool(call.argument))(call, names, reply)
+    return render.read(mode=False, or_404=bool(call.argument))(call, names, reply)
 
 
 def _entries(call: Call, entries: Any, reply: Fields) -> Response:
-    head = replies.meta_head(reply)
+    head = render.meta_head(reply)
     return answer_in_steps(_encoded(entries), head) if entries else Response(404, b"", head)
 
 
 def _entry(call: Call, entries: Any, reply: Fields) -> Response:
     if entries and "raw" in call.query:
-        return Response(200, responses.entry(entries[0]).value, RAW_HEAD + replies.meta_head(reply))
+        return Response(200, responses.entry(entries[0]).value, RAW_HEAD + render.meta_head(reply))
     return _entries(call, entries, reply)
 
 
@@ -90,7 +90,7 @@ def _encoded(entries: Sequence[Any]) -> Steps:
 
 def _decode_operation(operation: Argument) -> Fields:
     """Only operations on keys have other fields in HTTP."""
-    found = {name: item for name, item in operation.given.items() if item is not None}
+    found = {name: item for name, item in operation.fields.items() if item is not None}
     for name in found.keys() - {"KV", "Node", "Service", "Check"}:
         raise DecodeError(f"a transaction here has no operations on {name!r}")
     if "KV" not in found:
@@ -141,7 +141,7 @@ def _only_reads(call: Call) -> bool:
 def _results(call: Call, value: Any, reply: Fields) -> Response:
     head, more = JSON_HEAD, b""
     if _only_reads(call):
-        meta = replies.meta_fields(reply)
+        meta = render.meta_fields(reply)
         more = b"," + json.encode(meta)[1:-1] if meta else b""
         known, contact = json.encode(meta.get("KnownLeader", True)), meta.get("LastContact", 0) // 1_000_000
         head += b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, contact)
@@ -155,12 +155,12 @@ def _results(call: Call, value: Any, reply: Fields) -> Response:
 
 # Sessions and events
 
-_SESSIONS = replies.read(responses.session, mode=False)
+_SESSIONS = render.read(responses.session, mode=False)
 
 
 def _decode_session(session: Argument) -> Fields:
     """``NodeChecks`` stays null if it is: a missing one has a default."""
-    fields = {field.name: session.given.get(field.name) for field in NEW_SESSION.fields if field.name != "Checks"}
+    fields = {field.name: session.fields.get(field.name) for field in NEW_SESSION.fields if field.name != "Checks"}
     checks = {"Checks": session.texts("Checks")} if session.texts("Checks") else {}
     return {**fields, **checks, "LockDelay": f"{session.number('LockDelay')}ns"}
 
@@ -182,8 +182,8 @@ def _encode_event(call: Call) -> Fields:
     return {"Name": event.name, "Payload": encode_user_event(event)}
 
 
-_EVENT = Mapping(("node", "service", "tag"), encode=_encode_event, serves=lambda argument: False)
-"""``own.py`` serves the method."""
+_EVENT = FieldMap(("node", "service", "tag"), encode=_encode_event, serves=lambda argument: False)
+"""The method has a handler of its own."""
 
 ROWS: Rows = (
     RpcBinding("KVS.ListKeys", f"GET {_KEY}", having("keys"), path("Prefix"), *_SEPARATORS, no_effect("raw"),
@@ -201,14 +201,14 @@ ROWS: Rows = (
     _apply("delete", *_DELETE),
     Refusal("KVS.Apply", "Invalid KVS operation '{}'", "Op"),
 
-    RpcBinding("Txn.Read", "PUT /v1/txn", Mapping(forwards=_only_reads), _OPERATIONS,
+    RpcBinding("Txn.Read", "PUT /v1/txn", FieldMap(forwards=_only_reads), _OPERATIONS,
                field="", shape=_RESULTS, respond=_results, repeatable=True),
     RpcBinding("Txn.Apply", "PUT /v1/txn", _OPERATIONS, shape=_RESULTS, respond=_results),
 
     RpcBinding("Session.Apply", "PUT /v1/session/create", fixed("Op", "create"),
-               body("Session", _decode_session, _encode_session), shape=id_reply, respond=replies.new_id),
+               body("Session", _decode_session, _encode_session), shape=id_reply, respond=render.new_id),
     RpcBinding("Session.Apply", "PUT /v1/session/destroy/{id}", fixed("Op", "destroy"), path("Session.ID"),
-               shape=id_reply, respond=replies.true),
+               shape=id_reply, respond=render.true),
     Refusal("Session.Apply", "Invalid session operation '{}'", "Op"),
     RpcBinding("Session.Renew", "PUT /v1/session/renew/{id}", path("SessionID"),
                field="Sessions", shape=shapes.SESSION, may_miss=True, respond=_renewed, repeatable=True),

@@ -1,6 +1,6 @@
 """How the fields of an RPC argument and the parts of an HTTP request correspond.
 
-Each function here makes one ``Mapping`` for a row of the method table. A field inside another is named by its path, as
+Each function here makes one ``FieldMap`` for a row of the method table. A field inside another is named by its path, as
 ``DirEnt.Key``.
 """
 
@@ -23,7 +23,7 @@ T = TypeVar("T")
 Fields = dict[str, Any]
 
 
-class Mapping(NamedTuple):
+class FieldMap(NamedTuple):
     """``parameters``: the query parameters that it accounts for.
 
     Serving: ``decode`` makes the part ``into`` of the request; ``serves`` says whether the row is for this argument.
@@ -52,26 +52,26 @@ def getter(field: str, get: Callable[[Argument, str], T]) -> Callable[[Argument]
 # Query parameters that are sent in a field
 
 
-def _parameter(name: str, field: str, get: Callable[[Argument], object], parse: Callable[[str], Any]) -> Mapping:
-    return Mapping(
+def _parameter(name: str, field: str, get: Callable[[Argument], object], parse: Callable[[str], Any]) -> FieldMap:
+    return FieldMap(
         (name,),
         lambda argument: ((name, str(value)),) if (value := get(argument)) else (),
         lambda call: {field: parse(call.query.get(name))} if name in call.query else {},
     )
 
 
-def text(name: str, field: str) -> Mapping:
+def text(name: str, field: str) -> FieldMap:
     return _parameter(name, field, getter(field, Argument.text), str)._replace(
         encode=lambda call: {field: as_sent(call.query.raw(name))} if name in call.query else {}
     )
 
 
-def number(name: str, field: str, parse: Callable[[str], int] = int) -> Mapping:
+def number(name: str, field: str, parse: Callable[[str], int] = int) -> FieldMap:
     """``parse``: the handler's own parser, so that a wrong value is refused in the same words."""
     return _parameter(name, field, getter(field, Argument.number), parse)
 
 
-def flag(name: str, field: str, parse: Callable[[str], bool] = lambda value: True) -> Mapping:
+def flag(name: str, field: str, parse: Callable[[str], bool] = lambda value: True) -> FieldMap:
     """Without ``parse``, it is set by being there."""
     is_set = getter(field, Argument.flag)
     return _parameter(name, field, lambda argument: is_set(argument) and "true", parse)
@@ -94,27 +94,27 @@ def mode_fields(mode: ReadMode) -> Fields:
 # Query parameters that are not sent
 
 
-def on_reply(name: str, apply: Callable[[Call, Any], Any]) -> Mapping:
+def on_reply(name: str, apply: Callable[[Call, Any], Any]) -> FieldMap:
     """The forwarding server applies the parameter to the value in the reply."""
-    return Mapping((name,), apply=apply)
+    return FieldMap((name,), apply=apply)
 
 
-def in_response(*names: str) -> Mapping:
+def in_response(*names: str) -> FieldMap:
     """The row's ``respond`` looks at these."""
-    return Mapping(names)
+    return FieldMap(names)
 
 
-def no_effect(*names: str) -> Mapping:
+def no_effect(*names: str) -> FieldMap:
     """The handler ignores these in the requests that the row is for."""
-    return Mapping(names)
+    return FieldMap(names)
 
 
 # Path and body
 
 
-def path(field: str) -> Mapping:
+def path(field: str) -> FieldMap:
     """The argument in the path."""
-    return Mapping((), getter(field, Argument.data), lambda call: {field: as_sent(call.argument)}, "argument")
+    return FieldMap((), getter(field, Argument.data), lambda call: {field: as_sent(call.argument)}, "argument")
 
 
 def body_fields(call: Call) -> Fields:
@@ -141,13 +141,13 @@ def _inner(kind: Kind, value: Any) -> Any:
 
 def body(
     field: str,
-    decode: Callable[[Argument], Any] = lambda record: record.given,
+    decode: Callable[[Argument], Any] = lambda record: record.fields,
     encode: Callable[[Call], Fields] = body_fields,
-) -> Mapping:
+) -> FieldMap:
     """The body is the record in ``field``; with an empty ``field``, it is the whole argument."""
     if not field:
-        return Mapping((), decode, encode, "body")
-    return Mapping((), lambda argument: decode(argument.part(field)), lambda call: {field: encode(call)}, "body")
+        return FieldMap((), decode, encode, "body")
+    return FieldMap((), lambda argument: decode(argument.part(field)), lambda call: {field: encode(call)}, "body")
 
 
 def filled(fields: Fields) -> Fields:
@@ -158,20 +158,20 @@ def filled(fields: Fields) -> Fields:
 # Which row is for a call or a request
 
 
-def fixed(field: str, value: str | bool) -> Mapping:
+def fixed(field: str, value: str | bool) -> FieldMap:
     """The row serves calls with this value, and sends it."""
     get = getter(field, Argument.flag if isinstance(value, bool) else Argument.text)
-    return Mapping(encode=lambda call: {field: value}, serves=lambda argument: get(argument) == value)
+    return FieldMap(encode=lambda call: {field: value}, serves=lambda argument: get(argument) == value)
 
 
-def if_set(field: str) -> Mapping:
+def if_set(field: str) -> FieldMap:
     """The row serves calls in which this text is not empty."""
-    return Mapping(serves=getter(field, Argument.text))
+    return FieldMap(serves=getter(field, Argument.text))
 
 
-def having(parameter: str | Mapping, empty: str = "") -> Mapping:
+def having(parameter: str | FieldMap, empty: str = "") -> FieldMap:
     """The row forwards requests with this parameter, and serves calls with it. ``empty``: for an empty field."""
-    mapping = Mapping((parameter,)) if isinstance(parameter, str) else parameter
+    mapping = FieldMap((parameter,)) if isinstance(parameter, str) else parameter
     (name,), decode = mapping.parameters, mapping.decode
     return mapping._replace(
         decode=lambda argument: (decode and decode(argument)) or ((name, empty),),
@@ -182,17 +182,17 @@ def having(parameter: str | Mapping, empty: str = "") -> Mapping:
 # Validation
 
 
-def checked(check: Callable[[Call], object]) -> Mapping:
+def checked(check: Callable[[Call], object]) -> FieldMap:
     """Runs the handler's own check before a request is forwarded, because errors of RPC have no status."""
 
     def encode(call: Call) -> Fields:
         check(call)
         return {}
 
-    return Mapping(encode=encode)
+    return FieldMap(encode=encode)
 
 
-def unsupported(field: str, error: str) -> Mapping:
+def unsupported(field: str, error: str) -> FieldMap:
     """Refuses calls in which this text is not empty."""
     get = getter(field, Argument.text)
 
@@ -201,4 +201,4 @@ def unsupported(field: str, error: str) -> Mapping:
             raise DecodeError(error)
         return ()
 
-    return Mapping(decode=decode)
+    return FieldMap(decode=decode)

@@ -13,11 +13,11 @@ from pyconsul.api.mesh.intentions import NOT_FOUND, match_query, service_named
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
 from pyconsul.rpc.consul import config_entries, for_secondaries, mesh_reads, service_config, shapes
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply, id_reply
 from pyconsul.rpc.consul.methods.mappings import (
+    FieldMap,
     Fields,
-    Mapping,
     body,
     body_fields,
     checked,
@@ -40,9 +40,9 @@ ROOTS = shapes.record(Roots=shapes.each(shapes.ROOT))
 
 def _roots_or_pem(call: Call, value: Any, reply: Fields) -> Response:
     if not wants_pem(call):
-        return replies.read(responses.ROOTS)(call, value, reply)
+        return render.read(responses.ROOTS)(call, value, reply)
     certificates = "".join(root["RootCert"] for root in reply.get("Roots") or ())
-    return Response(200, as_bytes(certificates), PEM_HEAD + replies.meta_head(reply))
+    return Response(200, as_bytes(certificates), PEM_HEAD + render.meta_head(reply))
 
 
 # Config entries
@@ -64,21 +64,21 @@ def _entry(call: Call, value: Any, reply: str) -> Response:
     kind, *entry, meta = unpack_all(reply)
     if not kind:
         missing = 'Config entry not found for "{Kind}" / "{Name}"'.format_map(_kind_and_name(call))
-        return text_response(404, missing, replies.full_head(call, meta))
-    return json_response(responses.config_entry(kind, entry[0]), head=replies.full_head(call, meta))
+        return text_response(404, missing, render.full_head(call, meta))
+    return json_response(responses.config_entry(kind, entry[0]), head=render.full_head(call, meta))
 
 
 def _entries(call: Call, value: Any, reply: str) -> Response:
     _, kind, rest = unpack_all(reply)
-    return replies.read(partial(responses.config_entry, kind))(call, rest["Entries"], rest)
+    return render.read(partial(responses.config_entry, kind))(call, rest["Entries"], rest)
 
 
-def _write_entry(method: str, endpoint: str, operation: str, *mappings: Mapping, **more: Any) -> Rows:
+def _write_entry(method: str, endpoint: str, operation: str, *mappings: FieldMap, **more: Any) -> Rows:
     """With ``cas`` and without. As in Consul, the method decides between writing and deleting, not ``Op``."""
     cas = number("cas", "Entry.ModifyIndex", parse_cas)._replace(
         decode=lambda argument: [("cas", str(config_entries.entry_in(argument).number("ModifyIndex")))]
     )
-    variants = (fixed("Op", f"{operation}-cas"), having(cas)), (Mapping(encode=lambda call: {"Op": operation}),)
+    variants = (fixed("Op", f"{operation}-cas"), having(cas)), (FieldMap(encode=lambda call: {"Op": operation}),)
     return [
         RpcBinding(method, endpoint, *mappings, *each, pack=config_entries.packed_argument, **more) for each in variants
     ]
@@ -88,7 +88,7 @@ def _deleted(call: Call, value: Any, reply: Fields) -> Response:
     return json_response(bool(reply.get("Deleted")) if "cas" in call.query else {})
 
 
-_NAMED = Mapping(
+_NAMED = FieldMap(
     (),
     lambda argument: b"%b/%b" % (argument.data("Kind"), argument.data("Name")),
     _kind_and_name,
@@ -96,7 +96,7 @@ _NAMED = Mapping(
     forwards=lambda call: _kind_and_name(call)["Name"],
 )
 _OF_KIND = path("Kind")._replace(encode=lambda call: {"Kind": _kind_and_name(call)["Kind"]})
-_DELETED = Mapping(
+_DELETED = FieldMap(
     (),
     lambda argument: b"%b/%b" % (argument.data("Kind"), config_entries.entry_in(argument).data("Name")),
     lambda call: {"Kind": _kind_and_name(call)["Kind"], "Entry": _kind_and_name(call)},
@@ -110,13 +110,13 @@ _DEFAULTS = {"SourceNS": "default", "DestinationNS": "default", "SourceType": "c
 _SET_BY_SERVERS = ("ID", "Hash", "CreatedAt", "UpdatedAt", "Precedence", "CreateIndex", "ModifyIndex")
 
 
-def _ends(field: str) -> Mapping:
+def _ends(field: str) -> FieldMap:
     """Source and destination. Those in ``Mutation`` count if a write has it."""
 
     def decode(argument: Argument) -> list[tuple[str, str]]:
         mutation, record = argument.part("Mutation"), argument.part(field)
         return [
-            (end.lower(), mutation.part(end).text("Name") if mutation.given else record.text(f"{end}Name"))
+            (end.lower(), mutation.part(end).text("Name") if mutation.fields else record.text(f"{end}Name"))
             for end in ("Source", "Destination")
         ]
 
@@ -124,29 +124,29 @@ def _ends(field: str) -> Mapping:
         names = {f"{end}Name": service_named(call, end.lower()) for end in ("Source", "Destination")}
         return {f"{field}.{name}": value for name, value in {**_DEFAULTS, **names}.items()}
 
-    return Mapping(("source", "destination"), decode, encode)
+    return FieldMap(("source", "destination"), decode, encode)
 
 
 def _decode_intention(argument: Argument) -> Fields:
-    fields = argument.part("Mutation").part("Value").given or argument.part("Intention").given
+    fields = argument.part("Mutation").part("Value").fields or argument.part("Intention").fields
     return {name: item for name, item in fields.items() if item and name not in _SET_BY_SERVERS}
 
 
-def _apply(operation: str, endpoint: str, *mappings: Mapping, respond: replies.Respond = replies.true) -> RpcBinding:
+def _apply(operation: str, endpoint: str, *mappings: FieldMap, respond: render.Respond = render.true) -> RpcBinding:
     no_peer = "SourcePeer field is not supported on this endpoint. Use config entries instead"
     mappings = fixed("Op", operation), unsupported("Intention.SourcePeer", no_peer), *mappings
     return RpcBinding("Intention.Apply", endpoint, *mappings, shape=id_reply, respond=respond)
 
 
-def _get(endpoint: str, *mappings: Mapping) -> RpcBinding:
+def _get(endpoint: str, *mappings: FieldMap) -> RpcBinding:
     def respond(call: Call, intentions: Any, reply: Fields) -> Response:
         if not intentions:
             raise CallerError(NOT_FOUND, 404)
-        return json_response(responses.INTENTION(intentions[0]), head=replies.full_head(call, reply))
+        return json_response(responses.INTENTION(intentions[0]), head=render.full_head(call, reply))
 
     return RpcBinding(
         "Intention.Get", endpoint, *mappings, field="Intentions", shape=lambda value: [shapes.INTENTION(value)],
-        respond=respond, on_error=replies.not_found(NOT_FOUND),
+        respond=respond, on_error=render.not_found(NOT_FOUND),
     )  # fmt: skip
 
 
@@ -170,7 +170,7 @@ def _matches(call: Call, matches: Any, reply: Fields) -> Response:
     _, services = match_query(call)
     of = dict(zip(dict.fromkeys(services.values()), matches or (), strict=False))
     found = {name: list(map(responses.INTENTION, of.get(service) or ())) for name, service in services.items()}
-    return json_response(found, head=replies.full_head(call, reply))
+    return json_response(found, head=render.full_head(call, reply))
 
 
 _INTENTION = body("", _decode_intention, lambda call: {"Intention": {**_DEFAULTS, **body_fields(call)}})
@@ -180,7 +180,7 @@ _INTENTION = body("", _decode_intention, lambda call: {"Intention": {**_DEFAULTS
 
 def _decode_overrides(argument: Argument) -> Fields:
     names = ("OverrideMeshGateway", "OverrideProtocol", "OverrideConnectTimeout")
-    return {name: item for name in names if (item := argument.given.get(name)) is not None}
+    return {name: item for name in names if (item := argument.fields.get(name)) is not None}
 
 
 def _encode_overrides(call: Call) -> Fields:
@@ -199,24 +199,25 @@ _NO_FEDERATION_STATES = (
 ROWS: Rows = (
     RpcBinding("ConnectCA.Roots", "GET /v1/connect/ca/roots", in_response("pem"),
                field="", shape=ROOTS, respond=_roots_or_pem),
-    RpcBinding("ConnectCA.Roots", "GET /v1/agent/connect/ca/roots", respond=replies.read(responses.ROOTS)),
+    RpcBinding("ConnectCA.Roots", "GET /v1/agent/connect/ca/roots", respond=render.read(responses.ROOTS)),
     RpcBinding("ConnectCA.ConfigurationGet", "GET /v1/connect/ca/configuration",
-               respond=replies.plain(responses.AUTHORITY)),
+               respond=render.plain(responses.AUTHORITY)),
     RpcBinding("ConnectCA.ConfigurationSet", "PUT /v1/connect/ca/configuration", body("Config"),
-               shape=empty_reply, respond=replies.no_body),
+               shape=empty_reply, respond=render.no_body),
 
-    RpcBinding("ConfigEntry.Get", f"GET {_ENTRY}", _NAMED, join=config_entries.one, may_miss=True, respond=_entry),
-    RpcBinding("ConfigEntry.List", f"GET {_ENTRY}", _OF_KIND, join=config_entries.of_kind, respond=_entries),
+    RpcBinding("ConfigEntry.Get", f"GET {_ENTRY}", _NAMED, join=config_entries.get_reply, may_miss=True,
+               respond=_entry),
+    RpcBinding("ConfigEntry.List", f"GET {_ENTRY}", _OF_KIND, join=config_entries.list_reply, respond=_entries),
     RpcBinding("ConfigEntry.ListAll", f"GET {for_secondaries.ENTRIES_PATH}",
-               Mapping(("kind",), for_secondaries.wanted_kinds), join=config_entries.of_all_kinds),
+               FieldMap(("kind",), for_secondaries.wanted_kinds), join=config_entries.list_all_reply),
     *_write_entry("ConfigEntry.Apply", "PUT /v1/config", "upsert", body("", config_entries.body_of, _encode_entry),
-                  respond=replies.true_or_false),
+                  respond=render.true_or_false),
     *_write_entry("ConfigEntry.Delete", f"DELETE {_ENTRY}", "delete", checked(check_named), _DELETED,
                   shape=lambda deleted: {"Deleted": deleted is not False}, respond=_deleted),
     RpcBinding("ConfigEntry.ResolveServiceConfig", f"GET {service_config.PATH}", path("Name"),
                body("", service_config.about), join=lambda value, meta: pack({**value, **meta})),
 
-    _apply("create", f"POST {_INTENTIONS}", _INTENTION, respond=replies.new_id),
+    _apply("create", f"POST {_INTENTIONS}", _INTENTION, respond=render.new_id),
     _apply("update", f"PUT {_INTENTIONS}/{{id}}", _INTENTION, path("Intention.ID"),
            respond=lambda call, value, reply: json_response({"ID": call.argument_text})),
     _apply("upsert", f"PUT {_INTENTIONS}/exact", _INTENTION, _ends("Intention")),
@@ -226,15 +227,15 @@ ROWS: Rows = (
     _get(f"GET {_INTENTIONS}/{{id}}", if_set("IntentionID"), path("IntentionID")),
     _get(f"GET {_INTENTIONS}/exact", unsupported("Exact.SourcePeer", NOT_FOUND), _ends("Exact")),
     RpcBinding("Intention.List", f"GET {_INTENTIONS}",
-               field="Intentions", shape=shapes.INTENTION, respond=replies.read(responses.INTENTION)),
-    RpcBinding("Intention.Match", f"GET {_INTENTIONS}/match", Mapping(("by", "name"), _decode_match, _encode_match),
+               field="Intentions", shape=shapes.INTENTION, respond=render.read(responses.INTENTION)),
+    RpcBinding("Intention.Match", f"GET {_INTENTIONS}/match", FieldMap(("by", "name"), _decode_match, _encode_match),
                field="Matches", shape=_matches_reply, respond=_matches),
     RpcBinding("Intention.Check", f"GET {_INTENTIONS}/check", _ends("Check"),
-               field="", respond=replies.read(responses.form("Allowed"))),
+               field="", respond=render.read(responses.form("Allowed"))),
 
     *(RpcBinding("DiscoveryChain.Get", f"{verb} {_CHAIN}", path("Name"), text("compile-dc", "EvaluateInDatacenter"),
                  body("", _decode_overrides, _encode_overrides), field="", shape=shapes.CHAIN, repeatable=True,
-                 respond=replies.read(lambda reply: {"Chain": responses.chain(reply["Chain"])}))
+                 respond=render.read(lambda reply: {"Chain": responses.chain(reply["Chain"])}))
       for verb in ("POST", "GET")),
     RpcBinding("Internal.ServiceGateways", f"GET {mesh_reads.GATEWAYS_OF}", path("ServiceName"),
                text("kind", "ServiceKind"), field="Nodes", shape=shapes.INSTANCE),

@@ -10,11 +10,11 @@ from pyconsul.codec.duration import parse_duration
 from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.rpc.consul import shapes
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply
 from pyconsul.rpc.consul.methods.mappings import (
+    FieldMap,
     Fields,
-    Mapping,
     body,
     body_fields,
     fixed,
@@ -40,7 +40,7 @@ def _server_health(call: Call, health: Any, reply: Any) -> Response:
     return json_response(responses.SERVER_HEALTH(health), 200 if health.get("Healthy") else 429)
 
 
-def _keyring(operation: str, verb: str, mapping: Mapping) -> RpcBinding:
+def _keyring(operation: str, verb: str, mapping: FieldMap) -> RpcBinding:
     mappings = fixed("Operation", operation), number("relay-factor", "RelayFactor"), mapping
     return RpcBinding("Internal.KeyringOperation", f"{verb} /v1/operator/keyring", *mappings, field="Responses")
 
@@ -49,27 +49,27 @@ _CONFIG = body("Config", encode=_encode_autopilot)
 _KEY = body("", lambda argument: {"Key": argument.text("Key")})
 
 ROWS: Rows = (
-    RpcBinding("Status.Leader", "GET /v1/status/leader", respond=replies.plain()),
-    RpcBinding("Status.Peers", "GET /v1/status/peers", respond=replies.plain()),
+    RpcBinding("Status.Leader", "GET /v1/status/leader", respond=render.plain()),
+    RpcBinding("Status.Peers", "GET /v1/status/peers", respond=render.plain()),
 
     RpcBinding("Operator.RaftGetConfiguration", f"GET {_RAFT}/configuration",
-               field="", respond=replies.plain(responses.form("Servers Index"))),
+               field="", respond=render.plain(responses.form("Servers Index"))),
     RpcBinding("Operator.RaftRemovePeerByID", f"DELETE {_RAFT}/peer", having(text("id", "ID")), no_effect("address"),
-               shape=empty_reply, respond=replies.no_body),
+               shape=empty_reply, respond=render.no_body),
     RpcBinding("Operator.RaftRemovePeerByAddress", f"DELETE {_RAFT}/peer", text("address", "Address"),
-               shape=empty_reply, respond=replies.no_body),
+               shape=empty_reply, respond=render.no_body),
     *(RpcBinding("Operator.TransferLeader", f"{verb} {_RAFT}/transfer-leader", text("id", "ID"),
-                 respond=replies.plain()) for verb in ("PUT", "POST")),
+                 respond=render.plain()) for verb in ("PUT", "POST")),
 
     RpcBinding("Operator.AutopilotGetConfiguration", f"GET {_AUTOPILOT}/configuration",
-               shape=shapes.AUTOPILOT, respond=replies.plain(responses.AUTOPILOT)),
+               shape=shapes.AUTOPILOT, respond=render.plain(responses.AUTOPILOT)),
     RpcBinding("Operator.AutopilotSetConfiguration", f"PUT {_AUTOPILOT}/configuration", _CONFIG, fixed("CAS", True),
-               having(number("cas", "Config.ModifyIndex", parse_cas), empty="0"), respond=replies.true_or_false),
-    RpcBinding("Operator.AutopilotSetConfiguration", f"PUT {_AUTOPILOT}/configuration", _CONFIG, respond=replies.true),
+               having(number("cas", "Config.ModifyIndex", parse_cas), empty="0"), respond=render.true_or_false),
+    RpcBinding("Operator.AutopilotSetConfiguration", f"PUT {_AUTOPILOT}/configuration", _CONFIG, respond=render.true),
     RpcBinding("Operator.AutopilotState", f"GET {_AUTOPILOT}/state",
-               shape=shapes.autopilot_state, respond=replies.plain(responses.autopilot_state)),
+               shape=shapes.autopilot_state, respond=render.plain(responses.autopilot_state)),
     RpcBinding("Operator.ServerHealth", f"GET {_AUTOPILOT}/health", shape=shapes.server_health, respond=_server_health),
-    RpcBinding("Operator.Usage", "GET /v1/operator/usage", flag("global", "Global"), respond=replies.read()),
+    RpcBinding("Operator.Usage", "GET /v1/operator/usage", flag("global", "Global"), respond=render.read()),
 
     _keyring("list", "GET", flag("local-only", "LocalOnly")),
     _keyring("install", "POST", _KEY),

@@ -11,10 +11,10 @@ from pyconsul.api.steps import Steps, answer_in_steps, shown
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding
 from pyconsul.rpc.consul.methods.catalog import unless_of_peer
-from pyconsul.rpc.consul.methods.mappings import Fields, Mapping, checked, path, text
+from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, checked, path, text
 from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.system.time_slices import part_by_part
@@ -24,7 +24,7 @@ _NODE = responses.form(
     "ID Node Address TaggedAddresses Meta Services Checks",
     Services=responses.each(responses.service_as_stored), Checks=responses.each(responses.check_as_stored),
 )  # fmt: skip
-_OF_KIND = Mapping(
+_OF_KIND = FieldMap(
     ("kind",), lambda argument: [("kind", argument.text("ServiceKind"))] if argument.flag("UseServiceKind") else ()
 )
 """The empty kind is that of ordinary services."""
@@ -42,7 +42,7 @@ def _encode_gateway(call: Call) -> Fields:
 
 
 def _node(call: Call, nodes: Any, reply: Fields) -> Response:
-    return replies.read(_NODE, mode=False, or_404=True)(call, nodes and nodes[0], reply)
+    return render.read(_NODE, mode=False, or_404=True)(call, nodes and nodes[0], reply)
 
 
 def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
@@ -52,7 +52,7 @@ def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
         yield from part_by_part(rows, lambda part: summaries.add(map(responses.health, part)))
         yield from shown(summaries.sorted(), Summary.shown)
 
-    return answer_in_steps(steps(), replies.meta_head(reply))
+    return answer_in_steps(steps(), render.meta_head(reply))
 
 
 def _topology(call: Call, value: Any, reply: Fields) -> Response:
@@ -66,14 +66,14 @@ def _topology(call: Call, value: Any, reply: Fields) -> Response:
             if each.name in decisions
         ]
     topology["FilteredByACLs"] = bool(reply.get("ResultsFilteredByACLs"))
-    return json_response(topology, head=replies.meta_head(reply))
+    return json_response(topology, head=render.meta_head(reply))
 
 
 ROWS: Rows = (
     *unless_of_peer(RpcBinding("Internal.NodeInfo", f"{_UI}/node/{{node}}", path("Node"),
                                field="Dump", shape=shapes.node_in_list, may_miss=True, respond=_node)),
     *unless_of_peer(RpcBinding("Internal.NodeDump", f"{_UI}/nodes",
-                               field="Dump", shape=shapes.NODE_DUMP, respond=replies.read(_NODE, mode=False))),
+                               field="Dump", shape=shapes.NODE_DUMP, respond=render.read(_NODE, mode=False))),
     *unless_of_peer(RpcBinding("Internal.ServiceDump", f"{_UI}/services", _OF_KIND,
                                served_by=f"GET {service_dump.PATH}",
                                field="Nodes", shape=shapes.INSTANCE, respond=_summaries)),
@@ -84,7 +84,7 @@ ROWS: Rows = (
                checked(check_kind), text("kind", "ServiceKind"), served_by=f"GET {mesh_reads.TOPOLOGY}",
                field="ServiceTopology", shape=shapes.TOPOLOGY, respond=_topology),
     RpcBinding("Internal.GatewayIntentions", f"{_UI}/gateway-intentions/{{gateway}}",
-               Mapping((), _decode_gateway, _encode_gateway, "argument"),
-               field="Intentions", shape=shapes.INTENTION, respond=replies.read(responses.INTENTION, mode=False)),
-    RpcBinding("Internal.CatalogOverview", f"{_UI}/catalog-overview", respond=replies.plain(responses.OVERVIEW)),
+               FieldMap((), _decode_gateway, _encode_gateway, "argument"),
+               field="Intentions", shape=shapes.INTENTION, respond=render.read(responses.INTENTION, mode=False)),
+    RpcBinding("Internal.CatalogOverview", f"{_UI}/catalog-overview", respond=render.plain(responses.OVERVIEW)),
 )  # fmt: skip

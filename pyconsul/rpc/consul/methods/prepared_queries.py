@@ -10,25 +10,25 @@ from pyconsul.api.steps import answer_around, shown
 from pyconsul.codec import json
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.rpc.consul import service_dump, shapes
-from pyconsul.rpc.consul.methods import replies
+from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, id_reply
 from pyconsul.rpc.consul.methods.catalog import NEAR
-from pyconsul.rpc.consul.methods.mappings import Fields, Mapping, body, fixed, flag, getter, no_effect, number, path
+from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, body, fixed, flag, getter, no_effect, number, path
 from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 
 _LIMIT, _CONNECT = number("limit", "Limit", parse_limit), flag("connect", "Connect", parse_connect)
 _ORIGIN = (
-    Mapping((), getter("Source.Ip", Argument.text), lambda call: {"Source.Ip": client_address(call)}, "client"),
-    Mapping((), getter("Agent.Node", Argument.text), into="node"),
+    FieldMap((), getter("Source.Ip", Argument.text), lambda call: {"Source.Ip": client_address(call)}, "client"),
+    FieldMap((), getter("Agent.Node", Argument.text), into="node"),
 )
 """For a query that is near to ``_ip`` or ``_agent``."""
 _NODES = shapes.record(Nodes=shapes.each(shapes.INSTANCE))
-_NOT_FOUND = replies.not_found(NOT_FOUND)
+_NOT_FOUND = render.not_found(NOT_FOUND)
 
 
 def _meta(call: Call, reply: Fields) -> Fields:
-    return {**replies.meta_fields(reply), "ConsistencyLevel": call.options.mode.value}
+    return {**render.meta_fields(reply), "ConsistencyLevel": call.options.mode.value}
 
 
 def _executed(call: Call, value: Any, reply: Fields) -> Response:
@@ -36,25 +36,25 @@ def _executed(call: Call, value: Any, reply: Fields) -> Response:
     found = responses.readable({name: reply[name] for name in names if reply.get(name) is not None})
     nodes = shown(reply.get("Nodes") or [], responses.found_instance)
     frame = json.encode({**found, "Nodes": [], **_meta(call, reply)})
-    return answer_around(frame, b"Nodes", nodes, replies.full_head(call, reply))
+    return answer_around(frame, b"Nodes", nodes, render.full_head(call, reply))
 
 
 def _explained(call: Call, value: Any, reply: Fields) -> Response:
     query = responses.readable(reply.get("Query"))
-    return json_response({"Query": query, **_meta(call, reply)}, head=replies.full_head(call, reply))
+    return json_response({"Query": query, **_meta(call, reply)}, head=render.full_head(call, reply))
 
 
 ROWS: Rows = (
     RpcBinding("PreparedQuery.Apply", "POST /v1/query", fixed("Op", "create"), body("Query"),
-               shape=id_reply, respond=replies.new_id),
+               shape=id_reply, respond=render.new_id),
     RpcBinding("PreparedQuery.Apply", "PUT /v1/query/{id}", fixed("Op", "update"), body("Query"), path("Query.ID"),
-               shape=id_reply, respond=replies.no_body),
+               shape=id_reply, respond=render.no_body),
     RpcBinding("PreparedQuery.Apply", "DELETE /v1/query/{id}", fixed("Op", "delete"), path("Query.ID"),
-               shape=id_reply, respond=replies.no_body),
+               shape=id_reply, respond=render.no_body),
     Refusal("PreparedQuery.Apply", "Invalid prepared query operation '{}'", "Op"),
     RpcBinding("PreparedQuery.Get", "GET /v1/query/{id}", path("QueryID"),
-               field="Queries", respond=replies.read(), on_error=_NOT_FOUND),
-    RpcBinding("PreparedQuery.List", "GET /v1/query", field="Queries", respond=replies.read()),
+               field="Queries", respond=render.read(), on_error=_NOT_FOUND),
+    RpcBinding("PreparedQuery.List", "GET /v1/query", field="Queries", respond=render.read()),
     RpcBinding("PreparedQuery.Execute", "GET /v1/query/{name}/execute", path("QueryIDOrName"),
                NEAR, *_ORIGIN, _LIMIT, _CONNECT, field="", shape=_NODES, respond=_executed, on_error=_NOT_FOUND),
     RpcBinding("PreparedQuery.Explain", "GET /v1/query/{name}/explain", path("QueryIDOrName"),

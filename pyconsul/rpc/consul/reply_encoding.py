@@ -1,0 +1,86 @@
+"""Encodes an endpoint's response as the MessagePack reply to an RPC call."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from pyconsul.net.http.large_answers import LARGE_BYTES
+from pyconsul.net.http.response import Response
+from pyconsul.rpc.consul.endpoints import has_value, pieces_of, rows_in, told_by
+from pyconsul.rpc.consul.large_replies import Pause
+from pyconsul.rpc.consul.methods import RpcBinding
+from pyconsul.rpc.wire.calls import pack, pack_list_head, pack_map_head
+
+_decode = msgspec.json.decode
+_LIST = struct.Struct(">BI")
+"""The header of a list in its longest form, 0xDD and the length, so that the length can be filled in last."""
+
+
+def encode_result(binding: RpcBinding, response: Response) -> bytes:
+    """All at once, for a small response."""
+    value = response.body if has_value(response) and response.body else b"null"  # a few responses have no body
+    if binding.join is not None:
+        return pack(binding.join(_decode(value), told_by(response.head)))
+    if binding.field is None:
+        return pack(binding.shape(_decode(value)))
+    if not binding.field:
+        return pack({**told_by(response.head), **(binding.shape(_decode(value)) or {})})
+    if not value.startswith(b"["):
+        return _prefix(response.head, binding.field) + pack(binding.shape(_decode(value)))
+    return _prefix(response.head, binding.field) + pack([binding.shape(row) for row in _decode(value)])
+
+
+async def append_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
+    """The same in time slices: a list row by row. A value of another kind is collected as JSON first."""
+    begin, head, count = len(reply), 0, 0
+    async for piece in pieces_of(response, pause):
+        if len(reply) == begin and binding.field and piece.startswith(b"["):
+            reply += _prefix(response.head, binding.field) + bytes(_LIST.size)
+            head = len(reply) - _LIST.size
+        if not head:
+            reply += piece
+            continue
+        for rows in rows_in(piece):
+            count += len(rows)
+            await _append_items((binding.shape(_decode(row)) for row in rows), reply, pause)
+    if head:
+        _LIST.pack_into(reply, head, 0xDD, count)
+    else:
+        reply[begin:] = encode_result(binding, Response(response.status, bytes(reply[begin:]), response.head))
+
+
+async def append_forwarded(result: Any, reply: bytearray, pause: Pause) -> None:
+    """The result of a remote datacenter, unchanged. Only lists in it are long."""
+    if not isinstance(result, dict):
+        reply += pack(result)
+        return
+    reply += pack_map_head(len(result))
+    for name, value in result.items():
+        reply += pack(name)
+        if not isinstance(value, list):
+            reply += pack(value)
+            continue
+        reply += pack_list_head(len(value))
+        await _append_items(value, reply, pause)
+
+
+async def _append_items(items: Iterable[Any], reply: bytearray, pause: Pause) -> None:
+    paused = len(reply)
+    for item in items:
+        reply += pack(item)
+        if len(reply) - paused > LARGE_BYTES:
+            paused = len(reply)
+            await pause()
+
+
+@lru_cache(maxsize=256)
+def _prefix(head: bytes, field: str) -> bytes:
+    """The query meta, and the name of the field with the value. Most reads between two writes have the same."""
+    meta = told_by(head)
+    fields = pack(meta)[1:]  # the first byte is the size of the map, which has one field more
+    return pack_map_head(len(meta) + 1) + fields + pack(field)
