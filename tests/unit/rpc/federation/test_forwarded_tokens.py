@@ -61,6 +61,8 @@ class Federation:
         self.came = bytearray()
         """All that dc2 was sent."""
         self._stack = stack
+        self._taps: list[object] = []
+        """The event loop holds tasks weakly, and one whose connection is half closed could be collected."""
 
     async def start(self) -> None:
         here, there = LocalBackend(), LocalBackend(datacenter="dc2")
@@ -88,6 +90,7 @@ class Federation:
             if not sink.is_closing():
                 sink.write_eof()
 
+        self._taps.append(asyncio.current_task())
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.far.number)
         with closing(writer), closing(far_writer):
             await asyncio.gather(copy(reader, far_writer, self.came), copy(far_reader, writer, bytearray()))
