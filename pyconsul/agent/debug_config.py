@@ -16,7 +16,7 @@ from pyconsul.agent.debug_unserved import (
 )
 from pyconsul.agent.self_info import NOT_SERVED
 from pyconsul.agent.settings import first_entries
-from pyconsul.api.mesh.config_kinds import shown as shown_entry
+from pyconsul.api.mesh.config_kinds import shown as render_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
 from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets
@@ -158,7 +158,7 @@ def _definitions(config: RuntimeConfig) -> dict[str, Any]:
     entries = first_entries(config) if config.server else ()  # only servers use and validate them
     return {
         "Checks": [shown_check(each) for each in config.checks],
-        "ConfigEntryBootstrap": [without_secrets(shown_entry(each)) for each in entries],
+        "ConfigEntryBootstrap": [without_secrets(render_entry(each)) for each in entries],
         "Services": [shown_service(each) for each in config.services],
         "Watches": [shown_watch(each) for each in config.watches],
     }

@@ -23,7 +23,7 @@ DNS_PORT = 53
 
 
 class AgentDns:
-    """The DNS interface of an agent, which answers from the directory."""
+    """The DNS interface of an agent, which answers questions from the directory."""
 
     def __init__(
         self, directory: Directory, config: RuntimeConfig, clock: Clock, random: Random, metrics: Metrics,

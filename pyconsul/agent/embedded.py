@@ -31,7 +31,7 @@ logging.getLogger("agent").addHandler(logging.NullHandler())  # otherwise Python
 class Server:
     """One server of a cluster. ``async with`` runs it on the current event loop, ``with`` in a thread of its own.
 
-    - ``data_dir``: where everything is kept, also over a restart.
+    - ``data_dir``: where everything is stored, across restarts.
     - ``node``: its name, by default that of the host. Several servers on one host need different ones.
     - ``bind``: the address for other servers. ``client``: addresses of the HTTP API, by default the same one.
     - ``expect``: the number of servers that elect the first leader together. ``join``: addresses of others.
@@ -79,7 +79,7 @@ class Server:
         return join_host_port(first.host, first.port)
 
     async def start(self) -> None:
-        """Returns when the HTTP API answers. Raises ConfigError or StorageError, with nothing left running."""
+        """Returns when the HTTP API is serving. Raises ConfigError or StorageError, with nothing left running."""
         config = self.config
         file = TextFile(Path(config.data_dir) / FILE_NAME)
         node_id = setup_node_id(config.node_id, config.data_dir, file, from_host=False)

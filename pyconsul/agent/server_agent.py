@@ -115,7 +115,7 @@ class Agent(MemberAgent):
 
     @property
     def authority(self) -> AuthorityApi:
-        return self._server.authority
+        return self._server.ca
 
     def _directory(self) -> Directory:
         return self._directory_for(lambda: self.tokens.default)

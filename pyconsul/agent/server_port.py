@@ -48,7 +48,7 @@ class ServerPort:
         self._own_roots = ""
         """The roots of the Connect CA, which signs for client agents."""
         self.auto_encrypt = AutoEncrypt()
-        self._certificates = AgentCertificates(server.authority, resolver)
+        self._certificates = AgentCertificates(server.ca, resolver)
         self._allow_certificates(config)
         self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
         if resolver is not None:
@@ -57,7 +57,7 @@ class ServerPort:
         clients = ClientAnswers(rpc, server.consensus, resolver)
         self._parts = (
             clients,
-            AuthorityAnswers(rpc, server.authority, resolver),
+            AuthorityAnswers(rpc, server.ca, resolver),
             self._certificates,
             TokenAnswers(rpc, server.consensus, resolver),
         )
@@ -86,7 +86,7 @@ class ServerPort:
         server, listener = self._server, self._server.connections.listener
         active = ""
         while True:
-            await server.authority.another_root(active)
+            await server.ca.another_root(active)
             current = server.consensus.store.authority.current
             if current is None:
                 continue

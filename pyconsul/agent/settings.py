@@ -41,7 +41,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
         bootstrap=config.bootstrap or config.dev,
         join=config.join.retry,
         raft=config.raft.in_effect,
-        authority=dict(config.connect.ca_config) if config.connect.enabled else None,
+        ca_config=dict(config.connect.ca_config) if config.connect.enabled else None,
         first_entries=tuple(first_entries(config)),
         replicates_tokens=config.acl.enable_token_replication,
         initial_management=config.acl.tokens.initial_management if config.acl.enabled else None,

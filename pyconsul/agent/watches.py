@@ -100,19 +100,19 @@ class _RunningWatch:
             target = f"{escape_path(watch.path)}?{encode_query([*watch.query, *plan.query])}"
             try:
                 response, parts = await read(self._app, target, plan.token)
-                answer = _LocalResponse(response.status, response.head, parts)
-                if len(answer.body) > LARGE_BYTES:
-                    news = await asyncio.to_thread(watch.news, answer)
+                local_response = _LocalResponse(response.status, response.head, parts)
+                if len(local_response.body) > LARGE_BYTES:
+                    changed = await asyncio.to_thread(watch.news, local_response)
                 else:
-                    news = watch.news(answer)
+                    changed = watch.news(local_response)
             except PyconsulError as error:
                 pause_s = watch.failed()
                 fields = pairs(type=watch.type, error=error, retry=format_duration(pause_s * SECOND))
                 self._logger.error("Watch errored", extra=fields)
                 await asyncio.sleep(pause_s)
                 continue
-            if news is not NO_NEWS:
+            if changed is not NO_NEWS:
                 self._in_handler = True
                 with errors_logged(self._logger, "Failed to run watch handler"):
-                    await handle(plan.handler, json.encode(news) + b"\n", answer.index, self._logger)
+                    await handle(plan.handler, json.encode(changed) + b"\n", local_response.index, self._logger)
                 self._in_handler = False

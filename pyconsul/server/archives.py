@@ -65,7 +65,7 @@ class Archives:
     def __init__(self, consensus: ConsensusApi, clock: Clock, turns: Turns) -> None:
         self._consensus = consensus
         self._clock = clock
-        self._turns = turns
+        self._time_slices = turns
 
     # Saving
 
@@ -91,7 +91,7 @@ class Archives:
             for piece in write_state(contents, index):
                 meta.size += len(piece)
                 await loop.run_in_executor(None, write, piece)
-                await self._turns.next()
+                await self._time_slices.next()
         except BaseException:
             await loop.run_in_executor(None, file.close)
             raise
@@ -155,7 +155,7 @@ class Archives:
                 for begin in range(0, len(state), STEP_BYTES):
                     for row in inner.feed(state[begin : begin + STEP_BYTES]):
                         yield row
-                    await self._turns.next()
+                    await self._time_slices.next()
         index = outer.end().index
         for row in inner.end():
             yield row

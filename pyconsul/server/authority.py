@@ -127,11 +127,11 @@ class CertificateAuthority:
                 await self._configure(old.config, force_rotation=True)
                 self._logger.info("the root certificate has been replaced by another one")
 
-    def _is_due(self, authority: Authority) -> bool:
+    def _is_due(self, ca: Authority) -> bool:
         """A root that operators supplied is theirs to rotate."""
-        root = authority.roots[0]
+        root = ca.roots[0]
         end = root.not_before + RENEW_AFTER * (root.not_after - root.not_before)
-        is_given = bool(read_settings(authority.config).root_cert)
+        is_given = bool(read_settings(ca.config).root_cert)
         return not is_given and not root.not_before <= self._clock.wall() < end
 
     async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
@@ -192,10 +192,10 @@ class CertificateAuthority:
             finally:
                 handle.cancel()
 
-    def _in_use(self, authority: Authority) -> list[Root]:
+    def _in_use(self, ca: Authority) -> list[Root]:
         """A retired root is kept for two leaf TTLs: after that, none of its leaves is in use."""
-        oldest = self._clock.wall() - 2 * read_settings(authority.config).leaf_seconds
-        return [root for root in authority.roots if not root.retired or root.retired > oldest]
+        oldest = self._clock.wall() - 2 * read_settings(ca.config).leaf_seconds
+        return [root for root in ca.roots if not root.retired or root.retired > oldest]
 
     async def _prune_retired(self) -> None:
         old = self._current

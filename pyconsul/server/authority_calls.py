@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 class LeadersAuthority:
     """CaApi on a server. ``ca`` is this server's own, which changes roots while it is the leader."""
 
-    def __init__(self, consensus: Consensus, authority: CertificateAuthority) -> None:
+    def __init__(self, consensus: Consensus, ca: CertificateAuthority) -> None:
         self._consensus = consensus
-        self._ca = authority
+        self._ca = ca
         self._replies = Answering()
         self.stop = self._replies.stop
 

@@ -46,7 +46,7 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Join addresses. If a cluster exists there, ``bootstrap`` does not start another."""
     bootstrap_expect: int = 0
     autopilot: dict[str, bool | int | str] = {}
-    authority: dict[str, Any] | None = None
+    ca_config: dict[str, Any] | None = None
     """``connect.ca_config``; None: Connect is disabled."""
     initial_management: str | None = None
     """The secret of the management token that the leader creates; may be empty. None: ACLs are disabled."""

@@ -67,7 +67,7 @@ class ConsensusServer:
         self.connections = Connections(config, self.metrics, logger)
         self.consensus: Consensus
         self.operators: Operators
-        self.authority: LeadersAuthority
+        self.ca: LeadersAuthority
         self.duties: LeaderDuties
         self.raft: RaftLoop
         self.snapshots: SnapshotWork
@@ -80,7 +80,7 @@ class ConsensusServer:
         self._on_fatal = on_fatal
         self._storage: RaftStorage
         self._writer: DiskWriter
-        self._ca: CertificateAuthority
+        self._local_ca: CertificateAuthority
         self._expiry: Expiry
         self._full_disk: FullDisk
         self._kept_own_data = False
@@ -114,17 +114,17 @@ class ConsensusServer:
         self.consensus = consensus = Consensus(
             raft, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
         )
-        authority = consensus, clock, logger.getChild("connect"), config.datacenter, config.authority or {}
-        self._ca = (
-            CertificateAuthority(*authority)
+        ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
+        self._local_ca = (
+            CertificateAuthority(*ca_arguments)
             if primary is None
-            else SecondaryAuthority(*authority, primary, lambda: not keeps_own_data(config, consensus.store))
+            else SecondaryAuthority(*ca_arguments, primary, lambda: not keeps_own_data(config, consensus.store))
         )
         self._leader_changes = Leaders(consensus, logger)
-        self.authority = LeadersAuthority(consensus, self._ca)
+        self.ca = LeadersAuthority(consensus, self._local_ca)
         self.bootstrap = BootstrapWork(config, raft, consensus, pool, lambda: self.membership, self._tasks, logger)
         self.duties = LeaderDuties(
-            config, consensus, self._expiry, self._ca, self.bootstrap, lambda: self.membership, clock,
+            config, consensus, self._expiry, self._local_ca, self.bootstrap, lambda: self.membership, clock,
             self._tasks, logger,
         )  # fmt: skip
         if primary is not None:
@@ -142,7 +142,7 @@ class ConsensusServer:
         """Opens the server port and starts consensus. Raises ConfigError if the port is not available."""
         core, connections = self.raft.core, self.connections
         founds = await self.bootstrap.founds()
-        for part in (ConsensusCalls(self.consensus, self._expiry), self.operators, self.authority, self._full_disk):
+        for part in (ConsensusCalls(self.consensus, self._expiry), self.operators, self.ca, self._full_disk):
             part.register(connections.rpc)
         await connections.listen()
         self._writer.start()
@@ -182,7 +182,7 @@ class ConsensusServer:
     async def stop(self) -> None:
         await self._tasks.stop()
         await self.operators.stop()
-        await self.authority.stop()
+        await self.ca.stop()
         self.raft.stop()
         await self.connections.close()
         await self.snapshots.stop()

@@ -150,7 +150,7 @@ class Connection:
         except Refused as refused:
             self.state = CLOSED
             self.cut_short = True
-            return refused.answer
+            return refused.response
         return None
 
     def _read_head(self) -> Request | bytes | None:
@@ -268,7 +268,7 @@ class Connection:
 
     # From responses to bytes
 
-    def answer(self, response: Response) -> bytes:
+    def respond(self, response: Response) -> bytes:
         """The response to the current request, as bytes to send."""
         tail = self._tail
         if tail.keep_alive and self.state is RESPOND and not self.ends:

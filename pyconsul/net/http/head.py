@@ -40,7 +40,7 @@ class Refused(Exception):
         reason = _REASONS[status]
         body = b"%d %b%b" % (status, reason, text)
         super().__init__(body.decode())
-        self.answer = (
+        self.response = (
             b"HTTP/1.1 %d %b\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n"
             b"Content-Length: %d\r\n\r\n%b" % (status, reason, len(body), body)
         )

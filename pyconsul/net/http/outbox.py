@@ -62,15 +62,15 @@ class Outbox:
         for writer in due:
             writer.write_out()
         if self.answered:
-            answered, self.answered = self.answered, []
+            finished, self.answered = self.answered, []
             now = self._now()
-            self._measure(answered, now)
+            self._measure(finished, now)
             if log.isEnabledFor(logging.DEBUG):
-                _log(answered, now)
+                _log(finished, now)
 
 
-def _log(answered: Answered, now: float) -> None:
-    for request, began, origin in answered:
+def _log(finished: Answered, now: float) -> None:
+    for request, began, origin in finished:
         log.debug(
             "Request finished: method=%s url=%s from=%s latency=%s",
             to_text(request.method),

@@ -91,9 +91,9 @@ class HttpProtocol(asyncio.Protocol):
 
     def _clean_up(self) -> None:
         self._server.closed(self, self._http.peer)
-        answer, self._deferred = self._deferred, None
-        if answer is not None and (self._http.request.method in READ_METHODS or self._upload is not None):
-            answer.cancel()  # a write that has begun is completed
+        deferred, self._deferred = self._deferred, None
+        if deferred is not None and (self._http.request.method in READ_METHODS or self._upload is not None):
+            deferred.cancel()  # a write that has begun is completed
         if self._task is not None:
             self._task.cancel()
 
@@ -135,10 +135,10 @@ class HttpProtocol(asyncio.Protocol):
             return self._upload is None or self._upload.waits
         if self._http.state is not RESPOND:
             return True
-        answer, stream = self._deferred, self._stream
+        deferred, stream = self._deferred, self._stream
         if stream is not None:
             return stream.hurry is not None
-        return answer is not None and answer.waits_for_news
+        return deferred is not None and deferred.waits_for_news
 
     def pause_writing(self) -> None:
         self._full = True
@@ -203,14 +203,14 @@ class HttpProtocol(asyncio.Protocol):
                 self._began_s = slices.began_s
             if http.state is UPLOAD:
                 event.stream = self._upload = Upload(http, self._want_more)
-            answer = self._app.handle(event)
-            if isinstance(answer, Response):
-                self._respond(answer)
+            result = self._app.handle(event)
+            if isinstance(result, Response):
+                self._respond(result)
             else:
                 if event.body and len(event.body) > LARGE_BYTES:
                     slices.end()  # it is logged and replicated at the end of this iteration
-                self._deferred = answer
-                answer.then(self._respond)
+                self._deferred = result
+                result.then(self._respond)
                 if self._deferred is not None:
                     if http.ends:  # the server is stopping
                         self._deferred.hurry()
@@ -300,7 +300,7 @@ class HttpProtocol(asyncio.Protocol):
             self._outbox.add(self)  # the first chunk may take long
             self._task = self._loop.create_task(self._send_pieces(response))
             return
-        self._out.append(http.answer(response))
+        self._out.append(http.respond(response))
         self._finished()
         if not self._serving:
             self._serve_next()
@@ -386,10 +386,10 @@ class HttpProtocol(asyncio.Protocol):
         elif self._stream is not None and self._stream.hurry is not None:
             self._stream.hurry()
 
-    def turn_away(self, answer: bytes) -> None:
+    def turn_away(self, response: bytes) -> None:
         """Sends ``response`` and closes the connection, without reading a request."""
         self._http.cut_short = True
-        self._out.append(answer)
+        self._out.append(response)
         self._close()
 
     def refuse(self, why: str) -> None:

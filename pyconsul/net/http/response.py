@@ -36,38 +36,38 @@ class Deferred:
     ``stop``: called when nobody needs the response any more.
     """
 
-    __slots__ = ("_answer", "_done", "_followed", "_hurried", "_stop")
+    __slots__ = ("_done", "_followed", "_hurried", "_resolved_with", "_stop")
 
     def __init__(self, stop: Callable[[], object] | None = None) -> None:
-        self._answer: Response | None = None
+        self._resolved_with: Response | None = None
         self._done: Callable[[Response], None] | None = None
         self._followed: Deferred | None = None
         self._hurried = False
         self._stop = stop
 
-    def resolve(self, answer: Response) -> None:
+    def resolve(self, response: Response) -> None:
         """Sets the response."""
         done, self._done = self._done, None
         if done is not None:
-            done(answer)
+            done(response)
         else:
-            self._answer = answer
+            self._resolved_with = response
 
-    def follow(self, answer: Response | Deferred) -> None:
+    def follow(self, response: Response | Deferred) -> None:
         """Resolves with the result of another response, and forwards ``cancel`` and ``hurry`` to it."""
-        if isinstance(answer, Response):
-            self.resolve(answer)
+        if isinstance(response, Response):
+            self.resolve(response)
         else:
-            self._followed = answer
-            answer.then(self.resolve)
+            self._followed = response
+            response.then(self.resolve)
             if self._hurried:
-                answer.hurry()
+                response.hurry()
 
     def then(self, done: Callable[[Response], None]) -> None:
         """Calls ``done`` with the response: now if it is ready, else later."""
-        answer, self._answer = self._answer, None
-        if answer is not None:
-            done(answer)
+        response, self._resolved_with = self._resolved_with, None
+        if response is not None:
+            done(response)
         else:
             self._done = done
 

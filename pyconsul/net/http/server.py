@@ -50,7 +50,7 @@ class Application(Rules, Protocol):
     def handle(self, request: Request) -> Response | Deferred:
         """Handles a request. Must not raise."""
 
-    def measure(self, answered: Answered, now: float) -> None:
+    def measure(self, finished: Answered, now: float) -> None:
         """Records metrics for requests whose responses were sent ``now``, in monotonic seconds."""
 
 

@@ -40,7 +40,7 @@ class LeaderDuties:
         config: ServerConfig,
         consensus: Consensus,
         expiry: Expiry,
-        authority: CertificateAuthority,
+        ca: CertificateAuthority,
         bootstrap: BootstrapWork,
         membership: Callable[[], Membership | None],
         clock: Clock,
@@ -50,7 +50,7 @@ class LeaderDuties:
         self._config = config
         self._consensus = consensus
         self._expiry = expiry
-        self._ca = authority
+        self._ca = ca
         self._bootstrap = bootstrap
         self._membership = membership
         self._clock = clock
@@ -118,7 +118,7 @@ class LeaderDuties:
         secondary = self._started_as = self.secondary
         keeps = keeps_own_data(config, consensus.store)
         work = [self._loop.run()]
-        if config.authority is not None:
+        if config.ca_config is not None:
             work.append(self._ca.lead())
         if secondary is not None:
             work.append(self._replicate(secondary))

@@ -17,7 +17,7 @@ from pyconsul.storage.history_files import HistoryFiles
 PAGES_BATCH = 16
 """Pages written in one job: log writes wait meanwhile."""
 SHARE = 16
-"""With a backlog, one in so many pages is written per job: else large changes could outpace the paging."""
+"""With a backlog, one page in this many is written per job: else large changes could outpace the paging."""
 
 
 class HistoryDisk:

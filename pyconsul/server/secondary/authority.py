@@ -106,7 +106,7 @@ def _read_roots(found: Any) -> tuple[str, list[Root]]:
     return found["TrustDomain"].removesuffix(".consul"), list(map(ROOT.from_msgpack, records))
 
 
-def _content(authority: Authority) -> Any:
+def _content(ca: Authority) -> Any:
     """The fields whose change needs a write."""
-    roots = [(root.id, root.signer, bool(root.retired)) for root in authority.roots]
-    return authority.cluster_id, authority.config, roots
+    roots = [(root.id, root.signer, bool(root.retired)) for root in ca.roots]
+    return ca.cluster_id, ca.config, roots

@@ -35,12 +35,12 @@ def keeps_own_data(config: Datacenter, store: Store) -> bool:
     """Whether the datacenter is its own primary although another one is configured."""
     if not is_unconfirmed(config):
         return False
-    authority, history = store.authority.current, store.history
-    if authority is not None:
-        if authority.roots[0].signer:
+    ca, history = store.authority.current, store.history
+    if ca is not None:
+        if ca.roots[0].signer:
             return False
         # The key history restarts with an upgrade and with a restore: an older root came with the data.
-        if not history.on or authority.create_index <= history.since:
+        if not history.on or ca.create_index <= history.since:
             return True
     return store.format < THIRD and not is_blank(store) and not _has_replicated_acls(store)
 

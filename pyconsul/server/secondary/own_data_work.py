@@ -37,7 +37,7 @@ async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> N
 
 
 async def examine_own_data(
-    consensus: ConsensusApi, work: SecondaryWork, authority: CertificateAuthority, logger: logging.Logger
+    consensus: ConsensusApi, work: SecondaryWork, ca: CertificateAuthority, logger: logging.Logger
 ) -> None:
     """Checks with the primary whether data of an older format is only a replica of its own, and records the result.
 
@@ -50,7 +50,7 @@ async def examine_own_data(
             if await work.is_copy():
                 await consensus.write(SECONDARY)
             else:
-                await authority.begin()
+                await ca.begin()
         except PyconsulError as error:
             logger.debug("the data cannot be compared with that of the primary datacenter", extra=pairs(error=error))
             wait_seconds = min(wait_seconds * 2, AGAIN_SECONDS_MAX)

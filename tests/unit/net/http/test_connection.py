@@ -47,7 +47,7 @@ def requests_in(data: bytes, pieces: int = 1) -> tuple[list[Seen], bytes]:
                 sent += event
             else:
                 found.append((event.method, event.target, event.body))
-                http.answer(Response(200))
+                http.respond(Response(200))
     return found, sent
 
 
@@ -57,11 +57,11 @@ def test_one_request_at_a_time() -> None:
     first = http.next_event()
     assert isinstance(first, Request) and (first.target, first.body) == (b"/a", b"1")
     assert (http.state, http.next_event()) == (RESPOND, None)
-    assert http.answer(Response(200, b"x")).endswith(b"Content-Length: 1\r\n\r\nx")
+    assert http.respond(Response(200, b"x")).endswith(b"Content-Length: 1\r\n\r\nx")
     second = http.next_event()
     assert isinstance(second, Request) and (second.target, second.body) == (b"/b", b"2")
     http.ends = True
-    assert b"Connection: close\r\n" in http.answer(Response(200))
+    assert b"Connection: close\r\n" in http.respond(Response(200))
     assert http.state is CLOSED
 
 
@@ -77,13 +77,13 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
     http.receive(b"x" * 100 + b"GET ")
     assert http.take_piece() == b"x" * 100
     assert (http.take_piece(), http.state) == (None, RESPOND)
-    http.answer(Response(200))
+    http.respond(Response(200))
     assert http.state is HEAD
 
     http = Connection(Rules())
     http.receive(whole[:-1])
     assert isinstance(http.next_event(), Request)
-    http.answer(Response(403))
+    http.respond(Response(403))
     assert (http.state, http.cut_short) == (CLOSED, True)
 
 
