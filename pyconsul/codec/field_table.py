@@ -66,7 +66,7 @@ class FieldTable(tuple[Field, ...], Generic[R]):
 
     def from_msgpack(self, value: Any, **others: Any) -> R:
         """The record in a MessagePack map. ``others``: attributes that the table does not carry. Raises DecodeError."""
-        given = an_object(value)
+        given: dict[Any, Any] = an_object(value)
         decode = self._from_bytes if type(next(iter(given), None)) is bytes else self._from_texts
         try:
             record: R = decode(given.get, **others)

@@ -97,6 +97,6 @@ their defaults, so that all servers have the same. Other fields make it refuse t
 for _record, _counts in FIELDS.items():
     invariant(
         len(_record.__struct_fields__) == max(_counts.values()),
-        "a record has fields of which state/fsm/since.py does not tell the data format",
+        "a record has a field without a data format: count it in FIELDS of state/fsm/since.py",
         record=_record.__name__,
     )
