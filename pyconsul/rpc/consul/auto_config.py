@@ -46,9 +46,9 @@ def introduced(message: bytes) -> Introduced:
 
 
 async def initial_configuration(
-    api: Api, given: Introduced, gossip_key: Callable[[], str], authority: Any, roots: list[str]
+    api: Api, given: Introduced, gossip_key: Callable[[], str], ca_roots: Any, roots: list[str]
 ) -> bytes:
-    """``authority``: the CA's roots as JSON; None without a CA. ``roots``: the servers' CA certificates.
+    """``ca_roots``: the CA's roots as JSON; None without a CA. ``roots``: the servers' CA certificates.
 
     Raises CallerError.
     """
@@ -59,7 +59,7 @@ async def initial_configuration(
         why = "agent auto configuration cannot target a remote datacenter"
         raise CallerError(f"invalid datacenter {quote(datacenter)} - {why}", 500)
     await _authorize(api, token, node)
-    certificate = await _certificate(api, request, node) if request and authority else None
+    certificate = await _certificate(api, request, node) if request and ca_roots else None
     found = {
         "Config": {
             "Datacenter": config.datacenter,
@@ -80,7 +80,7 @@ async def initial_configuration(
             },
             "TLS": _tls(config),
         },
-        "CARoots": authority,
+        "CARoots": ca_roots,
         "Certificate": certificate,
         "ExtraCACertificates": roots,
     }

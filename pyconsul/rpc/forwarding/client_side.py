@@ -80,7 +80,7 @@ class ClientRpc:
         self._number += 1
         call = HttpCall(self._number, node, method, target, headers, body, announced, pieces is not None)
         exchange = HttpExchange(self, call, pieces, on_response)
-        exchange.ask()
+        exchange.attempt()
         return exchange
 
     async def request(self, node: str, method: bytes, target: bytes, body: bytes = b"", secret: str = "") -> HttpAnswer:
@@ -140,7 +140,7 @@ class _RetriedRequest:
         """The client that sent the request, even if the pool has replaced it since."""
         self._number = 0
 
-    def ask(self) -> None:
+    def attempt(self) -> None:
         self._timer = None
         server = self.rpc.servers.current
         if server is None:
@@ -195,7 +195,7 @@ class _RetriedRequest:
 
     def _retry(self) -> None:
         if not self.finished:
-            self.ask()
+            self.attempt()
 
 
 def _no_callback(result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
@@ -335,8 +335,8 @@ def call_server(
     done: Callable[[R | PyconsulError], None],
     repeatable: bool = True,
 ) -> None:
-    """Calls a method on whichever server answers."""
-    _RetriedCall(rpc, method, argument, done, repeatable).ask()
+    """Calls a method on whichever server replies."""
+    _RetriedCall(rpc, method, argument, done, repeatable).attempt()
 
 
 async def ask_server(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:
