@@ -38,9 +38,10 @@ class RecordWriter:
             self._task = asyncio.get_running_loop().create_task(self._write_later())
 
     async def _write_later(self) -> None:
-        await asyncio.sleep(self._interval)
-        # Shielded: ``flush`` cancels the delay, but not a write in progress.
-        await asyncio.shield(self._write())
+        while self._records:  # more may arrive during a write
+            await asyncio.sleep(self._interval)
+            # Shielded: ``flush`` cancels the delay, but not a write in progress.
+            await asyncio.shield(self._write())
 
     async def _write(self) -> None:
         async with self._lock:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import socket
+import threading
 from pathlib import Path
 
 import pytest
@@ -81,6 +82,33 @@ async def test_records_are_written_soon_by_themselves(tmp_path: Path) -> None:
     writer.add(Record(("one",)))
     async with asyncio.timeout(5.0):
         while path.read_text() != "one\n":
+            await asyncio.sleep(0)
+    await writer.close()
+
+
+class SlowDisk(Files):
+    def __init__(self) -> None:
+        super().__init__()
+        self.writing = threading.Event()
+        self.may_go_on = threading.Event()
+
+    def write(self, handle: int, data: bytes | memoryview, offset: int) -> int:
+        self.writing.set()
+        self.may_go_on.wait()
+        return super().write(handle, data, offset)
+
+
+async def test_a_record_that_arrives_during_a_write_is_written_too(tmp_path: Path) -> None:
+    path = tmp_path / "snapshot"
+    disk = SlowDisk()
+    file, _ = MemberSnapshotFile.open(path, disk)
+    writer = RecordWriter(file, 0.0, print)
+    writer.add(Record(("one",)))
+    await asyncio.to_thread(disk.writing.wait)
+    writer.add(Record(("two",)))
+    disk.may_go_on.set()
+    async with asyncio.timeout(20.0):
+        while path.read_text() != "one\ntwo\n":
             await asyncio.sleep(0)
     await writer.close()
 
