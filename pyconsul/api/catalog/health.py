@@ -30,19 +30,19 @@ from pyconsul.state.store import Store
 
 
 def node(call: Call) -> CatalogRead:
-    name, of_peer = call.argument_text, is_of_peer(call)
+    name = call.argument_text
     return _checks(
         call,
-        rows=lambda store: [] if of_peer else store.catalog.checks_of_node(name),
+        rows=lambda store: store.catalog.checks_of_node(name),
         watch=lambda store, wake: store.watches.node(name, wake),
     )
 
 
 def checks(call: Call) -> CatalogRead:
-    name, of_peer = call.argument_text, is_of_peer(call)
+    name = call.argument_text
     return _checks(
         call,
-        rows=lambda store: [] if of_peer else store.catalog.checks_of_service(name),
+        rows=lambda store: store.catalog.checks_of_service(name),
         watch=lambda store, wake: store.watches.checks(name, wake),
     )
 
@@ -215,7 +215,7 @@ ROUTES = (
             node,
             "The checks of a node",
             "node:read service:read",
-            "node-meta near peer",
+            "node-meta near",
             CHECKS,
             check=needs("Missing node name"),
             filters=OF_CHECKS,
@@ -227,7 +227,7 @@ ROUTES = (
             checks,
             "The checks of a service",
             "node:read service:read",
-            "node-meta near peer",
+            "node-meta near",
             CHECKS,
             check=needs("Missing service name"),
             filters=OF_CHECKS,

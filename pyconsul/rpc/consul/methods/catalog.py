@@ -41,7 +41,6 @@ _NODE_META = FieldMap(
     lambda call: {"NodeMetaFilters": node_meta_filter(call)},
 )
 _MERGED = flag("merge-central-config", "MergeCentralConfig")
-_PEER = text("peer", "PeerName")
 
 
 def _decode_tags(argument: Argument) -> list[tuple[str, str]]:
@@ -89,7 +88,7 @@ def _passing(call: Call, instances: list[Fields] | None) -> list[Fields] | None:
 def _health(kind: str, *mappings: FieldMap) -> RpcBinding:
     return RpcBinding(
         "Health.ServiceNodes", f"GET /v1/health/{kind}/{{service}}", path("ServiceName"), *mappings,
-        NEAR, _NODE_META, _MERGED, _PEER, on_reply("passing", _passing),
+        NEAR, _NODE_META, _MERGED, text("peer", "PeerName"), on_reply("passing", _passing),
         field="Nodes", shape=shapes.INSTANCE, respond=render.read(lambda each: show_health(responses.health(each))),
     )  # fmt: skip
 
@@ -186,8 +185,8 @@ ROWS: Rows = (
     _health("connect", _CONNECT),
     _health("ingress", fixed("Ingress", True)),
     _health("service", _TAGS),
-    *_checks("Health.ServiceChecks", "GET /v1/health/checks/{service}", path("ServiceName"), _PEER),
-    *_checks("Health.NodeChecks", "GET /v1/health/node/{node}", path("Node"), _PEER),
+    *_checks("Health.ServiceChecks", "GET /v1/health/checks/{service}", path("ServiceName")),
+    *_checks("Health.NodeChecks", "GET /v1/health/node/{node}", path("Node")),
     *_checks("Health.ChecksInState", "GET /v1/health/state/{state}", path("State")),
 
     RpcBinding("Coordinate.ListDatacenters", "GET /v1/coordinate/datacenters"),
