@@ -15,7 +15,7 @@ class Argument:
     __slots__ = ("fields",)
 
     def __init__(self, fields: Any) -> None:
-        self.fields: dict[str, Any] = _typed(fields, dict, "", {})
+        self.fields: dict[str, Any] = fields if type(fields) is dict else _typed(fields, dict, "", {})
 
     @property
     def token(self) -> str:
@@ -46,7 +46,8 @@ class Argument:
         return value if value is False else _typed(value, bool, name, False)
 
     def part(self, name: str) -> Argument:
-        return Argument(_typed(self.fields.get(name), dict, name, {}))
+        value = self.fields.get(name)
+        return Argument(value if type(value) is dict else _typed(value, dict, name, {}))
 
     def parts(self, name: str) -> list[Argument]:
         return [Argument(item) for item in _typed(self.fields.get(name), list, name, [])]

@@ -22,6 +22,7 @@ from pyconsul.rpc.consul.methods.mappings import (
     filled,
     fixed,
     flag,
+    getter,
     if_set,
     path,
     text,
@@ -43,15 +44,20 @@ def _decode_record(record: Argument) -> Fields:
     return fields
 
 
-def _replaces(field: str, id_: str) -> FieldMap:
-    return FieldMap(serves=lambda argument: not argument.flag("Create") and argument.part(field).text(id_))
+def _replaced(field: str) -> FieldMap:
+    """The ID in the path of a record that is replaced. If the path ends in a slash, that in the body counts."""
+    id_in = getter(field, Argument.text)
+    return path(field)._replace(
+        encode=lambda call: {field: call.argument_text} if call.argument else {},
+        serves=lambda argument: not argument.flag("Create") and id_in(argument),
+    )
 
 
 def _set(kind: str, place: str, shape: Shape, form: Form) -> Rows:
     """Replaces a record that has an ID, or else creates one."""
     record, respond = body(kind, _decode_record), render.plain(form)
     return (
-        RpcBinding(f"ACL.{kind}Set", f"PUT /v1/acl/{place}/{{id}}", _replaces(kind, "ID"), record, path(f"{kind}.ID"),
+        RpcBinding(f"ACL.{kind}Set", f"PUT /v1/acl/{place}/{{id}}", record, _replaced(f"{kind}.ID"),
                    shape=shape, respond=respond),
         RpcBinding(f"ACL.{kind}Set", f"PUT /v1/acl/{place}", record, shape=shape, respond=respond),
     )  # fmt: skip
@@ -191,9 +197,8 @@ ROWS: Rows = (
                field="Tokens", shape=shapes.TOKEN),
     _batch("ACL.TokenBatchRead", for_secondaries.TOKENS_PATH, "AccessorIDs", "Tokens", shapes.TOKEN),
     _new_token("ACL.TokenClone", f"PUT {_TOKEN}/{{accessor}}", *_CLONE),
-    _new_token("ACL.TokenSet", f"PUT {_TOKEN}/{{accessor}}", _replaces("ACLToken", "AccessorID"),
-               checked(_check_accessor), _TOKEN_BODY, path("ACLToken.AccessorID"),
-               FieldMap(encode=lambda call: {"Create": not call.argument})),
+    _new_token("ACL.TokenSet", f"PUT {_TOKEN}/{{accessor}}", checked(_check_accessor), _TOKEN_BODY,
+               _replaced("ACLToken.AccessorID"), FieldMap(encode=lambda call: {"Create": not call.argument})),
     _new_token("ACL.TokenSet", f"PUT {_TOKEN}", _TOKEN_BODY, FieldMap(encode=lambda call: {"Create": True})),
     _delete("Token", "token/{accessor}", "TokenID", ""),
 

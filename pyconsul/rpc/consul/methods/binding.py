@@ -66,12 +66,20 @@ class RpcBinding:
         self._parts = [(each.into, each.decode) for each in self.mappings if each.decode and each.into != "query"]
 
     def serves(self, argument: Argument) -> bool:
-        return not self._conditions or all(holds(argument) for holds in self._conditions)
+        for holds in self._conditions:  # noqa: SIM110 - on the path of every call, and faster than all()
+            if not holds(argument):
+                return False
+        return True
 
     def decode_request(self, argument: Argument) -> Asked:
         """Raises DecodeError."""
-        query = tuple([pair for decode in self._query for pair in decode(argument)])
-        return Asked(self.served_by, query=query, **{into: decode(argument) for into, decode in self._parts})
+        query: list[tuple[str, str]] = []
+        for decode in self._query:
+            query += decode(argument)
+        parts: Fields = {"query": tuple(query)}
+        for into, decode in self._parts:
+            parts[into] = decode(argument)
+        return Asked(self.served_by, **parts)
 
     def forwards(self, call: Call) -> bool:
         return all(each.forwards(call) for each in self.mappings if each.forwards)

@@ -45,8 +45,7 @@ def getter(field: str, get: Callable[[Argument, str], T]) -> Callable[[Argument]
     outer, _, inner = field.partition(".")
     if not inner:
         return lambda argument: get(argument, field)
-    get_inner = getter(inner, get)
-    return lambda argument: get_inner(argument.part(outer))
+    return lambda argument: get(argument.part(outer), inner)
 
 
 # Query parameters that are sent in a field

@@ -20,7 +20,7 @@ from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.testing.local_backend import LocalBackend
-from tests.support.permissions_table import IDS, SITE, TABLE
+from tests.support.permissions_table import ACCESSOR, IDS, SITE, TABLE
 from tests.unit.rpc.federation.servers import SECRET, Server, body_for, comparable, forwarding_to, server_of
 
 _NOT_ALIKE = ("GET /v1/snapshot", "PUT /v1/snapshot")
@@ -75,6 +75,8 @@ async def test_requests_with_other_parts_than_those_of_the_table(servers: tuple[
         ("PUT", "/v1/config", gateway),
         ("GET", "/v1/internal/ui/gateway-services-nodes/gate", None),
         ("POST", "/v1/internal/acl/authorize", questions),
+        ("PUT", "/v1/acl/token/", {"AccessorID": ACCESSOR}),
+        ("GET", f"/v1/acl/token/{ACCESSOR}", None),
     ):
         itself, other = [comparable(await server.ask(method, target, body_for(target, body))) for server in servers]
         assert itself[0] == 200
