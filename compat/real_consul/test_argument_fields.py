@@ -166,6 +166,10 @@ class Noting(dict[Any, Any]):
         self._seen.add(f"{self._before}{name}")
         return super().get(name, default)
 
+    def __contains__(self, name: object) -> bool:
+        self._seen.add(f"{self._before}{name}")
+        return super().__contains__(name)
+
     def items(self) -> Any:
         self._seen.update(self._before + name for name in self._names)
         return super().items()
