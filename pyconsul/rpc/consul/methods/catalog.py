@@ -89,7 +89,8 @@ def _health(kind: str, *mappings: FieldMap) -> RpcBinding:
     return RpcBinding(
         "Health.ServiceNodes", f"GET /v1/health/{kind}/{{service}}", path("ServiceName"), *mappings,
         NEAR, _NODE_META, _MERGED, text("peer", "PeerName"), on_reply("passing", _passing),
-        field="Nodes", shape=shapes.INSTANCE, respond=render.read(lambda each: show_health(responses.health(each))),
+        field="Nodes", shape=shapes.INSTANCE,
+        respond=render.read(lambda each: show_health(responses.health(each))),
     )  # fmt: skip
 
 
