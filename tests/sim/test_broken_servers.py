@@ -178,7 +178,7 @@ def renewals_are_promised_too_easily(patch: Patch) -> None:
     renew = expiry.Expiry.renew
 
     def late(self: expiry.Expiry, session_id: str) -> Any:
-        self._ending.discard(session_id)
+        self._invalidating.discard(session_id)
         return renew(self, session_id)
 
     def hasty(self: ConsensusCalls, session_id: bytes, reply: Any) -> None:

@@ -73,7 +73,7 @@ class SimAgent(Agent):
         self._process.spawn(self._end_when_left)
         others = [each.host for each in self._owner.cluster.nodes.values() if each is not self._owner]
         addresses = others if self._owner.cluster.setting.joins_all else others[:1]
-        self._tasks.start(RetryJoin(self.lan, addresses, 30.0, 0, self._logger, self._give_up).run())
+        self._tasks.start(RetryJoin(self.lan, addresses, 30.0, 0, self._logger, self._fail).run())
         self._tasks.start(rejoin(self.lan))
 
     def _heard(self, event: GossipEvent) -> None:
