@@ -12,8 +12,8 @@ import pytest
 from compat.consul_calls import captured
 from compat.consul_calls.conversation import STEPS, differences, play
 from pyconsul.rpc.consul.auto_encrypt import WITHOUT_CERTIFICATE
+from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
-from pyconsul.rpc.consul.own import own_answer
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.testing.processes import CLOCK, POLL_EVERY_S, PYCONSUL
 from tests.support.consul_client import ConsulClient
@@ -81,4 +81,4 @@ def test_there_is_an_answer_to_each_method_that_an_agent_calls() -> None:
     """``real_consul/test_agent_methods.py`` compares this list with the program's source."""
     called = (HERE / "consul_calls/methods.txt").read_text().split()
     known = {*METHODS.by_method, *WITHOUT_CERTIFICATE}
-    assert [method for method in called if method not in known and own_answer(method, Argument({})) is None] == []
+    assert [method for method in called if method not in known and handler_for(method, Argument({})) is None] == []

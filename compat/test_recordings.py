@@ -27,7 +27,7 @@ from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, LocalConsensus
 from pyconsul.testing.local_thread import DEADLINE_S, running_in_thread, running_local_server
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 
 NOT_ONE_SERVER = {"cluster", "lost-quorum", "no-leader"}
 SPECIAL = {"dev-mode", "http-config"}
@@ -152,14 +152,14 @@ def test_catalog_and_health(catalog: Results, file: str) -> None:
 @contextmanager
 def https_server(folder: Path) -> Iterator[str]:
     """The base URL of a server in this process."""
-    authority = create_authority(1, "consul", "ca", "", [])
+    authority = create_ca(1, "consul", "ca", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 1, ["localhost", "localhost"], [], True)
     file = folder / "server.pem"
     file.write_bytes(made.certificate_pem + made.key_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(file)
     with running_in_thread() as running:
-        tls = TlsServer(context, running.http.app.turns, running.http.refusals, 30.0)
+        tls = TlsServer(context, running.http.app.time_slices, running.http.refusals, 30.0)
         started = asyncio.run_coroutine_threadsafe(running.http.start(["127.0.0.1"], tls=tls), running.loop)
         [(host, port)] = started.result(DEADLINE_S)
         yield f"https://{host}:{port}"

@@ -9,7 +9,7 @@ from itertools import chain
 import pytest
 from hypothesis import HealthCheck, settings
 
-from pyconsul.logs.loop_watch import MESSAGE as BLOCKED
+from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.testing.processes import blocked_ms
 from tests.support.seed_of_commit import seed
 

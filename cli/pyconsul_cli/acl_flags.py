@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 LISTS = {"policy": "/v1/acl/policies", "role": "/v1/acl/roles"}
 
 META_FLAG = Flag("meta", BOOL, "Show hash and indexes, too.")
-SHOWING = (FORMAT_FLAG, META_FLAG)
+OUTPUT_FLAGS = (FORMAT_FLAG, META_FLAG)
 ID_FLAG = Flag("id", STRING, "The ID, or its beginning.")
 DESCRIPTION_FLAG = Flag("description", STRING, "What it is for.", value_name="text")
 NO_MERGE_FLAG = Flag("no-merge", BOOL, "Empty what is not given, instead of keeping it.")
@@ -42,7 +42,7 @@ IDENTITY_FLAGS = (
 def links(context: Context, client: Client, kind: str, prefix: str = "") -> list[dict[str, str]]:
     """Links to the policies or roles that the flags name."""
     flags = context.flags
-    ids = [{"ID": whole_id(client, id_, LISTS[kind], kind)} for id_ in flags.strings(f"{prefix}{kind}-id")]
+    ids = [{"ID": full_id(client, id_, LISTS[kind], kind)} for id_ in flags.strings(f"{prefix}{kind}-id")]
     return ids + [{"Name": name} for name in flags.strings(f"{prefix}{kind}-name")]
 
 
@@ -72,7 +72,7 @@ def added(old: list[Any] | None, new: list[Any]) -> list[Any]:
     return kept + [item for item in new if item not in kept]
 
 
-def whole_id(client: Client, given: str, path: str, what: str, field: str = "ID") -> str:
+def full_id(client: Client, given: str, path: str, what: str, field: str = "ID") -> str:
     """Expands an ID prefix, or the name of a built-in policy, to the full ID. Raises CommandError."""
     from pyconsul.acl.builtin import RESERVED_PREFIX
 

@@ -24,7 +24,7 @@ _RULE = "ID Description AuthMethod Selector BindType BindName CreateIndex Modify
 INDENT = "   "
 
 
-class Kind:
+class RecordFormat:
     """How one kind of record is printed.
 
     ``fields``: in the order of the JSON. ``labels``: label and field of each line, padded to ``width``. ``head``: the
@@ -140,7 +140,7 @@ def _titled(title: str, lines: list[str]) -> Iterable[str]:
     return [f"{title}:", *(INDENT + line for line in lines)] if lines else ()
 
 
-TOKENS = Kind(
+TOKENS = RecordFormat(
     _TOKEN,
     (
         ("AccessorID:", "AccessorID"),
@@ -153,15 +153,15 @@ TOKENS = Kind(
     ),
     18,
 )
-POLICIES = Kind(
+POLICIES = RecordFormat(
     _POLICY,
     (("ID:", "ID"), ("Name:", "Name"), ("Description:", "Description"), ("Datacenters:", "Datacenters")),
     14,
     head="Name",
     always="Datacenters",
 )
-ROLES = Kind(_ROLE, (("ID:", "ID"), ("Name:", "Name"), ("Description:", "Description")), 14, head="Name")
-AUTH_METHODS = Kind(
+ROLES = RecordFormat(_ROLE, (("ID:", "ID"), ("Name:", "Name"), ("Description:", "Description")), 14, head="Name")
+AUTH_METHODS = RecordFormat(
     _METHOD,
     (
         ("Name:", "Name"),
@@ -175,7 +175,7 @@ AUTH_METHODS = Kind(
     head="Name",
     omit_empty="Description Config",
 )
-BINDING_RULES = Kind(
+BINDING_RULES = RecordFormat(
     _RULE,
     (
         ("ID:", "ID"),

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyconsul.server.certificates import key_usage
-from pyconsul.system.pem import WITHOUT_PASSPHRASE, blocks
+from pyconsul.system.pem import REMOVE_PASSPHRASE, blocks
 
 CLOCK_SKEW = datetime.timedelta(minutes=5)
 
@@ -22,7 +22,7 @@ class CertificateError(Exception):
     """A certificate or key cannot be used; the text is Go's."""
 
 
-class Made:
+class KeyPair:
     """A certificate and its private key, in PEM."""
 
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
@@ -61,7 +61,7 @@ def _builder(
     )
 
 
-def create_authority(days: int, domain: str, name: str, cluster_id: str, constraints: Sequence[str]) -> Made:
+def create_ca(days: int, domain: str, name: str, cluster_id: str, constraints: Sequence[str]) -> KeyPair:
     key = ec.generate_private_key(ec.SECP256R1())
     serial = x509.random_serial_number()
     subject = x509.Name(
@@ -77,7 +77,7 @@ def create_authority(days: int, domain: str, name: str, cluster_id: str, constra
     if constraints:
         permitted = [x509.DNSName(allowed) for allowed in constraints]
         builder = builder.add_extension(x509.NameConstraints(permitted, None), critical=True)
-    return Made(builder.sign(key, hashes.SHA256()), key)
+    return KeyPair(builder.sign(key, hashes.SHA256()), key)
 
 
 def names_of_agent(
@@ -101,7 +101,7 @@ def create_certificate(
     names: Sequence[str],
     addresses: Sequence[str],
     authenticates: bool,
-) -> Made:
+) -> KeyPair:
     """``names``: the subject, then all DNS names. ``authenticates``: usable for both ends of a TLS connection.
 
     Raises CertificateError.
@@ -131,7 +131,7 @@ def create_certificate(
     if authenticates:
         both = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         builder = builder.add_extension(x509.ExtendedKeyUsage(both), critical=False)
-    return Made(builder.sign(signer, hashes.SHA256()), key)
+    return KeyPair(builder.sign(signer, hashes.SHA256()), key)
 
 
 def _is_ca(ca: x509.Certificate) -> bool:
@@ -145,8 +145,8 @@ def _load_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     found = next((block for block in blocks(pem) if block.is_key), None)
     if found is None:
         raise CertificateError("no PEM-encoded data found")
-    if found.is_locked:
-        raise CertificateError(f"the authority's key has a passphrase; {WITHOUT_PASSPHRASE.format('THE_KEY')}")
+    if found.is_encrypted:
+        raise CertificateError(f"the authority's key has a passphrase; {REMOVE_PASSPHRASE.format('THE_KEY')}")
     try:
         key = serialization.load_pem_private_key(found.text.encode(), None)
     except (ValueError, TypeError) as error:

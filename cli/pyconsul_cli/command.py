@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Answer, Client
     from pyconsul.codec.go_flags import ParsedFlags
-    from pyconsul_cli.asking import AskingClient
+    from pyconsul_cli.agent_client import AgentClient
 
 # The words in capitals are the flags' environment variables.
 CLIENT_FLAGS = (
@@ -154,7 +154,7 @@ class Context:
         self.args = flags.args
         self.io = io
         self.environ = environ
-        self._clients: list[AskingClient] = []
+        self._clients: list[AgentClient] = []
 
     def out(self, text: str | bytes) -> None:
         """Prints a line on stdout, and flushes."""
@@ -171,13 +171,13 @@ class Context:
 
     def table(self, rows: Sequence[Sequence[str]]) -> None:
         """Aligned columns, the header first; in colours on a terminal unless NO_COLOR is set or it is a dumb one."""
-        from pyconsul_cli.output import columns, painted
+        from pyconsul_cli.output import coloured, columns
 
         stdout = self.io.stdout
         if self.environ.get("NO_COLOR") or self.environ.get("TERM", "dumb") == "dumb" or not stdout.isatty():
             self.out(columns(rows))
             return
-        stdout.write(to_bytes(painted(visible(to_bytes(columns(rows))).decode())) + b"\n")
+        stdout.write(to_bytes(coloured(visible(to_bytes(columns(rows))).decode())) + b"\n")
         stdout.flush()
 
     def err(self, text: str) -> None:
@@ -213,7 +213,7 @@ class Context:
     def client(self) -> Client:
         """A new client, from flags and environment. Raises CommandError for invalid settings."""
         from pyconsul.client.http.environment import LEFT_OVERS, resolve
-        from pyconsul_cli.asking import AskingClient
+        from pyconsul_cli.agent_client import AgentClient
 
         texts = {flag.name: self.flags.string(flag.name) for flag in CLIENT_FLAGS}
         try:
@@ -227,7 +227,7 @@ class Context:
         lost = self.environ.get("CONSUL_HTTP_TOKEN", "").strip(LEFT_OVERS) not in ("", settings.token)
         if lost and not (texts["token"] or texts["token-file"] or self._clients):
             self.hint("CONSUL_HTTP_TOKEN is not used: CONSUL_HTTP_TOKEN_FILE wins over it. Unset that, or use -token.")
-        client = AskingClient(settings, *self._common_query())
+        client = AgentClient(settings, *self._common_query())
         self._clients.append(client)
         return client
 
@@ -246,14 +246,14 @@ class Context:
                 query.append((parameter, given))
         return query, read_query
 
-    def agreed(self, question: str = "\nMake these changes?") -> bool:
+    def confirm(self, question: str = "\nMake these changes?") -> bool:
         """Prompts for confirmation."""
         self.write(to_bytes(f"{question} [y/N] "))
         self.io.stdout.flush()
         return self.io.stdin.readline().strip().lower() in (b"y", b"yes")
 
     @property
-    def asked(self) -> AskingClient | None:
+    def last_client(self) -> AgentClient | None:
         """The client that the command used last; None if it used none."""
         return self._clients[-1] if self._clients else None
 

@@ -15,24 +15,24 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Client
     from pyconsul.client.http.settings import Settings
-    from pyconsul_cli.asking import AskingClient
+    from pyconsul_cli.agent_client import AgentClient
 
 NOBODY_LISTENS = (
     "No agent listens at this address. Start one (pyconsul agent -dev), or name another by -http-addr=HOST:PORT or the "
     "variable CONSUL_HTTP_ADDR."
 )
-UNKNOWN_AUTHORITY = "Name the authority that signed the agent's certificate: -ca-file=ca.pem, or CONSUL_CACERT."
+UNKNOWN_CA = "Name the authority that signed the agent's certificate: -ca-file=ca.pem, or CONSUL_CACERT."
 NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-token, CONSUL_HTTP_TOKEN)."
 LEFT_OUT = "There is more than your token may see."
 NO_SERVER = f"This agent knows no server. Let it join the cluster:\n{INDENT}pyconsul join ADDRESS"
 NO_CHANGES = b'"Changes":[]'
 """Marks an empty response of the KV history."""
-PATIENCE_S = 3.0
+TIMEOUT_S = 3.0
 
 
 def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str:
     """``words``: those after the command's name. Empty when there is nothing to add."""
-    cause, client = error.__cause__, context.asked
+    cause, client = error.__cause__, context.last_client
     if error.hint:
         return error.hint
     if "Too many arguments" in str(error):
@@ -42,7 +42,7 @@ def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str
     if isinstance(cause, RequestError):
         return _of_request_error(client.settings, cause)
     if isinstance(cause, StatusError) and client.latest is not None:
-        return _of_status_error(context, client, str(cause)) or of_emptiness(context)
+        return _of_status_error(context, client, str(cause)) or of_empty_result(context)
     return ""
 
 
@@ -64,13 +64,13 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
     if error.refused:
         return f"The port is missing: {settings.with_usual_port}" if settings.with_usual_port else NOBODY_LISTENS
     if "x509: certificate signed by unknown authority" in text:
-        return UNKNOWN_AUTHORITY
+        return UNKNOWN_CA
     if "server gave HTTP response to HTTPS client" in text:
         return f"The agent speaks HTTP there, without encryption: http://{settings.authority}"
     return ""
 
 
-def _of_status_error(context: Context, client: AskingClient, text: str) -> str:
+def _of_status_error(context: Context, client: AgentClient, text: str) -> str:
     if "No cluster leader" in text:
         return leaderless(client)
     if "No known Consul servers" in text:
@@ -86,7 +86,7 @@ def _of_status_error(context: Context, client: AskingClient, text: str) -> str:
 
 def leaderless(client: Client) -> str:
     """Why the cluster has no leader, and the remedy. Empty if it has one, or if the agent does not know."""
-    before, client.timeout_s = client.timeout_s, PATIENCE_S
+    before, client.timeout_s = client.timeout_s, TIMEOUT_S
     try:
         diagnosis = client.get("/v1/status/leaderless").json_object()
     except StatusError as error:
@@ -105,9 +105,9 @@ def _token_source(context: Context) -> str:
     return given[0] if given else "the agent's configuration"
 
 
-def of_emptiness(context: Context) -> str:
+def of_empty_result(context: Context) -> str:
     """The hint for a last response that was empty because of ACL filtering."""
-    client = context.asked
+    client = context.last_client
     response = client.latest if client is not None else None
     if client is None or response is None:
         return ""

@@ -29,14 +29,14 @@ def read_data(context: Context, argument: str, prefix: str) -> bytes:
 def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str], str] | None = None) -> str:
     """Like ``read_data``, for text: in any encoding that ``codec.text`` knows, with normalized line ends.
 
-    Raises CommandError, with file, line and column for undecodable input. ``mend``: see ``text_of``.
+    Raises CommandError, with file, line and column for undecodable input. ``mend``: see ``decode_text``.
     """
-    from pyconsul.codec.text import text_of
+    from pyconsul.codec.text import decode_text
     from pyconsul.errors import ConfigError
 
     data = read_data(context, argument, prefix)
     try:
-        return text_of(data, mend)
+        return decode_text(data, mend)
     except ConfigError as error:
         source = "failed to parse standard input: " if argument == "-" else ""
         if argument.startswith("@"):
@@ -46,11 +46,11 @@ def read_text(context: Context, argument: str, prefix: str, mend: Callable[[str]
 
 def read_object(context: Context, argument: str, prefix: str) -> dict[str, Any]:
     """Like ``read_text``, for a JSON object. Raises CommandError, with line and column for a syntax error."""
-    from pyconsul.codec.json_text import parse_json, the_object
+    from pyconsul.codec.json_text import parse_json, require_object
 
     text = read_text(context, argument, prefix)
     with failing(prefix):
-        return the_object(parse_json(text))
+        return require_object(parse_json(text))
 
 
 def path_to_write(key: str) -> str:

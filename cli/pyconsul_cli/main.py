@@ -138,10 +138,10 @@ def _run(command: Command, words: list[str], io: Io, environ: Mapping[str, str])
     try:
         code = command.run(context)
         io.stdout.flush()
-        if context.asked is not None and io.stderr.isatty():
+        if context.last_client is not None and io.stderr.isatty():
             from pyconsul_cli import hints
 
-            context.hint(hints.of_emptiness(context))
+            context.hint(hints.of_empty_result(context))
         return code
     except CommandError as error:
         _report_error(context, error, words)

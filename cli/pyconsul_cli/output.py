@@ -53,7 +53,7 @@ DIM = ("left", "leaving")
 _BOLD, _GREEN, _RED, _FAINT, _PLAIN = "\x1b[1m", "\x1b[32m", "\x1b[31m", "\x1b[2m", "\x1b[0m"
 
 
-def painted(table: str) -> str:
+def coloured(table: str) -> str:
     """Colours a table of ``columns`` for a terminal: the header bold, status words green, red or dim."""
     header, *lines = table.split("\n")
     return "\n".join([f"{_BOLD}{header}{_PLAIN}", *(_coloured_line(line) for line in lines)])

@@ -48,7 +48,7 @@ class Progress:
         self.clear()
 
 
-def shown_size(size: int) -> str:
+def format_size(size: int) -> str:
     """In units of 1024, with one decimal unless that is 0."""
     if not size:
         return "0"

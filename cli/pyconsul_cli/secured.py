@@ -15,11 +15,11 @@ import msgspec
 
 from pyconsul.system.clock import random_uuid
 from pyconsul.system.oserrors import errno_text
-from pyconsul_cli.certificates import CertificateError, create_authority, create_certificate, names_of_agent
+from pyconsul_cli.certificates import CertificateError, create_ca, create_certificate, names_of_agent
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.commands.keygen import new_key
 from pyconsul_cli.secured_files import (
-    AUTHORITY,
+    CA_FILE,
     CERTIFICATE,
     DROP_IN,
     GOSSIP_KEY,
@@ -35,7 +35,7 @@ CLUSTER = "cluster.json"
 CA, CA_KEY, TOKEN, USE = "ca.pem", "ca-key.pem", "operator.token", "use.sh"
 DOMAIN = "consul"
 CA_DAYS, CERTIFICATE_DAYS = 3650, 365
-PUBLIC = (AUTHORITY, SHELL, DROP_IN)
+PUBLIC = (CA_FILE, SHELL, DROP_IN)
 """A host's world-readable files."""
 
 _USE = """\
@@ -155,7 +155,7 @@ class SecuredFolder:
             for name, data in new.items():
                 replace_file(self.path / name / CERTIFICATE, data)
 
-    def take_gossip_key(self, key: str) -> None:
+    def set_gossip_key(self, key: str) -> None:
         """Stores the gossip key, so that hosts added later get it. Raises CommandError."""
         self.cluster.gossip_key = key
         with writing(self.path):
@@ -168,7 +168,7 @@ class SecuredFolder:
 
     def _make_secrets(self) -> None:
         """The CA certificate is written last, and marks completion."""
-        issued = create_authority(CA_DAYS, DOMAIN, "", "", [])
+        issued = create_ca(CA_DAYS, DOMAIN, "", "", [])
         replace_file(self.path / CA_KEY, issued.key_pem)
         replace_file(self.path / TOKEN, random_uuid().encode() + b"\n")
         replace_file(self.path / USE, self._use().encode())
@@ -202,7 +202,7 @@ class SecuredFolder:
         )
         contents = {
             CERTIFICATE: self._certificate(name),
-            AUTHORITY: (self.path / CA).read_bytes(),
+            CA_FILE: (self.path / CA).read_bytes(),
             GOSSIP_KEY: gossip_key_file(cluster.gossip_key).encode(),
             **{path: text.encode() for path, text in files_of_host(host).items()},
         }

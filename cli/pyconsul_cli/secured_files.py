@@ -12,7 +12,7 @@ CONFIG_FOLDER = "etc/pyconsul.d"
 SETTINGS = f"{CONFIG_FOLDER}/secured.hcl"
 GOSSIP_KEY = f"{CONFIG_FOLDER}/gossip-key.hcl"
 CERTIFICATE = f"{CONFIG_FOLDER}/tls/agent.pem"
-AUTHORITY = f"{CONFIG_FOLDER}/tls/ca.pem"
+CA_FILE = f"{CONFIG_FOLDER}/tls/ca.pem"
 DROP_IN = "etc/systemd/system/pyconsul.service.d/secured.conf"
 SHELL = "etc/profile.d/pyconsul.sh"
 

@@ -10,7 +10,7 @@ from pyconsul.state.archive.container import ArchiveReader, Meta
 from pyconsul.state.archive.kinds import KEY, name_of
 from pyconsul.state.archive.state_reader import RecordReader
 from pyconsul_cli.output import tabs, to_json
-from pyconsul_cli.progress import shown_size
+from pyconsul_cli.progress import format_size
 
 READ_BYTES = 65_536
 
@@ -109,5 +109,5 @@ def _objects(sizes: dict[str, Size]) -> list[dict[str, Any]]:
 def _table(title: str, sizes: dict[str, Size]) -> str:
     line = ["-" * len("Type"), "-" * len("Type"), "-" * len("Type")]
     rows = [[title, "Count", "Size"], line]
-    rows += [[name, str(size.count), shown_size(size.bytes)] for name, size in _largest_first(sizes)]
-    return tabs([*rows, line, ["Total", "", shown_size(_total(sizes.values()))]])
+    rows += [[name, str(size.count), format_size(size.bytes)] for name, size in _largest_first(sizes)]
+    return tabs([*rows, line, ["Total", "", format_size(_total(sizes.values()))]])

@@ -8,20 +8,20 @@ from collections.abc import Iterator
 import pytest
 
 from compat.docker_cluster_store.trace import SCENARIOS, Exchange, load
-from pyconsul.docker.look import NETWORK_KEYS, Look
-from pyconsul.docker.rules import LASTS_S, find_damages
+from pyconsul.docker.rules import SCAN_INTERVAL_S, find_damages
+from pyconsul.docker.scan import NETWORK_KEYS, Scan
 from pyconsul.model.kv import KVEntry
 
 DAMAGES = {"churn-sample": {"1 key without a network", "1 VXLAN id without a network: 263"}}
 """An engine that removed a network did not know its VXLAN id yet: its own fault, with any store."""
 
 
-def looks(writes: list[Exchange]) -> Iterator[Look]:
+def looks(writes: list[Exchange]) -> Iterator[Scan]:
     """One for each second, until what is there at the end has lasted."""
     store: dict[str, KVEntry] = {}
     writes = sorted(writes, key=lambda write: write.t_done)
     at = 0
-    for second in range(int(writes[-1].t_done + 2 * LASTS_S)):
+    for second in range(int(writes[-1].t_done + 2 * SCAN_INTERVAL_S)):
         while at < len(writes) and writes[at].t_done <= second:
             write = writes[at]
             at += 1
@@ -30,7 +30,7 @@ def looks(writes: list[Exchange]) -> Iterator[Look]:
                 store.pop(key, None)
             elif key not in store or store[key].value != write.body:
                 store[key] = KVEntry(key.encode(), write.body, 0, at, at)
-        yield Look(f"docker/{NETWORK_KEYS}", store.values())
+        yield Scan(f"docker/{NETWORK_KEYS}", store.values())
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
@@ -38,7 +38,7 @@ def test_no_false_alarm(scenario: str) -> None:
     exchanges = load(scenario).exchanges
     writes = [each for each in exchanges if each.method in ("PUT", "DELETE") and each.key and each.succeeded]
     found: set[str] = set()
-    recent: deque[Look] = deque(maxlen=int(LASTS_S) + 1)
+    recent: deque[Scan] = deque(maxlen=int(SCAN_INTERVAL_S) + 1)
     for look in looks(writes):
         recent.append(look)
         found |= {damage.what for damage in find_damages(recent[0], look) if len(recent) == recent.maxlen}

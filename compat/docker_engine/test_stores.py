@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from compat.docker_engine import store
-from pyconsul.docker.look import Look
 from pyconsul.docker.rules import find_damages
+from pyconsul.docker.scan import Scan
 from pyconsul.model.kv import KVEntry
 
 FOUND = {
@@ -23,5 +23,5 @@ FOUND = {
 @pytest.mark.parametrize("name", FOUND)
 def test_exactly_the_damages_are_found(name: str) -> None:
     values = store.saved_networks(name)
-    look = Look(store.NETWORKS, [KVEntry(key.encode(), value.encode(), 0, 1, 1) for key, value in values.items()])
+    look = Scan(store.NETWORKS, [KVEntry(key.encode(), value.encode(), 0, 1, 1) for key, value in values.items()])
     assert [damage.what for damage in find_damages(look, look)] == FOUND[name]

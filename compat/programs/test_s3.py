@@ -14,7 +14,7 @@ import pytest
 from compat.fetching import cache_folder, fetch
 from compat.programs.use_with import running
 from pyconsul.testing.processes import AgentProcess, run_command, wait_for
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 
 pytestmark = pytest.mark.slow
 
@@ -29,7 +29,7 @@ def store(agent: AgentProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     boto3 = pytest.importorskip("boto3")
     errors = pytest.importorskip("botocore.exceptions")
     host = f"{agent.address.rpartition('.')[0]}.101"
-    authority = create_authority(10, "consul", "", "", [])
+    authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], [host], True)
     for name, content in (("ca", authority.certificate_pem), ("cert", made.certificate_pem), ("key", made.key_pem)):
         (tmp_path / f"{name}.pem").write_bytes(content)

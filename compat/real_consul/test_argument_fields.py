@@ -21,17 +21,17 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from pyconsul.codec import protobuf
 from pyconsul.net.http.response import text_response
-from pyconsul.rpc.consul import auto_config, single_answers, snapshots, subscription
-from pyconsul.rpc.consul.answers import Answers
-from pyconsul.rpc.consul.auto_encrypt import SIGN, AutoEncrypt, CertificateAnswers
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, Asked, Endpoints
+from pyconsul.rpc.consul import auto_config, grpc_unary, snapshots, subscription
+from pyconsul.rpc.consul.auto_encrypt import SIGN, AutoEncrypt, InsecureHandlers
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest, Endpoints
+from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
-from pyconsul.rpc.consul.own import own_answer
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.calls import Call, pack
+from pyconsul.rpc.wire.calls import RpcCall, pack
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
@@ -205,22 +205,22 @@ def request() -> str:
 class NotingEndpoints(Endpoints):
     """Notes what is asked of endpoints, and has none of it done."""
 
-    asked: list[Asked]
+    asked: list[EndpointRequest]
 
-    def request(self, turns: Turns, asked: Asked, *more: Any) -> Any:
+    def request(self, time_slices: TimeSlices, asked: EndpointRequest, *more: Any) -> Any:
         self.asked.append(asked)
         return text_response(500, "noted")
 
 
 async def fields_read(go: GoSource, endpoints: NotingEndpoints, method: str) -> set[str]:
-    answers = CertificateAnswers(endpoints, AutoEncrypt(allowed=True)) if method == SIGN else Answers(endpoints)
+    answers = InsecureHandlers(endpoints, AutoEncrypt(allowed=True)) if method == SIGN else RpcDispatcher(endpoints)
     struct, read = go.methods[method], set[str]()
     for fields in variants(go, struct):
         seen, endpoints.asked = set[str](), []
         given = argument(go, struct, seen)
         given.update(fields, CSR=request(), Kind="service-defaults")
         done = asyncio.get_running_loop().create_future()
-        answers.begin(Call(method, 1, given), Turns(SystemClock()), done.set_result)
+        answers.begin(RpcCall(method, 1, given), TimeSlices(SystemClock()), done.set_result)
         await done
         for asked in endpoints.asked:
             parameters = ENDPOINTS[asked.endpoint].parameters
@@ -244,7 +244,7 @@ async def endpoints() -> AsyncIterator[NotingEndpoints]:
 
 async def test_each_field_of_each_method_is_read_or_listed(consul_source: Path, endpoints: NotingEndpoints) -> None:
     go = GoSource(consul_source)
-    served = {name for name in go.methods if name in {*METHODS.by_method, SIGN} or own_answer(name, Argument({}))}
+    served = {name for name in go.methods if name in {*METHODS.by_method, SIGN} or handler_for(name, Argument({}))}
     assert METHODS.by_method.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
     unread = []
     for method in sorted(served):
@@ -259,7 +259,7 @@ async def test_each_field_of_a_snapshot_request_is_read(
 ) -> None:
     seen = set[str]()
     monkeypatch.setattr(snapshots, "Argument", lambda value: Argument(Noting(seen)))
-    connection = snapshots.SnapshotConnection(endpoints, Turns(SystemClock()))
+    connection = snapshots.SnapshotConnection(endpoints, TimeSlices(SystemClock()))
     connection.connection_made(Mock())
     connection.data_received(pack({}))
     connection.connection_lost(None)
@@ -278,13 +278,15 @@ async def test_each_field_in_protobuf_is_read_or_listed(
         fields.update(read(message))
         return fields
 
-    for module in (protobuf, auto_config, single_answers):
+    for module in (protobuf, auto_config, grpc_unary):
         monkeypatch.setattr(module, "read", read)
-    turns = Turns(SystemClock())
-    subscription.Subscription(endpoints, turns, protobuf.integer(1, 1) + protobuf.text(2, "web"))
-    auto_config.introduced(b"")
-    with pytest.raises(subscription.EndedError, match="noted"):
-        await single_answers.single_answer(single_answers.Request(single_answers.HAND_OVER, {}, b""), endpoints, turns)
+    time_slices = TimeSlices(SystemClock())
+    subscription.Subscription(endpoints, time_slices, protobuf.integer(1, 1) + protobuf.text(2, "web"))
+    auto_config.decode_auto_config_request(b"")
+    with pytest.raises(subscription.GrpcStatusError, match="noted"):
+        await grpc_unary.unary_reply(
+            grpc_unary.UnaryRequest(grpc_unary.TRANSFER_LEADER, {}, b""), endpoints, time_slices
+        )
     source = "".join(file.read_text() for file in consul_source.glob("proto/private/*/*.proto"))
     for (message, ignored), numbers in zip(IGNORED_IN_PROTOBUF.items(), seen, strict=True):
         (body,) = re.findall(rf"^message {message} \{{(.*?)^\}}", source, re.M | re.S)

@@ -7,7 +7,7 @@ import hmac
 import msgspec
 
 from pyconsul.acl.authorizer import Authorizer
-from pyconsul.acl.resolver import Learn, Resolved, Resolver
+from pyconsul.acl.resolver import Prefetch, ResolvedToken, Resolver
 from pyconsul.model.acl import Rule
 
 
@@ -43,20 +43,20 @@ class AgentResolver:
         self.others = others
         self._secret = b""
         rules = [Rule("agent", node, False, "write"), Rule("node", "", True, "read")]
-        self._recovery = Resolved(f"agent-recovery:{node}", Authorizer(rules, default=False))
+        self._recovery = ResolvedToken(f"agent-recovery:{node}", Authorizer(rules, default=False))
 
     def take(self, tokens: AgentTokens) -> None:
         """Call it when the agent's tokens have changed."""
         self._secret = tokens.agent_recovery.encode()
 
-    def resolve(self, secret: str) -> Resolved:
-        return self._recovery if self._secret and self.is_own(secret) else self.others.resolve(secret)
+    def resolve(self, secret: str) -> ResolvedToken:
+        return self._recovery if self._secret and self.is_recovery_token(secret) else self.others.resolve(secret)
 
     @property
-    def learn(self) -> Learn | None:
-        learn = self.others.learn
-        return None if learn is None else lambda secret: None if self.is_own(secret) else learn(secret)
+    def prefetch(self) -> Prefetch | None:
+        learn = self.others.prefetch
+        return None if learn is None else lambda secret: None if self.is_recovery_token(secret) else learn(secret)
 
-    def is_own(self, secret: str) -> bool:
+    def is_recovery_token(self, secret: str) -> bool:
         """Whether it is the recovery token, which no server knows."""
         return bool(self._secret) and hmac.compare_digest(self._secret, secret.encode("utf-8", "replace"))

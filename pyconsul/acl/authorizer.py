@@ -24,9 +24,9 @@ _LEVELS = {"deny": _DENY, "read": _READ, "list": _LIST, "write": _WRITE}
 Range = tuple[bytes, bytes | None]
 """A half-open range of names. None: unbounded."""
 
-DECIDED_MAX = 256
+CACHED_DECISIONS_MAX = 256
 """The size of each authorizer's decision cache. Small, because servers cache thousands of authorizers."""
-KEPT_NAME_MAX = 512
+CACHED_NAME_MAX = 512
 """Decisions on longer names are not cached: clients choose the length."""
 
 _FALLBACK = {"mesh": "operator", "peering": "operator"}
@@ -158,9 +158,9 @@ class Authorizer:
         decided = self._decisions.get((right, name))
         if decided is None:
             decided = self._decide(right, name)
-            if len(name) > KEPT_NAME_MAX:
+            if len(name) > CACHED_NAME_MAX:
                 return decided
-            if len(self._decisions) >= DECIDED_MAX:
+            if len(self._decisions) >= CACHED_DECISIONS_MAX:
                 self._decisions.clear()
             self._decisions[right, name] = decided
         return decided

@@ -17,7 +17,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import BindingRule, NodeIdentity, ServiceIdentity
 
-Facts = Mapping[str, Mapping[str, Any]]
+IdentityAttributes = Mapping[str, Mapping[str, Any]]
 """By the two parts of their paths: ``{"value": {"team": "a"}, "list": {"groups": ["b"]}}``."""
 
 _MAPS = {"value": TEXT_MAP, "list": LISTS}
@@ -31,7 +31,7 @@ _service_name = re.compile(r"[a-z0-9]([a-z0-9_-]{0,254}[a-z0-9])?")
 _role_name = re.compile(r"[A-Za-z0-9_-]{1,256}")
 
 
-class Granted:
+class Bindings:
     """The identities and roles of all matching rules. ``roles``: names."""
 
     def __init__(self) -> None:
@@ -40,9 +40,9 @@ class Granted:
         self.roles: list[str] = []
 
 
-def granted(rules: Iterable[BindingRule], attributes: Facts, datacenter: str) -> Granted:
+def evaluate_bindings(rules: Iterable[BindingRule], attributes: IdentityAttributes, datacenter: str) -> Bindings:
     """Evaluates the rules. Raises CallerError (500) for an invalid bind name."""
-    found = Granted()
+    found = Bindings()
     known = {
         kind: {name: attribute for name, attribute in of.items() if attribute is not None}
         for kind, of in attributes.items()
@@ -64,7 +64,7 @@ def granted(rules: Iterable[BindingRule], attributes: Facts, datacenter: str) ->
     return found
 
 
-def selector(text: str, attributes: Facts) -> Callable[[Facts], bool]:
+def selector(text: str, attributes: IdentityAttributes) -> Callable[[IdentityAttributes], bool]:
     """Compiles a selector to a predicate. It may name only these attributes. Raises DecodeError."""
     if not text:
         return lambda found: True
@@ -75,7 +75,7 @@ def selector(text: str, attributes: Facts) -> Callable[[Facts], bool]:
     return Filters(fields).compile(text)
 
 
-def bound_name(template: str, attributes: Facts) -> str:
+def bound_name(template: str, attributes: IdentityAttributes) -> str:
     """Interpolates ``${value.team}``, in lower case. Raises DecodeError for an unknown variable."""
 
     def value(match: re.Match[str]) -> str:

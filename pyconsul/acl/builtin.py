@@ -45,10 +45,10 @@ def _policy(id_: str, name: str, description: str, level: str) -> Policy:
 
 
 MANAGEMENT = _policy(MANAGEMENT_ID, "global-management", "Builtin Policy that grants unlimited access", "write")
-READING = _policy(
+READ_ONLY = _policy(
     "00000000-0000-0000-0000-000000000002",
     "builtin/global-read-only",
     "Builtin Policy that grants unlimited read-only access to all components",
     "read",
 )
-BUILT_IN = (MANAGEMENT, READING)
+BUILT_IN = (MANAGEMENT, READ_ONLY)

@@ -9,7 +9,7 @@ _SERVICE_READ_KINDS = (*_SERVICE_KINDS, INGRESS, TERMINATING)
 _PUBLIC_KINDS = ("mesh", "proxy-defaults", "sameness-group")
 
 
-def right_to_read(kind: str) -> str:
+def read_permission(kind: str) -> str:
     """The permission on the entry's name that reading it needs; empty if none is needed."""
     if kind == INTENTIONS:
         return "intention:read"
@@ -18,7 +18,7 @@ def right_to_read(kind: str) -> str:
     return "service:read" if kind in _SERVICE_READ_KINDS else "mesh:read"
 
 
-def right_to_write(kind: str) -> str:
+def write_permission(kind: str) -> str:
     """The permission on the entry's name that writing it needs."""
     if kind == INTENTIONS:
         return "intention:write"

@@ -51,7 +51,7 @@ class JwtConfig(msgspec.Struct, frozen=True):
     claims: dict[str, str] = {}
     lists: dict[str, str] = {}
 
-    def facts(self, claims: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    def attributes(self, claims: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
         """Maps claims to identity attributes; None for a missing claim. Raises CallerError for one of the wrong
         type.
         """

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from pyconsul.acl.binding import Facts
+from pyconsul.acl.binding import IdentityAttributes
 from pyconsul.acl.jwt_config import invalid_method
 from pyconsul.codec.fields import TEXT, Field, Reader
 from pyconsul.errors import CallerError, DecodeError
@@ -40,7 +40,7 @@ def read_kubernetes_config(config: Mapping[str, Any]) -> KubernetesConfig:
     return found
 
 
-def service_account(review: Mapping[str, Any]) -> Facts:
+def service_account(review: Mapping[str, Any]) -> IdentityAttributes:
     """The identity attributes in a TokenReview. Raises CallerError (403) if the token is not authenticated."""
     status = review.get("status") or {}
     user = status.get("user") or {}
@@ -51,13 +51,13 @@ def service_account(review: Mapping[str, Any]) -> Facts:
     return {"serviceaccount": {"namespace": namespace, "name": account, "uid": str(user.get("uid", ""))}}
 
 
-def account_path(attributes: Facts) -> str:
+def account_path(attributes: IdentityAttributes) -> str:
     """The service account's path in the Kubernetes API."""
     account = attributes["serviceaccount"]
     return f"/api/v1/namespaces/{quote(account['namespace'])}/serviceaccounts/{quote(account['name'])}"
 
 
-def service_name(attributes: Facts, account: Mapping[str, Any]) -> Facts:
+def service_name(attributes: IdentityAttributes, account: Mapping[str, Any]) -> IdentityAttributes:
     """Overrides the account's name with its service name annotation, if it has one."""
     annotations = (account.get("metadata") or {}).get("annotations") or {}
     name = annotations.get(SERVICE_NAME)

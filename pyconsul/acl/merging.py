@@ -29,11 +29,11 @@ def merged(rules: Iterable[Rule]) -> list[Rule]:
             found[named] = rule
     for named, rule in found.items():
         if rule.claim == FOLLOWS:
-            found[named] = following(found["service", rule.name, rule.prefix])
+            found[named] = implied_intention_rule(found["service", rule.name, rule.prefix])
     return list(found.values())
 
 
-def following(service: Rule) -> Rule:
+def implied_intention_rule(service: Rule) -> Rule:
     """The intention rule that a service rule implies, unless an explicit one exists."""
     level = "read" if not service.claim and service.level in ("read", "write") else "deny"
     return Rule("intention", service.name, service.prefix, level, FOLLOWS)

@@ -14,7 +14,7 @@ ANONYMOUS_ID = "00000000-0000-0000-0000-000000000002"
 """The accessor ID of the anonymous token, which is used for requests without a token."""
 ANONYMOUS_SECRET = "anonymous"
 
-Learn = Callable[[str], Callable[[Callable[[Any], None]], None] | None]
+Prefetch = Callable[[str], Callable[[Callable[[Any], None]], None] | None]
 """Prefetches the token for a secret. Returns None if it can be resolved at once. Otherwise it returns a function that
 takes a callback, and calls that when the token is available, or with an error if it never will be.
 """
@@ -40,7 +40,7 @@ class LocalTokenError(CallerError):
         super().__init__(f"{PERMISSION_DENIED}: This is a local token in datacenter {quote(datacenter)}", 403)
 
 
-class Resolved:
+class ResolvedToken:
     """A resolved token. ``accessor_id`` identifies it without revealing its secret; ``name`` is its description.
 
     ``expires``: in seconds since 1970; 0: never. ``local``: valid in this datacenter only; set on servers only.
@@ -79,10 +79,10 @@ class Resolved:
 
 class Resolver(Protocol):
     @property
-    def learn(self) -> Learn | None:
+    def prefetch(self) -> Prefetch | None:
         """None if every secret can be resolved at once."""
 
-    def resolve(self, secret: str) -> Resolved:
+    def resolve(self, secret: str) -> ResolvedToken:
         """Resolves a secret; an empty one to the anonymous token.
 
         Raises UnknownTokenError, or CallerError for a local token of another datacenter and for the secrets that Consul

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from pyconsul.acl.merging import following
+from pyconsul.acl.merging import implied_intention_rule
 from pyconsul.codec import json
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.quote import quote
@@ -48,13 +48,13 @@ class Block(NamedTuple):
     named: bool
 
 
-NOTHING = [
+DENY_ALL_RULES = [
     *(Rule(kind, "", False, "deny", UNREADABLE) for kind in UNNAMED),
     *(Rule(kind, "", True, "deny", UNREADABLE) for kind in (*NAMED, "intention")),
 ]
 """The deny-all rules that replace a policy that cannot be parsed."""
 
-_DENY_ALL_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in NOTHING]
+_DENY_ALL_WITHOUT_CLAIMS = [Rule(rule.kind, rule.name, rule.prefix, rule.level) for rule in DENY_ALL_RULES]
 """The same as older servers store it (``DISPENSABLE`` in state/fsm/since.py)."""
 
 _CAPITALS = re.compile(
@@ -83,7 +83,7 @@ def rules_of(policy: Policy) -> list[Rule]:
     But an earlier version granted everything for ``acl = "Write"``, and this version may parse what another could not.
     Such policies are parsed again. What they denied stays denied.
     """
-    unread = policy.rules in (NOTHING, _DENY_ALL_WITHOUT_CLAIMS)
+    unread = policy.rules in (DENY_ALL_RULES, _DENY_ALL_WITHOUT_CLAIMS)
     if not _has_capitals(policy.text):
         return readable_rules(policy.text) if unread else policy.rules
     denials = [] if unread else [rule for rule in policy.rules if rule.level == "deny" and not rule.claim]
@@ -99,7 +99,7 @@ def has_capital_levels(policy: Policy) -> bool:
 def _restrictions(text: str) -> list[Rule]:
     """The extra rules that make levels with capital letters restrict. Consul does not have them."""
     rules = readable_rules(text)
-    if rules is NOTHING:
+    if rules is DENY_ALL_RULES:
         return []
     levels = levels_in(parse_document(text)[0])
     found = [Rule(kind, "", False, level.lower(), WEAK) for kind, level in levels.items() if level not in LEVELS]
@@ -113,7 +113,7 @@ def _restrictions(text: str) -> list[Rule]:
 
 def why_unreadable(policy: Policy) -> str:
     """The warning for a stored policy that cannot be parsed; empty if it can."""
-    if policy.rules != NOTHING:
+    if policy.rules != DENY_ALL_RULES:
         return ""
     try:
         parse_rules(policy.text)
@@ -133,7 +133,7 @@ def readable_rules(text: str) -> list[Rule]:
     try:
         return parse_rules(text)
     except RulesError:
-        return NOTHING
+        return DENY_ALL_RULES
 
 
 def policy_from_msgpack(value: Any) -> Policy:
@@ -196,7 +196,7 @@ def _rules(block: Block) -> Iterator[Rule]:
     if kind == "service":
         given = body.get("intentions")
         if given in ("", None):
-            yield following(rule)
+            yield implied_intention_rule(rule)
         else:
             lower = _level(f"{resource} intentions", given, LEVELS, body)
             yield _rule("intention", name, prefix, given, lower)

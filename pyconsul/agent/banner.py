@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import SERVED
-from pyconsul.config.sections import Ports, TlsPart
+from pyconsul.config.sections import Ports, TlsProtocolConfig
 from pyconsul.config.setting import keys_of
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
@@ -52,11 +52,11 @@ def _open_ports(ports: Ports) -> str:
     return ", ".join(f"{title}: {getattr(ports, name) if name in served else -1}" for name, title in _CLIENT_PORTS)
 
 
-def _tls(part: TlsPart, outgoing: str) -> str:
+def _tls(part: TlsProtocolConfig, outgoing: str) -> str:
     return f"Verify Incoming: {_go(part.verify_incoming)}{outgoing}, Min Version: {part.tls_min_version}"
 
 
-def _outgoing(part: TlsPart) -> str:
+def _outgoing(part: TlsProtocolConfig) -> str:
     return f", Verify Outgoing: {_go(part.verify_outgoing)}"
 
 

@@ -14,29 +14,29 @@ from urllib.parse import quote
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.info import Stats
 from pyconsul.agent.member_agent import MemberAgent
-from pyconsul.agent.rpc_tls import secure_calls
+from pyconsul.agent.rpc_tls import configure_outgoing_tls
 from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.dns.directory import Directory
+from pyconsul.dns.backend import DnsBackend
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip.pool.config import SERVER_ROLE
-from pyconsul.local.differences import given_secret
+from pyconsul.local.catalog_diff import given_secret
 from pyconsul.model.catalog import Coordinate
-from pyconsul.net.rpc import ASK_VERSION
-from pyconsul.rpc.forwarding.agent_certificate import OwnCertificate
-from pyconsul.rpc.forwarding.authority import ClientAuthority
+from pyconsul.net.rpc import GET_VERSION
+from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptClient
+from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
-from pyconsul.rpc.forwarding.dns import ServersDirectory
+from pyconsul.rpc.forwarding.dns import RemoteDirectory
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.forwarding.tokens import RemoteTokens, ask_for_rules
-from pyconsul.server.authority import AuthorityApi
+from pyconsul.rpc.forwarding.tokens import RemoteResolver, fetch_rules
 from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.ca import CaApi
 from pyconsul.server.membership import server_of
 from pyconsul.server.tags import client_tags
 from pyconsul.state.fsm.commands import Command, Register
@@ -61,8 +61,8 @@ class ClientAgent(MemberAgent):
             self.servers, self._clock, self._random, self.config.rpc_hold_seconds, metrics=self.metrics
         )
         self._consensus = ClientConsensus(self.rpc, self.node_name, self._secret_for)
-        self._ca = ClientAuthority(self.rpc, lambda service: self.certificates.secrets.get(service, ""))
-        self._certificate = OwnCertificate(
+        self._ca = ClientCa(self.rpc, lambda service: self.certificates.secrets.get(service, ""))
+        self._certificate = AutoEncryptClient(
             self.node_name, self.servers, self._ca, lambda: self.tokens.now.own, self._use_certificate,
             self._clock, self._random, self._logger,
         )  # fmt: skip
@@ -72,7 +72,7 @@ class ClientAgent(MemberAgent):
         return self._consensus
 
     @property
-    def authority(self) -> AuthorityApi:
+    def authority(self) -> CaApi:
         return self._ca
 
     def _consensus_for_node(self, node: str) -> ConsensusApi:
@@ -80,8 +80,8 @@ class ClientAgent(MemberAgent):
 
     def _resolver(self) -> Resolver:
         acl = self.config.acl
-        self._remote_tokens = RemoteTokens(
-            partial(ask_for_rules, self.rpc), self._clock, acl.token_ttl_seconds, acl.down_policy,
+        self._remote_tokens = RemoteResolver(
+            partial(fetch_rules, self.rpc), self._clock, acl.token_ttl_seconds, acl.down_policy,
             default=acl.default_policy == "allow", metrics=self.metrics,
         )  # fmt: skip
         self._started.append(self._remote_tokens.stop)
@@ -100,8 +100,8 @@ class ClientAgent(MemberAgent):
             return given or of_files or tokens.default
         return given or tokens.own
 
-    def _directory(self) -> Directory:
-        return ServersDirectory(self.rpc, self.node_name, lambda: self.tokens.default)
+    def _directory(self) -> DnsBackend:
+        return RemoteDirectory(self.rpc, self.node_name, lambda: self.tokens.default)
 
     async def _start_core(self) -> None:
         self._started.append(self._stop_core)
@@ -159,13 +159,13 @@ class ClientAgent(MemberAgent):
             raise CallerError(response.body.decode(errors="replace"), response.status)
 
     def _configure_tls(self, config: RuntimeConfig) -> None:
-        secure_calls(self.rpc.dialler, config, self._certificate.pem)
-        secure_calls(self._certificate.dialler, config)
+        configure_outgoing_tls(self.rpc.dialer, config, self._certificate.pem)
+        configure_outgoing_tls(self._certificate.dialer, config)
         if config.tls != self.config.tls:
             self.rpc.pool.redial()
 
     def _use_certificate(self) -> None:
-        context = self.rpc.dialler.context
+        context = self.rpc.dialer.context
         if context is not None:
             use_pem(context, self._certificate.pem)
 
@@ -178,7 +178,7 @@ class ClientAgent(MemberAgent):
         joined_server = self._log_servers(event)
         self._update_servers()
         if joined_server:
-            self.local.sync.compare_soon()
+            self.local.sync.schedule_full_sync()
         for member in event.members:
             info = server_of(member) if member.status == FAILED else None
             if info is not None and info.rpc_address not in self.servers.addresses():
@@ -201,7 +201,7 @@ class ClientAgent(MemberAgent):
 
     async def _ping(self, address: str) -> bool:
         try:
-            await self.rpc.pool.client(address).ask(ASK_VERSION, None, PING_SECONDS)
+            await self.rpc.pool.client(address).invoke(GET_VERSION, None, PING_SECONDS)
         except RpcError as error:
             self._part_logger.debug("a server does not respond", extra=pairs(server=address, error=error))
             return False

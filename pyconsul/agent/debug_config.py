@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.agent.debug_definitions import shown_check, shown_service, shown_watch
+from pyconsul.agent.debug_definitions import render_check, render_service, render_watch
 from pyconsul.agent.debug_unserved import (
     UNLIMITED,
     UNSERVED,
@@ -15,16 +15,16 @@ from pyconsul.agent.debug_unserved import (
     UNSERVED_UI,
 )
 from pyconsul.agent.self_info import NOT_SERVED
-from pyconsul.agent.settings import first_entries
-from pyconsul.api.mesh.config_kinds import shown as render_entry
+from pyconsul.agent.settings import bootstrap_entries
+from pyconsul.api.mesh.config_kinds import serialize_config_entry as render_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
 from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets
 from pyconsul.config.addresses import ListenAddress
-from pyconsul.config.authority import normal_names
-from pyconsul.config.introductions import method_config
+from pyconsul.config.auto_config import method_config
+from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.sections import Introductions, TlsPart
+from pyconsul.config.sections import AutoConfigAuthorization, TlsProtocolConfig
 from pyconsul.gossip.timings import Timings
 from pyconsul.server.config import ELECTION_TICKS, TICK_SECONDS
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
@@ -155,12 +155,12 @@ def _url(address: ListenAddress | None) -> str:
 
 
 def _definitions(config: RuntimeConfig) -> dict[str, Any]:
-    entries = first_entries(config) if config.server else ()  # only servers use and validate them
+    entries = bootstrap_entries(config) if config.server else ()  # only servers use and validate them
     return {
-        "Checks": [shown_check(each) for each in config.checks],
+        "Checks": [render_check(each) for each in config.checks],
         "ConfigEntryBootstrap": [without_secrets(render_entry(each)) for each in entries],
-        "Services": [shown_service(each) for each in config.services],
-        "Watches": [shown_watch(each) for each in config.watches],
+        "Services": [render_service(each) for each in config.services],
+        "Watches": [render_watch(each) for each in config.watches],
     }
 
 
@@ -230,7 +230,7 @@ def _http(config: RuntimeConfig) -> dict[str, Any]:
     }
 
 
-def _auto_config(settings: Introductions) -> dict[str, Any]:
+def _auto_config(settings: AutoConfigAuthorization) -> dict[str, Any]:
     """The servers' settings for ``auto_config``; those of client agents are not supported."""
     unserved = UNSERVED["AutoConfig"]
     method = {**unserved["Authorizer"]["AuthMethod"], "Config": method_config(settings)}
@@ -251,7 +251,7 @@ def _servers(config: RuntimeConfig) -> dict[str, Any]:
         "AutoEncryptAllowTLS": config.tls.auto_encrypt_allow,
         "AutoEncryptTLS": config.tls.auto_encrypt,
         "AutopilotServerStabilizationTime": format_seconds(config.autopilot.server_stabilization_seconds),
-        "ConnectCAConfig": without_secrets(normal_names(connect.ca_config)),
+        "ConnectCAConfig": without_secrets(normalize_names(connect.ca_config)),
         "ConnectCAProvider": connect.ca_provider,
         "ConnectEnabled": connect.enabled,
         "RPCConfig": {"EnableStreaming": config.server},
@@ -283,7 +283,7 @@ def _telemetry(config: RuntimeConfig) -> dict[str, Any]:
 
 
 def _tls(config: RuntimeConfig) -> dict[str, Any]:
-    def part(each: TlsPart) -> dict[str, Any]:
+    def part(each: TlsProtocolConfig) -> dict[str, Any]:
         return {
             **_same(each, "CAFile CAPath CertFile TLSMinVersion VerifyIncoming VerifyOutgoing"),
             "CipherSuites": [suite for suite in each.tls_cipher_suites.split(",") if suite],

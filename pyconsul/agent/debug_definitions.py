@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from pyconsul.agent.configured import given_check, given_service
+from pyconsul.agent.definitions import given_check, given_service
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.fields import Field, Kind
 from pyconsul.codec.redact import HIDDEN, without_secrets
@@ -19,16 +19,16 @@ _INPUT_ONLY = (("Args", "script_args"), ("Namespace", ""), ("ServiceID", ""))
 """Names and attributes of fields that are input only."""
 
 
-def shown_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
+def render_watch(watch: Mapping[str, Any]) -> dict[str, Any]:
     rendered: dict[str, Any] = without_secrets(watch)
     return {**rendered, "key": watch["key"]} if "key" in watch else rendered  # a KV key, not a secret
 
 
-def shown_check(given: Mapping[str, object]) -> Any:
+def render_check(given: Mapping[str, object]) -> Any:
     return without_secrets({**_all_fields(AGENT_CHECK, given_check(given)), **_ALWAYS})
 
 
-def shown_service(given: Mapping[str, object]) -> Any:
+def render_service(given: Mapping[str, object]) -> Any:
     return without_secrets(_service(given_service(given)))
 
 

@@ -6,10 +6,10 @@ import logging
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.setting import passed_on
+from pyconsul.config.setting import matching_fields
 from pyconsul.config.sources import error_list
-from pyconsul.dns.directory import Directory
-from pyconsul.dns.responder import QuestionTimes
+from pyconsul.dns.backend import DnsBackend
+from pyconsul.dns.responder import DnsMetrics
 from pyconsul.dns.server import DnsServer
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import ConfigError, PeerError
@@ -26,10 +26,10 @@ class AgentDns:
     """The DNS interface of an agent, which answers questions from the directory."""
 
     def __init__(
-        self, directory: Directory, config: RuntimeConfig, clock: Clock, random: Random, metrics: Metrics,
+        self, directory: DnsBackend, config: RuntimeConfig, clock: Clock, random: Random, metrics: Metrics,
         logger: logging.Logger,
     ) -> None:  # fmt: skip
-        times = QuestionTimes(metrics, config.node_name, clock.monotonic)
+        times = DnsMetrics(metrics, config.node_name, clock.monotonic)
         self._server = DnsServer(directory, clock, random, logger.getChild("dns"), times)
         self._logger = logger
         self.stop = self._server.stop
@@ -67,7 +67,7 @@ def dns_settings(config: RuntimeConfig) -> DnsSettings:
         recursors = tuple(join_host_port(*split_host_port(each, DNS_PORT)) for each in dns.recursors)
     except PeerError as error:
         raise ConfigError(f"recursors: {error}") from error
-    given = passed_on(DnsSettings, dns)
+    given = matching_fields(DnsSettings, dns)
     given.update(
         domain=config.domain.strip("."),
         alt_domain=dns.alt_domain.strip("."),

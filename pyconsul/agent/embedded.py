@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
-from pyconsul.agent.server_agent import Agent
-from pyconsul.agent.start_rules import check_after_banner, check_before_banner
+from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -68,7 +68,7 @@ class Server:
             arguments.append(f"-hcl={json.dumps(config)}")
         self._arguments = arguments
         self.config = self._configuration()
-        self._agent: Agent | None = None
+        self._agent: ServerAgent | None = None
         self._thread: threading.Thread | None = None
         self._stop_thread: Callable[[], object] = lambda: None
 
@@ -84,7 +84,7 @@ class Server:
         file = TextFile(Path(config.data_dir) / FILE_NAME)
         node_id = setup_node_id(config.node_id, config.data_dir, file, from_host=False)
         logger = logging.getLogger("agent")
-        agent = self._agent = Agent(config, node_id, Path(config.data_dir), logger, self._configuration)
+        agent = self._agent = ServerAgent(config, node_id, Path(config.data_dir), logger, self._configuration)
         try:
             await agent.start()
         except BaseException:

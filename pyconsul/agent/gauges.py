@@ -21,7 +21,7 @@ from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.logs.loop_watch import BlockCount
+from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
@@ -65,7 +65,7 @@ class ProcessGauges:
         else:
             self._paused_ns += now_ns - self._began_ns
 
-    def set(self, blocks: BlockCount | None) -> None:
+    def set(self, stalls: StallCounter | None) -> None:
         """Values that the platform does not provide are left out. ``stalls``: how often the event loop was blocked."""
         metrics = self._metrics
         usage = resource.getrusage(resource.RUSAGE_SELF)
@@ -78,9 +78,9 @@ class ProcessGauges:
         metrics.set(names.THREADS, threading.active_count())
         metrics.set(names.GC_RUNS, sum(generation["collections"] for generation in gc.get_stats()))
         metrics.set(names.GC_PAUSE, self._paused_ns)
-        if blocks is not None:
-            metrics.set(names.LOOP_BLOCKS, blocks.count)
-            metrics.set(names.LOOP_BLOCKED_MAX, round(blocks.longest_seconds * 1000))
+        if stalls is not None:
+            metrics.set(names.LOOP_BLOCKS, stalls.count)
+            metrics.set(names.LOOP_BLOCKED_MAX, round(stalls.longest_seconds * 1000))
         try:
             resident = int(Path("/proc/self/statm").read_text().split()[1]) * PAGE_BYTES
             files = sum(1 for _ in Path("/proc/self/fd").iterdir())

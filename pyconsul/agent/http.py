@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 
-from pyconsul.agent.listening import HttpAddresses
-from pyconsul.agent.page import add_page
+from pyconsul.agent.http_listeners import HttpListeners
+from pyconsul.agent.ui import mount_ui
 from pyconsul.api.app import App
 from pyconsul.api.context import AgentBackend, Api
 from pyconsul.api.endpoint import Route
@@ -33,15 +33,15 @@ class AgentHttp:
         self.api = Api(backend, config, events, clock, random, metrics)
         self.app = App(self.api, routes)
         self._server = HttpServer(self.app)
-        self._addresses = HttpAddresses(self._server, logger)
+        self._addresses = HttpListeners(self._server, logger)
         self._logger = logger
 
     async def start(self, config: RuntimeConfig) -> None:
         """Raises ConfigError."""
-        add_page(self.api, config, self._logger)
+        mount_ui(self.api, config, self._logger)
         await self._addresses.open(config)
 
-    def secure(self, config: RuntimeConfig) -> None:
+    def configure_tls(self, config: RuntimeConfig) -> None:
         """Applies ``tls.https`` to new connections. Raises ConfigError, with nothing changed."""
         self._addresses.configure(config)
 

@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING
 
 from pyconsul.agent.banner import banner
 from pyconsul.agent.file_watch import FileWatch
-from pyconsul.agent.garbage import spare_the_loop
+from pyconsul.agent.gc_tuning import tune_gc
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
-from pyconsul.agent.start_rules import check_after_banner, check_before_banner
 from pyconsul.agent.systemd import Systemd
+from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
 from pyconsul.config.reload import changes
@@ -33,7 +33,7 @@ from pyconsul.config.tls import files_of_tls
 from pyconsul.errors import ConfigError, LockedError, PyconsulError
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.logs.journal import is_journal, with_priority
-from pyconsul.logs.loop_watch import LoopWatch
+from pyconsul.logs.loop_watchdog import LoopWatchdog
 from pyconsul.net.loop import loop_factory
 from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import SystemClock
@@ -43,7 +43,7 @@ from pyconsul.system.tasks import errors_logged
 
 if TYPE_CHECKING:
     from pyconsul.agent.client_agent import ClientAgent
-    from pyconsul.agent.server_agent import Agent
+    from pyconsul.agent.server_agent import ServerAgent
 
 LEAVE_SECONDS_MAX = 15.0
 POLL_SECONDS = 1.0
@@ -130,12 +130,12 @@ def _data_dir(config: RuntimeConfig) -> Path:
     return Path(config.data_dir)
 
 
-def _agent_class(server: bool) -> type[Agent | ClientAgent]:
+def _agent_class(server: bool) -> type[ServerAgent | ClientAgent]:
     """Imports only the class that is needed: the other has many modules of its own."""
     if server:
-        from pyconsul.agent.server_agent import Agent
+        from pyconsul.agent.server_agent import ServerAgent
 
-        return Agent
+        return ServerAgent
     from pyconsul.agent.client_agent import ClientAgent
 
     return ClientAgent
@@ -171,9 +171,9 @@ class _Process:
         agent.reloading = self._systemd.reloading
         agent.logs = self._logs
         self._agent = agent
-        watchdog = LoopWatch(logger)
+        watchdog = LoopWatchdog(logger)
         watchdog.start()
-        agent.telemetry.blocks = watchdog.blocks
+        agent.telemetry.stalls = watchdog.stalls
         try:
             return await self._run_agent(agent)
         finally:
@@ -199,7 +199,7 @@ class _Process:
             await agent.stop()
             logger.info("Exit code", extra=pairs(code=1))
             return 1
-        spare_the_loop(SystemClock())
+        tune_gc(SystemClock())
         if started:
             self._systemd.ready()
             self._systemd.start_watchdog()

@@ -12,9 +12,9 @@ from typing import Any, ClassVar
 
 from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.acl.resolver import Resolver
-from pyconsul.agent.certificate_ends import warn_of_ends
-from pyconsul.agent.configured import register_configured
+from pyconsul.agent.certificate_expiry import warn_of_expiry
 from pyconsul.agent.coordinates import send_coordinates
+from pyconsul.agent.definitions import register_configured
 from pyconsul.agent.dns import AgentDns
 from pyconsul.agent.gauges import count_event, gossip_gauges
 from pyconsul.agent.http import AgentHttp
@@ -29,19 +29,19 @@ from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls import files_of_tls
-from pyconsul.dns.directory import Directory
+from pyconsul.dns.backend import DnsBackend
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.local.certificates import ServiceCertificates
-from pyconsul.local.files import LocalFiles
-from pyconsul.local.own_tokens import OwnTokens
+from pyconsul.local.agent_tokens import AgentTokenStore
+from pyconsul.local.leaf_certificates import LeafCertificateCache
+from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.model.catalog import Coordinate
-from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import ConsensusApi, OperatorApi
+from pyconsul.server.ca import CaApi
 from pyconsul.server.membership import NEW_LEADER, server_of
 from pyconsul.system.clock import Clock, Random, SystemClock, system_random
 from pyconsul.system.log import pairs
@@ -103,8 +103,8 @@ class MemberAgent(AgentOperations):
             None if config.dev else LocalFiles(data_dir), config.enable_script_checks, self._consensus_for_node,
         )  # fmt: skip
         persists = config.acl.enable_token_persistence and not config.dev
-        self.tokens = OwnTokens(agent_tokens(config), data_dir if persists else None)
-        self.certificates = ServiceCertificates(lambda: self.authority, self._clock, self._random, logger)
+        self.tokens = AgentTokenStore(agent_tokens(config), data_dir if persists else None)
+        self.certificates = LeafCertificateCache(lambda: self.authority, self._clock, self._random, logger)
         self._tasks = Tasks(lambda error: self._logger.error("a background task failed", exc_info=error))
         self._events = UserEvents(
             self.node_name, self.local.state, self._read_key, lambda command: self.consensus.write(command),
@@ -126,7 +126,7 @@ class MemberAgent(AgentOperations):
 
     @property
     @abstractmethod
-    def authority(self) -> AuthorityApi:
+    def authority(self) -> CaApi:
         """The Connect CA."""
 
     @property
@@ -143,7 +143,7 @@ class MemberAgent(AgentOperations):
         """Creates the parts that differ between servers and clients."""
 
     @abstractmethod
-    def _directory(self) -> Directory:
+    def _directory(self) -> DnsBackend:
         """Creates the directory in which DNS questions are looked up."""
 
     @abstractmethod
@@ -220,7 +220,7 @@ class MemberAgent(AgentOperations):
         clock, logger = self._clock, self._logger
         yield from joins(config.join, self.lan, self.wan, logger, self._fail)
         yield self.telemetry.run()
-        yield warn_of_ends(lambda: files_of_tls(self.config.tls), clock, logger)
+        yield warn_of_expiry(lambda: files_of_tls(self.config.tls), clock, logger)
         if not config.disable_coordinates:
             yield send_coordinates(self.lan, self.node_name, self._send_coordinate, self._random, logger)
 
@@ -238,7 +238,7 @@ class MemberAgent(AgentOperations):
 
     async def _start_http(self, config: RuntimeConfig) -> None:
         self.http = AgentHttp(
-            self, self._routes(), self._events.kept, config, self._clock, self._random, self.metrics, self._logger
+            self, self._routes(), self._events.buffer, config, self._clock, self._random, self.metrics, self._logger
         )
         self.http.api.logs = self.logs
         self.http.api.tokens = self.tokens
@@ -252,7 +252,7 @@ class MemberAgent(AgentOperations):
         resolver = AgentResolver(self._resolver(), self.node_name)
         self.tokens.changed = resolver.take
         self.tokens.load()
-        self.http.api.resolver, self.http.api.learn = resolver, resolver.learn
+        self.http.api.resolver, self.http.api.prefetch = resolver, resolver.prefetch
         return resolver
 
     async def leave(self) -> None:
@@ -285,14 +285,14 @@ class MemberAgent(AgentOperations):
         config = await asyncio.to_thread(read_configuration)  # slow with many services
         await register_configured(self.local, config)
         try:
-            self.http.secure(config)
+            self.http.configure_tls(config)
             self._configure_tls(config)
         except ConfigError as error:
             raise ConfigError(f"Failed reloading tls configuration: {error}") from error
         before, self.config = self.config, config
         self.http.configure(config)
         self.tokens.configure(agent_tokens(config))
-        self.local.sync.compare_soon()  # the new tokens may allow what the old ones did not
+        self.local.sync.schedule_full_sync()  # the new tokens may allow what the old ones did not
         self.telemetry.configure(config.telemetry)
         self.dns.configure(config)
         self._watches.configure(config.watches)
@@ -315,7 +315,7 @@ class MemberAgent(AgentOperations):
         if event.kind != "user":
             self._members_event(event)
         elif event.name == NEW_LEADER:
-            self.local.sync.compare_soon()
+            self.local.sync.schedule_full_sync()
         else:
             self._events.receive(event, runs_commands=not self.config.disable_remote_exec)
 

@@ -9,14 +9,14 @@ from typing import Any, ClassVar
 from pyconsul.agent.coordinates import coordinates_of_servers
 from pyconsul.agent.info import Stats, agent_stats
 from pyconsul.agent.joining import join_once
-from pyconsul.agent.self_info import ShownConfig, member_info, self_info
+from pyconsul.agent.self_info import DebugConfigCache, member_info, self_info
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.services import LocalServices
 from pyconsul.model.catalog import Coordinate
-from pyconsul.server.backend import KeyringAnswer, MemberInfo
+from pyconsul.server.backend import KeyringResponse, MemberInfo
 from pyconsul.server.leaderless import Leaderless
 
 
@@ -35,8 +35,8 @@ class AgentOperations(ABC):
     local: LocalServices
 
     @cached_property
-    def _debug_config(self) -> ShownConfig:
-        return ShownConfig()
+    def _debug_config(self) -> DebugConfigCache:
+        return DebugConfigCache()
 
     @abstractmethod
     def _role_stats(self) -> Stats:
@@ -83,7 +83,7 @@ class AgentOperations(ABC):
 
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
-    ) -> list[KeyringAnswer]:
+    ) -> list[KeyringResponse]:
         """Rejected: only servers can change gossip keys."""
         raise CallerError("keyring operations must run against a server node", 500)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.codec.duration import format_seconds
 from pyconsul.raft.core import Role
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.role_log import shown
+from pyconsul.server.role_log import format_configuration
 
 _STATES = {Role.LEADER: "Leader", Role.CANDIDATE: "Candidate", Role.PRECANDIDATE: "Candidate"}
 
@@ -30,7 +30,7 @@ def raft_stats(server: ConsensusServer, now: float) -> dict[str, str]:
         "last_log_term": str(core.last_term),
         "last_snapshot_index": str(server.snapshots.last_index),
         "last_snapshot_term": str(server.snapshots.last_term),
-        "latest_configuration": shown(core.configuration),
+        "latest_configuration": format_configuration(core.configuration),
         "latest_configuration_index": str(core.configuration_index),
         "num_peers": str(others),
         "protocol_version": "3",

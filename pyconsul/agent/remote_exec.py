@@ -22,7 +22,7 @@ from pyconsul.local.events import concerns
 from pyconsul.model.user_event import EVENT_PREFIX, decode_user_event
 from pyconsul.state.fsm.commands import Command, KVLock
 from pyconsul.system.log import pairs
-from pyconsul.system.processes import StartError, running
+from pyconsul.system.processes import StartError, child_process
 
 EVENT_NAME = EVENT_PREFIX + "_rexec"
 SHELL = "/bin/sh"
@@ -136,7 +136,7 @@ class RemoteExec:
         with tempfile.TemporaryDirectory(prefix="pyconsul-exec-") as folder:
             try:
                 args = _args(job, Path(folder))
-                async with running(args, asyncio.StreamReaderProtocol(stream)) as process:
+                async with child_process(args, asyncio.StreamReaderProtocol(stream)) as process:
                     await _copy_output(stream, results)
                     return await process.wait()
             except (StartError, OSError, ValueError) as error:

@@ -8,13 +8,13 @@ import ssl
 from msgspec.structs import replace
 
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.tls_context import accepting, dialling
-from pyconsul.net.dial import Dialler
+from pyconsul.config.tls_context import incoming_context, outgoing_context
+from pyconsul.net.dial import Dialer
 from pyconsul.net.listener import Listener
 from pyconsul.net.tls import TlsServer
 from pyconsul.system.clock import Clock
 from pyconsul.system.pem import use_pem
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 _certificates = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL).findall
 
@@ -24,7 +24,7 @@ def server_name(config: RuntimeConfig, datacenter: str = "") -> str:
     return f"server.{datacenter or config.datacenter}.{config.domain.strip('.')}"
 
 
-def secure_calls(dialler: Dialler, config: RuntimeConfig, own_pem: str = "") -> None:
+def configure_outgoing_tls(dialer: Dialer, config: RuntimeConfig, own_pem: str = "") -> None:
     """Sets up TLS for outgoing RPC connections. Raises ConfigError, with nothing changed.
 
     ``own_pem``: a certificate with its key, instead of the configured one.
@@ -32,15 +32,15 @@ def secure_calls(dialler: Dialler, config: RuntimeConfig, own_pem: str = "") -> 
     part = config.tls.internal_rpc
     context: ssl.SSLContext | None = None
     if part.verify_outgoing or config.tls.auto_encrypt:
-        context = dialling(part)
+        context = outgoing_context(part)
         context.check_hostname = config.tls.verify_server_hostname
         if own_pem:
             use_pem(context, own_pem)
-    dialler.context = context
-    dialler.server_name = server_name(config) if config.tls.verify_server_hostname else ""
+    dialer.context = context
+    dialer.server_name = server_name(config) if config.tls.verify_server_hostname else ""
 
 
-def let_agents_in(listener: Listener, context: ssl.SSLContext, own_roots: str) -> None:
+def trust_agent_roots(listener: Listener, context: ssl.SSLContext, own_roots: str) -> None:
     """Trusts the Connect CA's roots for client agents, but never for servers: an operator may replace the roots."""
     configured = set(context.get_ca_certs(binary_form=True)) - listener.agents_roots
     context.load_verify_locations(cadata=own_roots)
@@ -48,7 +48,7 @@ def let_agents_in(listener: Listener, context: ssl.SSLContext, own_roots: str) -
     listener.agents_roots |= set(map(ssl.PEM_cert_to_DER_cert, _certificates(own_roots))) - configured
 
 
-def secure_port(listener: Listener, config: RuntimeConfig, clock: Clock, own_roots: str = "") -> None:
+def configure_incoming_tls(listener: Listener, config: RuntimeConfig, clock: Clock, own_roots: str = "") -> None:
     """Sets up TLS for incoming RPC connections. Raises ConfigError, with nothing changed.
 
     ``own_roots``: the roots of the Connect CA, which signs for client agents (``auto_encrypt``, ``auto_config``).
@@ -57,17 +57,17 @@ def secure_port(listener: Listener, config: RuntimeConfig, clock: Clock, own_roo
     if not (part.cert_file and part.key_file):
         listener.tls = None
     else:
-        context, anonymous = accepting(part), accepting(replace(part, verify_incoming=False))
+        context, anonymous = incoming_context(part), incoming_context(replace(part, verify_incoming=False))
         if part.verify_incoming and config.certifies_agents:
             context.verify_mode = ssl.CERT_OPTIONAL  # the listener lets a peer without one only request one
         if listener.tls is None:
             listener.tls = TlsServer(
-                context, Turns(clock), listener.refusals, listener.handshake_seconds, for_agents=True
+                context, TimeSlices(clock), listener.refusals, listener.handshake_seconds, for_agents=True
             )
         listener.tls.context, listener.anonymous_tls = context, anonymous
         listener.agents_roots = frozenset()
         if part.verify_incoming and config.certifies_agents and own_roots:
-            let_agents_in(listener, context, own_roots)
+            trust_agent_roots(listener, context, own_roots)
     listener.only_tls = part.verify_incoming
     by_name = part.verify_incoming and config.tls.verify_server_hostname
     listener.server_name = server_name(config) if by_name else ""

@@ -27,7 +27,7 @@ NO_XDS = {
 """Agents configure no proxies."""
 
 
-class ShownConfig:
+class DebugConfigCache:
     """Caches ``DebugConfig`` until the configuration is reloaded."""
 
     def __init__(self) -> None:

@@ -17,25 +17,25 @@ from pyconsul.agent.info import Stats
 from pyconsul.agent.leaderless_log import log_reasons
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.raft_info import raft_stats
-from pyconsul.agent.rpc_tls import secure_calls, secure_port, server_name
+from pyconsul.agent.rpc_tls import configure_incoming_tls, configure_outgoing_tls, server_name
 from pyconsul.agent.server_port import ServerPort
 from pyconsul.agent.settings import gossip_config, server_config
 from pyconsul.agent.wan import Wan
-from pyconsul.api.sight import seen_by
+from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.dns.directory import Directory, OwnDirectory
+from pyconsul.dns.backend import DnsBackend, LocalDnsBackend
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.catalog import Coordinate
-from pyconsul.rpc.federation.forward import Elsewhere
-from pyconsul.rpc.federation.search import FarSearch
-from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, ask_primary
-from pyconsul.rpc.forwarding.tokens import RemoteTokens
-from pyconsul.rpc.wire.router import Neighbours
-from pyconsul.server.authority import AuthorityApi
-from pyconsul.server.backend import KeyringAnswer
+from pyconsul.rpc.federation.forward import DatacenterForwarder
+from pyconsul.rpc.federation.search import RemoteSearch
+from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_primary
+from pyconsul.rpc.forwarding.tokens import RemoteResolver
+from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.server.backend import KeyringResponse
+from pyconsul.server.ca import CaApi
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.coordinates import PERIOD_SECONDS, CoordinateBatches
@@ -54,7 +54,7 @@ LAN_ONLY_TAGS = ("wan_join_port", "ft_fs")
 """Tags for the LAN pool only. With the second, Consul's servers would request other datacenters' mesh gateways."""
 
 
-class Agent(MemberAgent):
+class ServerAgent(MemberAgent):
     """A server agent."""
 
     _ROLE = "server"
@@ -66,15 +66,15 @@ class Agent(MemberAgent):
         self._server = ConsensusServer(
             settings, self._clock, self._random, self._part_logger, lambda error: self._fail(), self.metrics
         )
-        self.neighbours = Neighbours(
+        self.wan_router = WanRouter(
             self.datacenter,
             partial(server_name, self.config),
-            self._server.connections.dialler,
+            self._server.connections.dialer,
             self._random,
             self.metrics,
         )
-        self.others = FarSearch(
-            self.neighbours, self.datacenters, lambda: self.config.translate_wan_addrs, self._part_logger
+        self.others = RemoteSearch(
+            self.wan_router, self.datacenters, lambda: self.config.translate_wan_addrs, self._part_logger
         )
         self._gauges: ServerGauges
         self._port: ServerPort
@@ -98,8 +98,8 @@ class Agent(MemberAgent):
         )
         if self._primary is None:
             return local
-        remote = RemoteTokens(
-            partial(ask_primary, self._primary, self.datacenter), self._clock, acl.token_ttl_seconds, acl.down_policy,
+        remote = RemoteResolver(
+            partial(query_primary, self._primary, self.datacenter), self._clock, acl.token_ttl_seconds, acl.down_policy,
             default=default, metrics=self.metrics,
         )  # fmt: skip
         self._started.append(remote.stop)
@@ -114,31 +114,31 @@ class Agent(MemberAgent):
         return self._token_resolver
 
     @property
-    def authority(self) -> AuthorityApi:
+    def authority(self) -> CaApi:
         return self._server.ca
 
-    def _directory(self) -> Directory:
+    def _directory(self) -> DnsBackend:
         return self._directory_for(lambda: self.tokens.default)
 
-    def _directory_for(self, default: Callable[[], str]) -> Directory:
+    def _directory_for(self, default: Callable[[], str]) -> DnsBackend:
         """Creates a directory for DNS. ``default`` returns the token for questions without one."""
         resolver = self._token_resolver if self.config.acl.enabled else None
 
         def filtered_store(secret: str) -> Store:
             store = self.consensus.store
-            return store if resolver is None else seen_by(resolver.resolve(secret), store)
+            return store if resolver is None else acl_filtered(resolver.resolve(secret), store)
 
-        learn = resolver.learn if resolver is not None else None
-        return OwnDirectory(
+        learn = resolver.prefetch if resolver is not None else None
+        return LocalDnsBackend(
             self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
             self.others,
         )  # fmt: skip
 
     async def _start_core(self) -> None:
         server, connections = self._server, self._server.connections
-        secure_calls(connections.dialler, self.config)
-        secure_port(connections.listener, self.config, self._clock)
-        self._started.append(self.neighbours.stop)
+        configure_outgoing_tls(connections.dialer, self.config)
+        configure_incoming_tls(connections.listener, self.config, self._clock)
+        self._started.append(self.wan_router.stop)
         await server.open(self._primary)
         self._gauges = ServerGauges(self.metrics, server, self._clock.monotonic)
         period = DEV_COORDINATE_SECONDS if self.config.dev else PERIOD_SECONDS
@@ -146,7 +146,7 @@ class Agent(MemberAgent):
         self._started.append(self._coordinates.stop)
         resolver = self._token_resolver if self.config.acl.enabled else None
         self._port = ServerPort(
-            self, server, self.config, resolver, self._directory_for(str), self.neighbours, self._clock, self._random
+            self, server, self.config, resolver, self._directory_for(str), self.wan_router, self._clock, self._random
         )
         self._port.http.others = self.others
         self._port.auto_encrypt.gossip_key = lambda: self.lan.primary_key
@@ -157,7 +157,7 @@ class Agent(MemberAgent):
             server.close_unstarted()
             raise
         self._started.append(server.stop)
-        self._tasks.start(self._port.trust_own_authority())
+        self._tasks.start(self._port.trust_connect_ca())
 
     @cached_property
     def _primary(self) -> Primary | None:
@@ -165,8 +165,8 @@ class Agent(MemberAgent):
         if not self._server.config.names_primary:
             return None
         name = self.config.primary_datacenter
-        primary = Primary(name, self.neighbours, lambda: self.tokens.now.replication)
-        self.neighbours.server_came = lambda datacenter: primary.server_came() if datacenter == name else None
+        primary = Primary(name, self.wan_router, lambda: self.tokens.now.replication)
+        self.wan_router.on_server_added = lambda datacenter: primary.on_server_added() if datacenter == name else None
         return primary
 
     async def _start_gossip(self) -> None:
@@ -190,13 +190,13 @@ class Agent(MemberAgent):
             wan_tags = {key: value for key, value in tags.items() if key not in LAN_ONLY_TAGS}
             settings = gossip_config(config, wan_tags, self.node_id, self._data_dir, self._logger, wan=True)
             self._wan = Wan(
-                settings, config.datacenter, self.neighbours, self._clock, self._random, self._tasks, self._part_logger
+                settings, config.datacenter, self.wan_router, self._clock, self._random, self._tasks, self._part_logger
             )
             self.wan = self._wan.pool
             await self.wan.start()
             self._started.append(self.wan.stop)
-            self._wan.invite(self.lan.members())
-            self._tasks.start(self.neighbours.rebalance())
+            self._wan.flood_join(self.lan.members())
+            self._tasks.start(self.wan_router.rebalance())
 
     async def _leave_cluster(self) -> None:
         await self._server.prepare_leave()
@@ -228,16 +228,16 @@ class Agent(MemberAgent):
 
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
-    ) -> list[KeyringAnswer]:
+    ) -> list[KeyringResponse]:
         """Lists or changes the keys of all members of both pools; with ``local_only``, of the LAN pool."""
         pools = [self.lan] if self.wan is None or local_only else [self.wan, self.lan]
         try:
             raw = decode_base64(key)
         except DecodeError as error:
-            return [KeyringAnswer(pool is self.wan, self.datacenter, {}, {}, 0, {}, str(error)) for pool in pools]
+            return [KeyringResponse(pool is self.wan, self.datacenter, {}, {}, 0, {}, str(error)) for pool in pools]
         reports = await asyncio.gather(*(pool.keyring(operation, raw, relay_factor) for pool in pools))
         return [
-            KeyringAnswer(
+            KeyringResponse(
                 pool is self.wan, self.datacenter, report.keys, report.primary_keys, report.nodes, report.messages,
                 report.error,
             )
@@ -254,7 +254,7 @@ class Agent(MemberAgent):
             [each for each in known if each.datacenter == self.datacenter],
             server.bootstrap.expect,
             lan.join_address,
-            lan.rivals().values(),
+            lan.name_conflicts().values(),
         )
 
     def update_coordinate(self, coordinate: Coordinate) -> None:
@@ -264,15 +264,15 @@ class Agent(MemberAgent):
         self._coordinates.add(coordinate)
 
     def _configure_tls(self, config: RuntimeConfig) -> None:
-        secure_calls(self._server.connections.dialler, config)
-        self._port.secure(config)
+        configure_outgoing_tls(self._server.connections.dialer, config)
+        self._port.configure_tls(config)
         if config.tls != self.config.tls:
             self._server.connections.redial()
-            self.neighbours.redial()
+            self.wan_router.redial()
 
     async def _start_http(self, config: RuntimeConfig) -> None:
         await super()._start_http(config)
-        self.http.api.elsewhere, self.http.api.others = Elsewhere(self.neighbours), self.others
+        self.http.api.forward_dc, self.http.api.remote_datacenters = DatacenterForwarder(self.wan_router), self.others
 
     def datacenters(self) -> list[str]:
         return [self.datacenter] if self.wan is None else nearest_datacenters(self.wan, self.datacenter)
@@ -294,4 +294,4 @@ class Agent(MemberAgent):
         joined_server = self._log_servers(event)
         server.members_changed(joined_server, [member.name for member in event.members])
         if joined_server and self._wan is not None:
-            self._wan.invite(event.members)
+            self._wan.flood_join(event.members)

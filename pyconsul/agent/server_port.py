@@ -5,26 +5,26 @@ from __future__ import annotations
 from functools import partial
 
 from pyconsul.acl.resolver import Resolver
-from pyconsul.agent.rpc_tls import let_agents_in, secure_port
+from pyconsul.agent.rpc_tls import configure_incoming_tls, trust_agent_roots
 from pyconsul.api.context import AgentBackend
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.tls_context import authorities
-from pyconsul.dns.directory import Directory
+from pyconsul.config.tls_context import ca_certificates
+from pyconsul.dns.backend import DnsBackend
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
-from pyconsul.rpc.federation.forward import Elsewhere
-from pyconsul.rpc.forwarding.agent_certificate import AgentCertificates
-from pyconsul.rpc.forwarding.authority import AuthorityAnswers
-from pyconsul.rpc.forwarding.dns import answer_clients
-from pyconsul.rpc.forwarding.first_release import FirstClients
+from pyconsul.rpc.federation.forward import DatacenterForwarder
+from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptHandlers
+from pyconsul.rpc.forwarding.anti_entropy import AntiEntropyHandlers
+from pyconsul.rpc.forwarding.ca import CaHandlers
+from pyconsul.rpc.forwarding.dns import register_dns_handler
+from pyconsul.rpc.forwarding.first_release import FirstReleaseHandlers
 from pyconsul.rpc.forwarding.http_service import HttpService
-from pyconsul.rpc.forwarding.own_node import ClientAnswers
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.forwarding.tokens import TokenAnswers
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.forwarding.tokens import TokenHandlers
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.tokens import forwarded_secret
 from pyconsul.system.clock import Clock, Random
@@ -39,7 +39,7 @@ class ServerPort:
 
     def __init__(
         self, agent: AgentBackend, server: ConsensusServer, config: RuntimeConfig, resolver: Resolver | None,
-        directory: Directory, neighbours: Neighbours, clock: Clock, random: Random,
+        directory: DnsBackend, wan_router: WanRouter, clock: Clock, random: Random,
     ) -> None:  # fmt: skip
         connections = server.connections
         rpc, listener = connections.rpc, connections.listener
@@ -48,32 +48,32 @@ class ServerPort:
         self._own_roots = ""
         """The roots of the Connect CA, which signs for client agents."""
         self.auto_encrypt = AutoEncrypt()
-        self._certificates = AgentCertificates(server.ca, resolver)
+        self._certificates = AutoEncryptHandlers(server.ca, resolver)
         self._allow_certificates(config)
         self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
         if resolver is not None:
-            neighbours.forwarded_secret = partial(forwarded_secret, resolver)
-        self.http.elsewhere = Elsewhere(neighbours)
-        clients = ClientAnswers(rpc, server.consensus, resolver)
+            wan_router.forwarded_secret = partial(forwarded_secret, resolver)
+        self.http.elsewhere = DatacenterForwarder(wan_router)
+        clients = AntiEntropyHandlers(rpc, server.consensus, resolver)
         self._parts = (
             clients,
-            AuthorityAnswers(rpc, server.ca, resolver),
+            CaHandlers(rpc, server.ca, resolver),
             self._certificates,
-            TokenAnswers(rpc, server.consensus, resolver),
+            TokenHandlers(rpc, server.consensus, resolver),
         )
-        answer_clients(rpc, directory)
+        register_dns_handler(rpc, directory)
         http = HttpService(self.http.serve, clock)
         http.register(rpc)
-        FirstClients(rpc, http, clients)
+        FirstReleaseHandlers(rpc, http, clients)
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
-        endpoints = Endpoints(self.http, config.datacenter, neighbours)
+        endpoints = Endpoints(self.http, config.datacenter, wan_router)
         large = LargeReplies(lambda: listener.unread.bytes)
         listener.protocols.update(protocols(endpoints, clock, self.auto_encrypt, large))
 
-    def secure(self, config: RuntimeConfig) -> None:
+    def configure_tls(self, config: RuntimeConfig) -> None:
         """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError, with nothing changed."""
         listener = self._server.connections.listener
-        secure_port(listener, config, self._clock, self._own_roots)
+        configure_incoming_tls(listener, config, self._clock, self._own_roots)
         self._allow_certificates(config)
         listener.apply_rules()
 
@@ -81,19 +81,19 @@ class ServerPort:
         """Applies all other settings."""
         self.http.configure(config)
 
-    async def trust_own_authority(self) -> None:
+    async def trust_connect_ca(self) -> None:
         """Keeps the listener trusting the Connect CA's roots for client agents, as they are rotated."""
         server, listener = self._server, self._server.connections.listener
         active = ""
         while True:
-            await server.ca.another_root(active)
+            await server.ca.wait_for_new_root(active)
             current = server.consensus.store.authority.current
             if current is None:
                 continue
             active = current.roots[0].id
             self._own_roots = "".join(root.certificate for root in current.roots)
             if listener.tls is not None and self._trusts_agent_roots:
-                let_agents_in(listener, listener.tls.context, self._own_roots)
+                trust_agent_roots(listener, listener.tls.context, self._own_roots)
 
     async def stop(self) -> None:
         for part in reversed(self._parts):
@@ -103,5 +103,5 @@ class ServerPort:
         """Lets agents without a certificate request one, if the configuration allows it."""
         self._trusts_agent_roots = config.certifies_agents
         self._certificates.allowed = self.auto_encrypt.allowed = config.tls.auto_encrypt_allow
-        self.auto_encrypt.roots = authorities(config.tls.internal_rpc)
+        self.auto_encrypt.roots = ca_certificates(config.tls.internal_rpc)
         self.auto_encrypt.verify_server_hostname = config.tls.verify_server_hostname

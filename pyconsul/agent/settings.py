@@ -9,17 +9,17 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.acl.agent_tokens import AgentTokens
-from pyconsul.api.mesh.config_kinds import UNREADABLE, entry_of
+from pyconsul.api.mesh.config_kinds import DECODE_ERROR_PREFIX, entry_of
 from pyconsul.codec.duration import format_seconds
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.setting import passed_on
+from pyconsul.config.setting import matching_fields
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.pool.config import (
     GossipConfig,
     lan_merge_check,
     reconnect_timeout_by_tag,
-    scarecrow,
+    sentinel_member,
     wan_merge_check,
 )
 from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
@@ -31,7 +31,7 @@ from pyconsul.system.log import pairs
 def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> ServerConfig:
     """Settings of the consensus server. With ``-dev``, it bootstraps a cluster by itself."""
     autopilot = config.autopilot
-    given = passed_on(ServerConfig, config)
+    given = matching_fields(ServerConfig, config)
     given.update(
         node_id=node_id,
         data_dir=data_dir,
@@ -42,7 +42,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
         join=config.join.retry,
         raft=config.raft.in_effect,
         ca_config=dict(config.connect.ca_config) if config.connect.enabled else None,
-        first_entries=tuple(first_entries(config)),
+        bootstrap_entries=tuple(bootstrap_entries(config)),
         replicates_tokens=config.acl.enable_token_replication,
         initial_management=config.acl.tokens.initial_management if config.acl.enabled else None,
         autopilot={
@@ -56,19 +56,19 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
     return ServerConfig(**given)
 
 
-def first_entries(config: RuntimeConfig) -> Iterator[ConfigEntry]:
+def bootstrap_entries(config: RuntimeConfig) -> Iterator[ConfigEntry]:
     """The entries of ``config_entries.bootstrap``. Raises ConfigError."""
     for at, given in enumerate(config.config_entries):
         try:
             yield entry_of(dict(given))
         except CallerError as error:
-            why = str(error).removeprefix(UNREADABLE)
+            why = str(error).removeprefix(DECODE_ERROR_PREFIX)
             raise ConfigError(f"config_entries.bootstrap[{at}]: {why}") from error
 
 
 def agent_tokens(config: RuntimeConfig) -> AgentTokens:
     """The tokens of the configuration that the agent uses itself."""
-    return AgentTokens(**passed_on(AgentTokens, config.acl.tokens))
+    return AgentTokens(**matching_fields(AgentTokens, config.acl.tokens))
 
 
 def gossip_config(
@@ -106,7 +106,7 @@ def gossip_config(
         snapshot_path=None if config.dev else serf / ("remote.snapshot" if wan else "local.snapshot"),
         rejoin_after_leave=config.join.rejoin_after_leave,
         merge_check=wan_merge_check() if wan else lan_merge_check(config.node_name, node_id, config.datacenter),
-        scarecrow=None if wan else scarecrow(),
+        sentinel=None if wan else sentinel_member(),
         reconnect_timeout_of=reconnect_timeout_by_tag,
         allowed_networks=config.serf_wan_allowed_cidrs if wan else config.serf_lan_allowed_cidrs,
         save_keyring=save,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pyconsul.agent.gauges import ProcessGauges
 from pyconsul.agent.sinks import sinks_of
 from pyconsul.config.sections import TelemetryConfig
-from pyconsul.logs.loop_watch import BlockCount
+from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.system.clock import Clock
 from pyconsul.system.tasks import errors_logged
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Metrics
@@ -41,7 +41,7 @@ class Telemetry:
         self, config: TelemetryConfig, set_gauges: Callable[[], None], clock: Clock, logger: logging.Logger
     ) -> None:
         self.metrics = Metrics(naming_of(config), config.prometheus_retention_seconds)
-        self.blocks: BlockCount | None = None
+        self.stalls: StallCounter | None = None
         self._process = ProcessGauges(self.metrics, clock.wall())
         self._set_others = set_gauges
         self._clock = clock
@@ -68,5 +68,5 @@ class Telemetry:
             await sink.send(interval, self.metrics.naming, self._logger)
 
     def _set_gauges(self) -> None:
-        self._process.set(self.blocks)
+        self._process.set(self.stalls)
         self._set_others()

@@ -24,7 +24,7 @@ class UserEvents:
         write: Callable[[Command[bool]], Awaitable[bool]], tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         """``read_key`` and ``write`` are for remote exec, whose jobs and results are in the KV store."""
-        self.kept = EventBuffer()
+        self.buffer = EventBuffer()
         self._node = node
         self._state = state
         self._remote_exec = RemoteExec(node, read_key, write, logger)
@@ -34,6 +34,6 @@ class UserEvents:
         """Handles an event from gossip. ``runs_commands``: whether remote exec is enabled."""
         tags = self._state.tags_by_service()
         if event.name != EVENT_NAME:
-            self.kept.receive(event.name, event.payload, event.ltime, self._node, tags)
+            self.buffer.receive(event.name, event.payload, event.ltime, self._node, tags)
         elif runs_commands:
             self._tasks.start(self._remote_exec.receive(event.payload, event.ltime, tags))

@@ -10,7 +10,7 @@ from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, Member
 from pyconsul.gossip.pool.config import SERVER_ROLE, GossipConfig
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.membership import server_of
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
@@ -21,16 +21,16 @@ class Wan:
     """The caller starts and stops ``pool``. The WAN router is updated with its servers."""
 
     def __init__(
-        self, config: GossipConfig, datacenter: str, neighbours: Neighbours, clock: Clock, random: Random, tasks: Tasks,
+        self, config: GossipConfig, datacenter: str, wan_router: WanRouter, clock: Clock, random: Random, tasks: Tasks,
         logger: logging.Logger,
     ) -> None:  # fmt: skip
         self.pool = GossipPool(config, clock, random, self._changed, logger)
         self._datacenter = datacenter
-        self._neighbours = neighbours
+        self._wan_router = wan_router
         self._tasks = tasks
         self._logger = logger
 
-    def invite(self, members: Iterable[Member]) -> None:
+    def flood_join(self, members: Iterable[Member]) -> None:
         """Flood-join: joins the servers among these members of the LAN pool to the WAN pool."""
         pool = self.pool
         if not pool.running:
@@ -53,4 +53,4 @@ class Wan:
                 "Handled event for server in area", extra=pairs(event=event.kind, server=member.name, area="wan")
             )
         servers = map(server_of, self.pool.members(SERVER_ROLE))
-        self._neighbours.update([server for server in servers if server is not None])
+        self._wan_router.update([server for server in servers if server is not None])

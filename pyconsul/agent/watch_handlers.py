@@ -5,34 +5,34 @@ from __future__ import annotations
 import logging
 import os
 
-from pyconsul.agent.watch_plans import Hook, Script
+from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.check_http import reason, verifying
 from pyconsul.local.check_script import Output
 from pyconsul.local.definitions import OUTPUT_BYTES_MAX
 from pyconsul.net.proxy import proxy_for
-from pyconsul.system.libraries import load
+from pyconsul.system.lazy_import import import_in_thread
 from pyconsul.system.log import pairs
-from pyconsul.system.oserrors import ending
-from pyconsul.system.processes import StartError, running
+from pyconsul.system.oserrors import exit_text
+from pyconsul.system.processes import StartError, child_process
 
 
-async def handle(handler: Script | Hook, payload: bytes, index: int, logger: logging.Logger) -> None:
+async def handle(handler: ScriptHandler | HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
     """``payload``: JSON. Returns when the program or the request has finished. A failure is logged."""
-    if isinstance(handler, Script):
+    if isinstance(handler, ScriptHandler):
         await _run(handler, payload, index, logger)
     else:
         await _send(handler, payload, index, logger)
 
 
-async def _run(script: Script, payload: bytes, index: int, logger: logging.Logger) -> None:
+async def _run(script: ScriptHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
     environ = {**os.environ, "CONSUL_INDEX": str(index)}
     words = [environ.get("SHELL") or "/bin/sh", "-c", *script.words] if script.by_shell else list(script.words)
     logged = script.words[0] if script.by_shell else list(script.words)
     output = Output(OUTPUT_BYTES_MAX)
     try:
-        async with running(words, output, payload, environ) as process:
-            why = ending(await process.wait(), " ".join(script.words))
+        async with child_process(words, output, payload, environ) as process:
+            why = exit_text(await process.wait(), " ".join(script.words))
             await output.ended.wait()  # its children may keep the pipe open
     except StartError as error:
         why = str(error)
@@ -41,8 +41,8 @@ async def _run(script: Script, payload: bytes, index: int, logger: logging.Logge
     logger.debug("watch handler output", extra=pairs(watch_handler=logged, output=output.text()))
 
 
-async def _send(handler: Hook, payload: bytes, index: int, logger: logging.Logger) -> None:
-    await load("aiohttp")
+async def _send(handler: HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
+    await import_in_thread("aiohttp")
     import aiohttp
 
     headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(index)), *handler.headers]

@@ -18,7 +18,7 @@ _WITHOUT_HANDLER = "agent_service"
 """Consul's agents accept such a watch, too, and run nothing."""
 
 
-class Script(msgspec.Struct, frozen=True):
+class ScriptHandler(msgspec.Struct, frozen=True):
     """A script handler. ``by_shell``: the single argument, from the deprecated field ``handler``, is a shell
     command.
     """
@@ -27,7 +27,7 @@ class Script(msgspec.Struct, frozen=True):
     by_shell: bool = False
 
 
-class Hook(msgspec.Struct, frozen=True):
+class HttpHandler(msgspec.Struct, frozen=True):
     """An HTTP handler."""
 
     url: str
@@ -37,20 +37,20 @@ class Hook(msgspec.Struct, frozen=True):
     verifies: bool = True
 
 
-class Plan(msgspec.Struct, frozen=True):
+class WatchPlan(msgspec.Struct, frozen=True):
     """``given``: the parameters for ``Watch``. ``query``: further query parameters of each request."""
 
     type: str
     given: dict[str, Any]
     query: tuple[tuple[str, str], ...]
     token: str
-    handler: Script | Hook
+    handler: ScriptHandler | HttpHandler
 
     def watch(self) -> Watch:
         return Watch(self.type, self.given)
 
 
-def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[Plan], list[str]]:
+def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[WatchPlan], list[str]]:
     """The plans, and warnings. Raises ConfigError for the first error."""
     found, warnings = [], []
     for at, given in enumerate(watches):
@@ -102,7 +102,7 @@ def _texts(name: str, value: object) -> list[str]:
     return items
 
 
-def _plan(fields: _Fields) -> tuple[Plan, list[str]]:
+def _plan(fields: _Fields) -> tuple[WatchPlan, list[str]]:
     """The plan, and warnings."""
     type_ = fields.text("type")
     if not type_:
@@ -115,12 +115,12 @@ def _plan(fields: _Fields) -> tuple[Plan, list[str]]:
     query = [("dc", datacenter)] if datacenter else []
     query += [("stale", "")] if is_stale else []
     known = {name: item for name, item in given.items() if item}
-    plan = Plan(type_, known | fields.left, tuple(query), token, handler)
+    plan = WatchPlan(type_, known | fields.left, tuple(query), token, handler)
     plan.watch()  # raises SettingsError
     return plan, warnings
 
 
-def _handler(fields: _Fields) -> tuple[Script | Hook, list[str]]:
+def _handler(fields: _Fields) -> tuple[ScriptHandler | HttpHandler, list[str]]:
     """The handler, and warnings."""
     type_ = fields.text("handler_type") or "script"
     if type_ not in ("script", "http"):
@@ -131,13 +131,13 @@ def _handler(fields: _Fields) -> tuple[Script | Hook, list[str]]:
     if type_ == "http":
         return _http_handler(fields.inner("http_handler_config"))
     if line:
-        return Script((line,), by_shell=True), [_OLD_HANDLER]
+        return ScriptHandler((line,), by_shell=True), [_OLD_HANDLER]
     if not words:
         raise SettingsError("Must define a watch handler")
-    return Script(tuple(words)), []
+    return ScriptHandler(tuple(words)), []
 
 
-def _http_handler(given: dict[str, object] | None) -> tuple[Hook, list[str]]:
+def _http_handler(given: dict[str, object] | None) -> tuple[HttpHandler, list[str]]:
     if given is None:
         raise SettingsError("Handler type 'http' requires 'http_handler_config' to be set")
     fields = _Fields(given)
@@ -146,7 +146,7 @@ def _http_handler(given: dict[str, object] | None) -> tuple[Hook, list[str]]:
         if not url:
             raise SettingsError("Requires 'path' to be set")
         headers = fields.inner("header") or {}
-        handler = Hook(
+        handler = HttpHandler(
             url,
             fields.text("method") or "POST",
             tuple((name, text) for name, texts in headers.items() for text in _texts(name, texts)),

@@ -12,9 +12,9 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from pyconsul.agent.watch_handlers import handle
-from pyconsul.agent.watch_plans import Plan, plans_of
+from pyconsul.agent.watch_plans import WatchPlan, plans_of
 from pyconsul.api.app import App
-from pyconsul.api.own_requests import read
+from pyconsul.api.in_process import read
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import AnswerError
 from pyconsul.client.http.urls import encode_query, escape_path
@@ -22,7 +22,7 @@ from pyconsul.client.http.watch import NO_NEWS
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.errors import PyconsulError
-from pyconsul.net.http.large_answers import LARGE_BYTES
+from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
 
@@ -81,7 +81,7 @@ class Watches:
 class _RunningWatch:
     """One watch."""
 
-    def __init__(self, plan: Plan, app: App, logger: logging.Logger) -> None:
+    def __init__(self, plan: WatchPlan, app: App, logger: logging.Logger) -> None:
         self.plan = plan
         self.task: asyncio.Task[None]
         self._app = app

@@ -9,27 +9,27 @@ from collections.abc import Iterable
 from functools import partial
 from urllib.parse import quote
 
+from pyconsul.api.blocking import respond_after
 from pyconsul.api.call import token_of
 from pyconsul.api.context import Api
+from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit, body_max, may_write, parse_networks
-from pyconsul.api.pages import PageRules, pages_allowed
-from pyconsul.api.query import NO_QUERY, Flags, Query
-from pyconsul.api.request_times import RequestTimes
+from pyconsul.api.query import NO_QUERY, FlagQueryCache, Query
+from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
-from pyconsul.api.waiting import after
 from pyconsul.codec.percent import PERCENT, unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.net.http.encoder import AnswerEncoder
+from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import HTML_HEAD, TEXT_HEAD, Answer, Response, text_response
 from pyconsul.net.http.settings import ServerSettings
-from pyconsul.net.http.style import PLAIN, Style, header_lines
-from pyconsul.system.time_slices import Turns
+from pyconsul.net.http.style import PLAIN, ResponseStyle, header_lines
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
 
 ROBOTS = b"User-agent: *\nDisallow: /\n"
@@ -52,16 +52,16 @@ class App:
     def __init__(self, api: Api, routes: Iterable[Route] = ROUTES) -> None:
         self.api = api
         self.clock = api.clock
-        self.encoder = AnswerEncoder(api.clock)
-        self.measure = RequestTimes(api.metrics).take
+        self.encoder = ResponseEncoder(api.clock)
+        self.measure = RequestMetrics(api.metrics).take
         self._router = Router(routes)
-        self._flag_queries = Flags()
+        self._flag_queries = FlagQueryCache()
         self._exceeded = api.metrics.count(CLIENT_RPC_EXCEEDED)
         self.configure(api.config)
 
     @property
-    def turns(self) -> Turns:
-        return self.api.turns
+    def time_slices(self) -> TimeSlices:
+        return self.api.time_slices
 
     def configure(self, settings: RuntimeConfig) -> None:
         """Applies a new configuration to all later requests. Raises ValueError for an invalid network."""
@@ -71,7 +71,7 @@ class App:
         self.settings = ServerSettings(
             max_header_bytes=http.max_header_bytes, http_max_conns_per_client=limits.http_max_conns_per_client
         )
-        self._cross_site = PageRules(pages_allowed(settings))
+        self._cross_site = CrossSiteRules(allowed_hosts(settings))
         self._blocked = tuple(prefix.encode() for prefix in http.block_endpoints)
         self._rate: RateLimit | None = None
         if not math.isinf(limits.rpc_rate):
@@ -84,8 +84,8 @@ class App:
         api_head = always + b"Vary: Accept-Encoding\r\nX-Consul-Default-Acl-Policy: %b\r\n" % policy
         if settings.translate_wan_addrs:
             api_head += b"X-Consul-Translate-Addresses: true\r\n"
-        self._style, self._pretty = Style(api_head, settings.dev), Style(api_head, True)
-        self._style_unrouted = Style(always, settings.dev)
+        self._style, self._pretty = ResponseStyle(api_head, settings.dev), ResponseStyle(api_head, True)
+        self._style_unrouted = ResponseStyle(always, settings.dev)
 
     # Request handling
 
@@ -150,23 +150,27 @@ class App:
         def check_and_serve() -> Answer:
             return self._cross_site_rejection(request, token) or self._rejection(request, endpoint) or serve()
 
-        prepare = self.api.ahead_of_judging(token, None)
+        prepare = self.api.prepare_token_resolution(token, None)
         return (
             check_and_serve()
             if prepare is None
-            else after(prepare, self.turns, lambda _: check_and_serve(), endpoint.failed_head)
+            else respond_after(prepare, self.time_slices, lambda _: check_and_serve(), endpoint.error_head)
         )
 
     def _rejection(self, request: Request, endpoint: Endpoint) -> Response | None:
         if request.method not in READ_METHODS and not may_write(self._networks, request.peer):
             return text_response(403, RESTRICTED)
-        if self._rate is not None and not endpoint.by_agent and not self._rate.take(self.api.clock.monotonic()):
+        if self._rate is not None and not endpoint.agent_local and not self._rate.take(self.api.clock.monotonic()):
             self._exceeded.total += 1
-            return Response(429, b"", endpoint.failed_head)
+            return Response(429, b"", endpoint.error_head)
         return None
 
     def _cross_site_rejection(self, request: Request, token: str) -> Response | None:
-        refusal = "" if self.api.is_closed_without(token) else self._cross_site.refusal(request.method, request.headers)
+        refusal = (
+            ""
+            if self.api.has_only_own_permissions(token)
+            else self._cross_site.refusal(request.method, request.headers)
+        )
         return text_response(403, refusal) if refusal else None
 
     # Paths without a route

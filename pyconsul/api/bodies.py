@@ -13,7 +13,7 @@ from pyconsul.errors import CallerError, DecodeError
 def read_body(call: Call) -> bytes:
     """The request body, for endpoints without a size limit of their own. Raises CallerError (413)."""
     if call.body is None or len(call.body) > call.api.other_body_max:
-        size = f"({call.announced} bytes)" if call.announced is not None else ""
+        size = f"({call.content_length} bytes)" if call.content_length is not None else ""
         raise CallerError(f"Request body{size} too large, max size: {call.api.other_body_max} bytes.", 413)
     return call.body
 
@@ -26,11 +26,11 @@ class Body:
     """
 
     def __init__(
-        self, reader: Reader, required: str = "", refusal: str = "Request decode failed: ", optional: bool = False
+        self, reader: Reader, required: str = "", error_prefix: str = "Request decode failed: ", optional: bool = False
     ) -> None:
         self.fields = reader.fields
         self._reader = reader
-        self._refusal = refusal
+        self._error_prefix = error_prefix
         self._optional = optional
         self.schema: Schema = {"type": "object", "properties": properties(reader.fields)}
         if required:
@@ -38,9 +38,9 @@ class Body:
 
     def read(self, call: Call) -> dict[str, Any]:
         """The fields of the request, by attribute name. Raises CallerError."""
-        if self._optional and not call.announced:
+        if self._optional and not call.content_length:
             return {}
         try:
             return self._reader(json.decode(read_body(call)))
         except DecodeError as error:
-            raise CallerError(f"{self._refusal}{error}") from error
+            raise CallerError(f"{self._error_prefix}{error}") from error

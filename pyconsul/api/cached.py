@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from pyconsul.state.kept import Kept
+from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Clock
 
-QUESTIONS_MAX = 10_000
+REQUESTS_MAX = 10_000
 
 
-class AskedBefore:
+class SeenRequests:
     """Hashes of the cache keys of recent requests. The oldest are evicted first."""
 
     __slots__ = ("_hashes",)
@@ -27,13 +27,13 @@ class AskedBefore:
         hashed = hash(key)
         if hashed in self._hashes:
             return True
-        if len(self._hashes) >= QUESTIONS_MAX:
+        if len(self._hashes) >= REQUESTS_MAX:
             del self._hashes[next(iter(self._hashes))]
         self._hashes[hashed] = None
         return False
 
 
-class KeptAnswers:
+class ResponseCache:
     """Response bodies with their creation time, by request and permissions."""
 
     BYTES_MAX = 2 * 1024 * 1024
@@ -41,7 +41,7 @@ class KeptAnswers:
 
     def __init__(self, clock: Clock) -> None:
         self._now = clock.monotonic
-        self._cache: Kept[tuple[bytes, float]] = Kept(self.BYTES_MAX)
+        self._cache: Cache[tuple[bytes, float]] = Cache(self.BYTES_MAX)
 
     def find(self, key: Hashable, version: Hashable, max_age: float) -> tuple[bytes, float] | None:
         """The body and its age in seconds."""
@@ -49,8 +49,8 @@ class KeptAnswers:
         age = self._now() - created
         return (body, age) if body and age < min(max_age, self.SECONDS_MAX) else None
 
-    def keep(self, key: Hashable, version: Hashable, body: bytes) -> None:
-        self._cache.keep(key, version, (body, self._now()), len(body) + len(repr(key)))
+    def put(self, key: Hashable, version: Hashable, body: bytes) -> None:
+        self._cache.put(key, version, (body, self._now()), len(body) + len(repr(key)))
 
 
 def cache_head(hit: bool, age_ms: int) -> bytes:

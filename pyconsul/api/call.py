@@ -12,11 +12,11 @@ from typing import Any, TypeVar, cast
 import msgspec
 
 from pyconsul.acl.authorizer import MANAGE_ALL
-from pyconsul.acl.resolver import Resolved
-from pyconsul.api.choosing import Choice
+from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
+from pyconsul.api.record_filter import RecordFilter
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response
@@ -26,33 +26,33 @@ T = TypeVar("T")
 Guard = Callable[["Call"], None]
 """Raises CallerError if ``call.access`` does not allow the call."""
 
-NOTHING = cast(dict[Any, Any], MappingProxyType({}))
+EMPTY_MAP = cast(dict[Any, Any], MappingProxyType({}))
 """Shared by all calls, so nobody may write to it."""
-UNCHECKED = Resolved("", MANAGE_ALL)
+UNCHECKED = ResolvedToken("", MANAGE_ALL)
 """The permissions of all calls while ACLs are disabled, and of calls to endpoints that need none."""
 
 
-class Terms:
+class AccessRules:
     """How an endpoint authorizes calls. The rules are applied again when a blocking query returns."""
 
     guard: Guard | None = None
     """None: no permission is needed."""
 
-    shows_all = False
+    skips_acl_filter = False
     """The permission is not per node, service or session, so the results need no ACL filter."""
 
-    failed_head = b""
+    error_head = b""
     """Header lines for error responses."""
 
-    keeps_access = False
+    keeps_permissions = False
     """A blocking query is filtered with the permissions it had on arrival, as in Consul; by default, with current
     ones.
     """
 
-    def admit(self, call: Call) -> None:
+    def authorize(self, call: Call) -> None:
         """Resolves the token and runs the guard. Raises CallerError."""
         if self.guard is not None:
-            call.access = call.who_asks()
+            call.access = call.resolve_token()
             self.guard(call)
 
 
@@ -69,29 +69,29 @@ class Call(msgspec.Struct, eq=False):
     """
 
     api: Api
-    terms: Terms
+    access_rules: AccessRules
     argument: bytes = b""
     query: Query = NO_QUERY
     options: ReadOptions = DEFAULT_OPTIONS
     body: bytes | None = b""
-    announced: int | None = 0
-    headers: Mapping[bytes, bytes] = NOTHING
+    content_length: int | None = 0
+    headers: Mapping[bytes, bytes] = EMPTY_MAP
     peer: str = ""
     stream: AsyncIterator[bytes] | None = None
     secret: str | None = None
     """Caches ``token``; None until it is first read."""
-    given: dict[str, Any] = NOTHING
-    choice: Choice[Any] | None = None
-    access: Resolved = UNCHECKED
+    fields: dict[str, Any] = EMPTY_MAP
+    record_filter: RecordFilter[Any] | None = None
+    access: ResolvedToken = UNCHECKED
     forwarded: bool = False
     """Another server took part in the call, which changes the text of errors."""
 
     # The request
 
     @property
-    def question(self) -> tuple[Hashable, ...]:
+    def cache_key(self) -> tuple[Hashable, ...]:
         """Equal for calls that select the same data."""
-        return self.terms, self.argument, self.query.wanted
+        return self.access_rules, self.argument, self.query.selectors
 
     @property
     def argument_text(self) -> str:
@@ -121,7 +121,7 @@ class Call(msgspec.Struct, eq=False):
         return self.secret
 
     @property
-    def judged_token(self) -> str:
+    def effective_token(self) -> str:
         """The secret that is resolved: the request's token, or else the agent's default token."""
         return self.token or self.api.tokens.default
 
@@ -138,25 +138,25 @@ class Call(msgspec.Struct, eq=False):
         async for piece in self.stream:
             yield piece
 
-    def chosen(self, records: Iterable[T]) -> Iterable[T]:
+    def apply_filter(self, records: Iterable[T]) -> Iterable[T]:
         """The records that match ``filter``. Raises CallerError if the expression is too expensive."""
-        return records if self.choice is None else self.choice.among(records)
+        return records if self.record_filter is None else self.record_filter.apply(records)
 
     # Authorization
 
-    def who_asks(self) -> Resolved:
+    def resolve_token(self) -> ResolvedToken:
         """Resolves the effective token. Raises CallerError if it is unknown."""
-        return self.api.who_has(self.token)
+        return self.api.resolve_token(self.token)
 
-    def admit(self) -> None:
+    def authorize(self) -> None:
         """Raises CallerError if the token lacks the permission."""
         if self.api.resolver is not None:
-            self.terms.admit(self)
+            self.access_rules.authorize(self)
 
     def failed(self, error: PyconsulError) -> Response:
         """The error response for this call."""
         error.forwarded = error.forwarded or self.forwarded
-        return error_response(error, head=self.terms.failed_head)
+        return error_response(error, head=self.access_rules.error_head)
 
 
 def token_of(query: Query, headers: Mapping[bytes, bytes]) -> str:

@@ -9,43 +9,43 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
-from pyconsul.acl.resolver import ANONYMOUS_SECRET, Resolved, Resolver
-from pyconsul.api.cached import AskedBefore, KeptAnswers
+from pyconsul.acl.resolver import ANONYMOUS_SECRET, ResolvedToken, Resolver
+from pyconsul.api.cached import ResponseCache, SeenRequests
 from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.local.certificates import ServiceCertificates
+from pyconsul.local.agent_tokens import AgentTokenStore
 from pyconsul.local.events import EventBuffer
-from pyconsul.local.own_tokens import OwnTokens
+from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.local.services import LocalServices
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response
-from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import Backend, ReadMode
-from pyconsul.server.others import Others
+from pyconsul.server.ca import CaApi
+from pyconsul.server.remote_datacenters import RemoteDatacenters
 from pyconsul.server.secondary.own_data import is_blank, is_unconfirmed, primary_of
-from pyconsul.state.kept import Kept
+from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Clock, Random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 
-Refusal = TypeVar("Refusal", bound=PyconsulError)
+E = TypeVar("E", bound=PyconsulError)
 
-Ask = Callable[[Callable[[Any], None]], None]
+AsyncStep = Callable[[Callable[[Any], None]], None]
 """An asynchronous step. It calls its argument with the result, or with an error."""
 
 NO_PATH = "No path to datacenter"
 
-KEPT_BYTES_MAX = 32 * 1024 * 1024
+CACHE_BYTES_MAX = 32 * 1024 * 1024
 
 
-class KeptBody(msgspec.Struct, frozen=True, gc=False):
+class CachedBody(msgspec.Struct, frozen=True, gc=False):
     """An encoded response body. ``filtered_by_acls``: the ACL filter removed results."""
 
     index: int
     body: bytes
-    left_out: bool = False
+    filtered_by_acls: bool = False
 
 
 class AgentBackend(Backend, Protocol):
@@ -55,10 +55,10 @@ class AgentBackend(Backend, Protocol):
     def local(self) -> LocalServices: ...
 
     @property
-    def certificates(self) -> ServiceCertificates: ...
+    def certificates(self) -> LeafCertificateCache: ...
 
     @property
-    def authority(self) -> AuthorityApi: ...
+    def authority(self) -> CaApi: ...
 
 
 class Api:
@@ -86,34 +86,34 @@ class Api:
         self.clock = clock
         self.random = random
         self.metrics = metrics or Metrics()
-        self.turns = Turns(clock)
-        self.kept: Kept[KeptBody] = Kept(KEPT_BYTES_MAX)
+        self.time_slices = TimeSlices(clock)
+        self.cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
         """Encoded lists, cached until their data changes."""
-        self.asked_before = AskedBefore()
-        self.kept_answers = KeptAnswers(clock)
+        self.seen_requests = SeenRequests()
+        self.response_cache = ResponseCache(clock)
         self.resolver: Resolver | None = None
         """Resolves ACL tokens; None while ACLs are disabled."""
-        self.learn: Callable[[str], Ask | None] | None = None
+        self.prefetch: Callable[[str], AsyncStep | None] | None = None
         """Where tokens are remote: returns the step that fetches one for ``resolver``, or None if it is cached."""
-        self.authors: dict[tuple[Resolved, str, str], bytes] = {}
-        """Cache of encoded audit headers (keys/authors.py)."""
-        self.tokens = OwnTokens()
+        self.audit_headers: dict[tuple[ResolvedToken, str, str], bytes] = {}
+        """Cache of encoded audit headers (keys/audit.py)."""
+        self.tokens = AgentTokenStore()
         """The agent's own tokens."""
         self.logs: AgentLog | None = None
         """The agent's log, for ``/v1/agent/monitor``; None in a server without one."""
-        self.elsewhere: Callable[[Any, str], Answer] | None = None
+        self.forward_dc: Callable[[Any, str], Answer] | None = None
         """Forwards a call to a remote datacenter; None without WAN federation."""
-        self.others: Others | None = None
+        self.remote_datacenters: RemoteDatacenters | None = None
         """Queries remote datacenters, for failover, the keyring and usage."""
         self.ui_handler: Callable[[Request, bytes], Response] | None = None
         self.ui_path = b"/ui/"
 
-    def who_has(self, token: str) -> Resolved:
+    def resolve_token(self, token: str) -> ResolvedToken:
         """Resolves a token, or the agent's default token if it is empty. Raises CallerError if it is unknown."""
         assert self.resolver is not None
         return self.resolver.resolve(token or self.tokens.default)
 
-    def is_closed_without(self, token: str) -> bool:
+    def has_only_own_permissions(self, token: str) -> bool:
         """Whether the request has only the permissions of its own token, so a cross-site request gains nothing."""
         if self.resolver is None:
             return False
@@ -129,15 +129,15 @@ class Api:
             return True
         return authorizer in (ALLOW_ALL, MANAGE_ALL) or bool(authorizer.rules)
 
-    def ahead_of_judging(self, token: str, mode: ReadMode | None) -> Ask | None:
+    def prepare_token_resolution(self, token: str, mode: ReadMode | None) -> AsyncStep | None:
         """The step to wait for before a token is resolved; None if there is none.
 
         It fetches a remote token, or waits until the state is as fresh as ``mode`` requires.
         """
         if mode is not None and self.is_primary_unknown:
             return partial(self._catch_up_and_fetch, token, mode)
-        if self.learn is not None:
-            prepare = self.learn(token or self.tokens.default)
+        if self.prefetch is not None:
+            prepare = self.prefetch(token or self.tokens.default)
             if prepare is not None or mode is None:
                 return prepare
         if mode is None:
@@ -146,7 +146,7 @@ class Api:
 
     def _catch_up_and_fetch(self, token: str, mode: ReadMode, done: Callable[[Any], None]) -> None:
         def caught_up(result: Any) -> None:
-            prepare = None if isinstance(result, PyconsulError) else self.ahead_of_judging(token, None)
+            prepare = None if isinstance(result, PyconsulError) else self.prepare_token_resolution(token, None)
             if prepare is None:
                 done(result)
             else:
@@ -154,7 +154,7 @@ class Api:
 
         self.consensus.read_then(mode, caught_up)
 
-    def as_leader(self, error: Refusal) -> Refusal:
+    def as_leader(self, error: E) -> E:
         """Marks an error that was found locally as forwarded, so that it reads like Consul's, which the leader
         returns.
         """
@@ -176,8 +176,8 @@ class Api:
         """Like ``primary``, but empty with token replication: then this datacenter has copies, and local tokens."""
         return "" if self.config.acl.enable_token_replication else self.primary
 
-    def pass_on(self, call: Any, datacenter: str) -> Answer:
+    def forward(self, call: Any, datacenter: str) -> Answer:
         """Forwards the call to a remote datacenter. Raises CallerError (500) if that is unknown."""
-        if self.elsewhere is None:
+        if self.forward_dc is None:
             raise CallerError(NO_PATH, 500)
-        return self.elsewhere(call, datacenter)
+        return self.forward_dc(call, datacenter)

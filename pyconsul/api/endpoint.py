@@ -12,16 +12,16 @@ from inspect import iscoroutinefunction
 from typing import Any, Union, cast
 
 from pyconsul.acl.rules import UNNAMED
+from pyconsul.api.blocking import in_task, respond_after
 from pyconsul.api.bodies import Body
-from pyconsul.api.call import Call, Guard, Terms
-from pyconsul.api.choosing import Choice
+from pyconsul.api.call import AccessRules, Call, Guard
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
-from pyconsul.api.guards import NameOf, guard_for
-from pyconsul.api.params import read_options, refuse_tenants
+from pyconsul.api.guards import ResourceName, guard_for
+from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
-from pyconsul.api.reading import FAILED_READ_HEAD, Question, answer_read
-from pyconsul.api.waiting import after, in_task
+from pyconsul.api.record_filter import RecordFilter
+from pyconsul.api.state_query import FAILED_READ_HEAD, StateQuery, run_query
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.utf8 import to_text
@@ -31,10 +31,10 @@ from pyconsul.net.http.response import Answer, Response, text_response
 from pyconsul.server.backend import ReadMode
 
 Handler = Callable[[Call], Answer]
-SlowHandler = Callable[[Call], Coroutine[Any, Any, Answer]]
-Asker = Callable[[Call], Question]
-AnyHandler = Union[Handler, SlowHandler, Asker]  # noqa: UP007
-Check = Callable[[Call], None]
+AsyncHandler = Callable[[Call], Coroutine[Any, Any, Answer]]
+QueryHandler = Callable[[Call], StateQuery]
+AnyHandler = Union[Handler, AsyncHandler, QueryHandler]  # noqa: UP007
+Validator = Callable[[Call], None]
 """Raises CallerError for an invalid query or a missing path argument. It may be skipped for a call that has an argument
 and no ``Query.selectors``.
 """
@@ -44,14 +44,14 @@ BAD_FILTER = "Failed to create boolean expression evaluator: "
 BYTES = "bytes"
 """A raw body."""
 
-DIVIDED = ("key:", "session:", "node:", "service:", "query:")
+NAMESPACED = ("key:", "session:", "node:", "service:", "query:")
 """Permissions on resources that Consul Enterprise keeps in namespaces and partitions."""
 
 STREAM = "stream"
 """A streamed body of any length, read with ``Call.pieces``."""
 
 
-def needs(missing: str, status: int = 400) -> Check:
+def require_argument(missing: str, status: int = 400) -> Validator:
     """A validator that rejects calls without a path argument."""
 
     def check(call: Call) -> None:
@@ -61,7 +61,7 @@ def needs(missing: str, status: int = 400) -> Check:
     return check
 
 
-class Endpoint(Terms):
+class Endpoint(AccessRules):
     """One method of a path.
 
     - ``permission``: the ACL permissions that a call needs, such as ``key:read``, separated by spaces. Empty: none.
@@ -77,60 +77,60 @@ class Endpoint(Terms):
     PARAMETERS = ""
     """The parameters that all endpoints of the class take."""
 
-    by_agent = False
+    agent_local = False
     """Every agent handles it locally, client agents too."""
 
-    passed_on = False
+    forwarded_to_server = False
     """A client agent forwards the request to a server."""
 
     consistency = False
     """The read options are parsed: consistency mode, ``index`` and ``wait``."""
 
-    measured_as = ("", "")
+    metric_labels = ("", "")
     """The method and the path, as labels of metrics."""
 
-    judges_late = False
+    authorizes_late = False
     """The token is resolved when the response is built, against the same state."""
 
     def __init__(
         self,
         handler: AnyHandler,
         summary: str,
-        right: str,
+        permission: str,
         parameters: str = "",
-        answers: Schema | None = None,
+        response_schema: Schema | None = None,
         body: Body | str | None = None,
         *,
-        of: NameOf | None = None,
+        resource: ResourceName | None = None,
         guard: Guard | None = None,
-        check: Check | None = None,
-        divided: bool | None = None,
+        check: Validator | None = None,
+        namespaced: bool | None = None,
         filters: Filters | None = None,
-        others: dict[int, str] | None = None,
+        statuses: dict[int, str] | None = None,
         text: bool = False,
     ) -> None:
-        self.answer = self._wrap_handler(handler)
+        self.respond = self._wrap_handler(handler)
         self.summary = summary
-        self.right = right
+        self.permission = permission
         self.parameters = [*self.PARAMETERS.split(), *parameters.split(), *(["filter"] if filters else [])]
-        self.guard = guard or guard_for(right, of, self.judges_late)
-        self.shows_all = all(each.partition(":")[0] in UNNAMED for each in right.split())
-        self.answers = answers
+        self.guard = guard or guard_for(permission, resource, self.authorizes_late)
+        self.skips_acl_filter = all(each.partition(":")[0] in UNNAMED for each in permission.split())
+        self.response_schema = response_schema
         self.body = body
-        self.others = others or {}
+        self.statuses = statuses or {}
         self.text = text
         self._check = check
         self._filters = filters
-        self._divided = right.startswith(DIVIDED) if divided is None else divided
+        self._namespaced = permission.startswith(NAMESPACED) if namespaced is None else namespaced
         self._reader = body if isinstance(body, Body) else None
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
         if not iscoroutinefunction(handler):
             return cast(Handler, handler)
-        begin = cast(SlowHandler, handler)
+        begin = cast(AsyncHandler, handler)
 
         def respond(call: Call) -> Answer:
-            call.api.turns.end()  # the task starts in the next time slice
+            call.api.time_slices.end()  # the task starts in the next time slice
             return in_task(begin(call))
 
         return respond
@@ -139,7 +139,7 @@ class Endpoint(Terms):
 
     def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
         """Handles an HTTP request. May raise any exception that ``error_response`` accepts."""
-        return self.enter(
+        return self.dispatch(
             Call(
                 api,
                 self,
@@ -154,7 +154,7 @@ class Endpoint(Terms):
             )
         )
 
-    def ask(
+    def invoke(
         self,
         api: Api,
         argument: bytes = b"",
@@ -174,17 +174,17 @@ class Endpoint(Terms):
         pairs = [(name.encode(), value.encode("utf-8", "surrogateescape")) for name, value in (*named, *more)]
         query = NO_QUERY if not pairs and options is DEFAULT_OPTIONS else Query(pairs, options)
         try:
-            return self.enter(
+            return self.dispatch(
                 Call(api, self, argument, query, options, body, len(body), peer=peer, stream=stream, secret=token)
             )
         except Exception as error:
             return error_response(error)
 
-    def enter(self, call: Call) -> Answer:
+    def dispatch(self, call: Call) -> Answer:
         """Validates and authorizes a call, then runs the handler. May raise what ``error_response`` accepts."""
         query, headers = call.query, call.headers
         if (
-            query.wanted
+            query.selectors
             or (self._check is not None and not call.argument)
             or self._reader is not None
             or b"cache-control" in headers
@@ -197,9 +197,9 @@ class Endpoint(Terms):
         elif query is not NO_QUERY and self.consistency:
             call.options = read_options(call)
         if call.api.resolver is None or self.guard is None:
-            return self.answer(call)
-        if self.judges_late:
-            return self.answer(call) if call.api.learn is None else self._respond_once_fetched(call)
+            return self.respond(call)
+        if self.authorizes_late:
+            return self.respond(call) if call.api.prefetch is None else self._respond_once_fetched(call)
         return self._prepare_and_authorize(call)
 
     def _validate_or_forward(self, call: Call) -> Answer | None:
@@ -208,45 +208,51 @@ class Endpoint(Terms):
             call.options = read_options(call)
         if self._check is not None:
             self._check(call)
-        if self._divided:
-            refuse_tenants(call)
+        if self._namespaced:
+            reject_tenancy(call)
         if self._reader is not None:
-            call.given = self._reader.read(call)
+            call.fields = self._reader.read(call)
         datacenter = self.datacenter(call)
         if datacenter and datacenter != call.api.backend.datacenter:
             try:
-                return call.api.pass_on(call, datacenter)
+                return call.api.forward(call, datacenter)
             except CallerError as error:
-                return error_response(error, head=self.failed_head)
+                return error_response(error, head=self.error_head)
         if self._filters is not None and call.filter:
             try:
-                call.choice = Choice(self._filters.compile(call.filter))
+                call.record_filter = RecordFilter(self._filters.compile(call.filter))
             except DecodeError as error:
                 return self._rejection(call.api, CallerError(f"{BAD_FILTER}{error}", 500))
         return None
 
     def _prepare_and_authorize(self, call: Call) -> Answer:
         """Resolves the token against a state as fresh as the call, which a follower has to wait for."""
-        ask = call.api.ahead_of_judging(call.token, self.mode(call))
-        if ask is None:
+        prepare = call.api.prepare_token_resolution(call.token, self.mode(call))
+        if prepare is None:
             return self._authorize_and_respond(call)
-        return after(ask, call.api.turns, lambda _: self._authorize_and_respond(call), self.failed_head)
+        return respond_after(
+            prepare, call.api.time_slices, lambda _: self._authorize_and_respond(call), self.error_head
+        )
 
     def _respond_once_fetched(self, call: Call) -> Answer:
         """Fetches the token first, so that it can be resolved at any later time without waiting."""
         mode = self.mode(call) if call.api.is_primary_unknown else None
-        ask = call.api.ahead_of_judging(call.token, mode)
-        return self.answer(call) if ask is None else after(ask, call.api.turns, lambda _: self.answer(call))
+        prepare = call.api.prepare_token_resolution(call.token, mode)
+        return (
+            self.respond(call)
+            if prepare is None
+            else respond_after(prepare, call.api.time_slices, lambda _: self.respond(call))
+        )
 
     def _authorize_and_respond(self, call: Call) -> Answer:
         try:
-            self.admit(call)
+            self.authorize(call)
         except CallerError as error:
             return self._rejection(call.api, error)
-        return self.answer(call)
+        return self.respond(call)
 
     def _rejection(self, api: Api, error: CallerError) -> Response:
-        return error_response(error if self.by_agent else api.as_leader(error), head=self.failed_head)
+        return error_response(error if self.agent_local else api.as_leader(error), head=self.error_head)
 
     def mode(self, call: Call) -> ReadMode | None:
         """The consistency mode for resolving the token; None: the local state will do."""
@@ -254,10 +260,10 @@ class Endpoint(Terms):
 
     def datacenter(self, call: Call) -> str:
         """The datacenter that the call names; empty for this one."""
-        return call.datacenter or call.given.get("datacenter", "")
+        return call.datacenter or call.fields.get("datacenter", "")
 
 
-class OfPrimary(Endpoint):
+class PrimaryEndpoint(Endpoint):
     """An endpoint whose data the primary datacenter owns: secondary datacenters forward calls to it."""
 
     def owner(self, call: Call) -> str:
@@ -267,11 +273,11 @@ class OfPrimary(Endpoint):
     def datacenter(self, call: Call) -> str:
         return self.owner(call) or super().datacenter(call)
 
-    def enter(self, call: Call) -> Answer:
+    def dispatch(self, call: Call) -> Answer:
         api = call.api
         if api.is_primary_unknown:
-            ask = partial(api.consensus.read_then, ReadMode.DEFAULT)
-            return after(ask, api.turns, lambda _: self._dispatch_at_owner(call), self.failed_head)
+            prepare = partial(api.consensus.read_then, ReadMode.DEFAULT)
+            return respond_after(prepare, api.time_slices, lambda _: self._dispatch_at_owner(call), self.error_head)
         return self._dispatch_at_owner(call)
 
     def _dispatch_at_owner(self, call: Call) -> Answer:
@@ -279,10 +285,10 @@ class OfPrimary(Endpoint):
             answer = self._validate_or_forward(call)
             if answer is not None:
                 return answer
-        return super().enter(call)
+        return super().dispatch(call)
 
 
-class Everywhere(Endpoint):
+class GlobalEndpoint(Endpoint):
     """An endpoint whose response does not depend on the datacenter. It works without a leader."""
 
     def datacenter(self, call: Call) -> str:
@@ -292,10 +298,10 @@ class Everywhere(Endpoint):
         return None
 
 
-class Local(Everywhere):
+class AgentEndpoint(GlobalEndpoint):
     """An endpoint that every agent handles locally. Datacenter, consistency mode and namespace are ignored."""
 
-    by_agent = True
+    agent_local = True
 
 
 class Write(Endpoint):
@@ -304,7 +310,7 @@ class Write(Endpoint):
     PARAMETERS = "dc"
 
 
-class PrimaryWrite(OfPrimary, Write):
+class PrimaryWrite(PrimaryEndpoint, Write):
     """Changes data that the primary datacenter owns."""
 
 
@@ -324,29 +330,29 @@ class Read(Endpoint):
     consistency = True
 
 
-class OwnRead(Read):
+class LocalDatacenterRead(Read):
     """Always reads the local datacenter; ``dc`` is ignored."""
 
     def datacenter(self, call: Call) -> str:
         return ""
 
 
-class PageRead(Read):
+class UiRead(Read):
     """A read for the web UI."""
 
-    failed_head = FAILED_READ_HEAD
+    error_head = FAILED_READ_HEAD
 
 
 class BlockingRead(Read):
     """A read that supports blocking queries. Its handler returns a ``StateQuery`` instead of a response."""
 
     PARAMETERS = f"{Read.PARAMETERS} index wait"
-    failed_head = FAILED_READ_HEAD
-    judges_late = True
+    error_head = FAILED_READ_HEAD
+    authorizes_late = True
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
-        make_query = cast(Asker, handler)
-        return lambda call: answer_read(call, make_query(call))
+        make_query = cast(QueryHandler, handler)
+        return lambda call: run_query(call, make_query(call))
 
 
 class Route:
@@ -366,7 +372,7 @@ class Route:
         self.endpoints = {method.encode(): endpoint for method, endpoint in endpoints.items()}
         self.allow = b",".join([b"OPTIONS", *self.endpoints])
         for method, endpoint in endpoints.items():
-            endpoint.measured_as = (method, beginning[1:].replace("/", "_"))
+            endpoint.metric_labels = (method, beginning[1:].replace("/", "_"))
 
     @property
     def template(self) -> str:

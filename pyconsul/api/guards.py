@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pyconsul.acl.rules import UNNAMED
 from pyconsul.api.call import Call, Guard
 
-NameOf = Callable[[Call], str | bytes | None]
+ResourceName = Callable[[Call], str | bytes | None]
 """Returns the name of the resource to authorize; None: there is none, so the call is allowed."""
 
 
@@ -23,43 +23,43 @@ def own_node(call: Call) -> str:
     return call.api.backend.node_name
 
 
-def given(field: str) -> NameOf:
+def body_field(field: str) -> ResourceName:
     """The resource is named by a field of the body."""
 
     def name(call: Call) -> str:
-        value: str = call.given.get(field, "")
+        value: str = call.fields.get(field, "")
         return value
 
     return name
 
 
 def filtered(call: Call) -> None:
-    """Allows every call. The ACL filter removes what the token may not read (sight.py)."""
+    """Allows every call. The ACL filter removes what the token may not read (acl_filter.py)."""
 
 
 def by_handler(call: Call) -> None:
     """The handler authorizes the call itself, once it knows the resources."""
 
 
-def guard_for(right: str, of: NameOf | None, may_filter: bool) -> Guard | None:
+def guard_for(permission: str, resource: ResourceName | None, may_filter: bool) -> Guard | None:
     """The guard for a permission; None if none is needed. ``may_filter``: without a resource, results are filtered.
 
     Raises ValueError if the resource is not clear.
     """
-    if not right:
+    if not permission:
         return None
-    kind = right.partition(":")[0]
+    kind = permission.partition(":")[0]
     if kind in UNNAMED:
-        return lambda call: call.access.require(right)
-    if may_filter and of is None:
+        return lambda call: call.access.require(permission)
+    if may_filter and resource is None:
         return filtered
-    name_of = own_node if kind == "agent" else of
-    if name_of is None or " " in right:
-        raise ValueError(f"an endpoint needs {right}, but does not tell on what")
+    name_of = own_node if kind == "agent" else resource
+    if name_of is None or " " in permission:
+        raise ValueError(f"an endpoint needs {permission}, but does not tell on what")
 
     def guard(call: Call) -> None:
         name = name_of(call)
         if name is not None:
-            call.access.require(right, name)
+            call.access.require(permission, name)
 
     return guard

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Endpoint, Local, Route
+from pyconsul.api.endpoint import AgentEndpoint, Endpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT, PARAMETERS, SCHEMAS
 from pyconsul.codec import json
 from pyconsul.net.http.response import Response, json_bytes
@@ -38,7 +38,7 @@ def route(groups: Groups) -> Route:
     def openapi(call: Call) -> Response:
         return json_bytes(encoded())
 
-    return Route("/v1/openapi.json", GET=Local(openapi, "This description", "", answers=ANY_OBJECT))
+    return Route("/v1/openapi.json", GET=AgentEndpoint(openapi, "This description", "", response_schema=ANY_OBJECT))
 
 
 IN_OPERATION_ID = ("id", "accessor", "method")
@@ -94,8 +94,8 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
         "parameters": parameters,
         "responses": _responses(endpoint),
     }
-    if endpoint.right:
-        operation["description"] = f"Right: `{endpoint.right.replace(' ', '`, `')}`"
+    if endpoint.permission:
+        operation["description"] = f"Right: `{endpoint.permission.replace(' ', '`, `')}`"
     if endpoint.body is not None:
         operation["requestBody"] = _request_body(endpoint.body)
     return operation
@@ -104,11 +104,11 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
 def _responses(endpoint: Endpoint) -> dict[str, Any]:
     """The possible responses of an endpoint. Error messages are plain text."""
     responses: dict[str, Any] = {"200": {"description": "Done"}}
-    if endpoint.answers is not None:
-        responses["200"]["content"] = {"application/json": {"schema": endpoint.answers}}
+    if endpoint.response_schema is not None:
+        responses["200"]["content"] = {"application/json": {"schema": endpoint.response_schema}}
     if endpoint.text:
         responses["200"]["content"]["text/plain"] = {"schema": {}}
-    for status, text in endpoint.others.items():
+    for status, text in endpoint.statuses.items():
         responses[str(status)] = {"description": text}
     for status, text in ERRORS.items():
         responses.setdefault(str(status), {"description": text})

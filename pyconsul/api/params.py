@@ -42,7 +42,7 @@ def read_options(call: Call) -> ReadOptions:
             return DEFAULT_OPTIONS
     mode = consistency(call)
     if cache_control is not None:
-        age_allowed(to_text(cache_control))
+        parse_max_age(to_text(cache_control))
     index, wait_ns = blocking_options(query)
     options = ReadOptions(mode, index, wait_ns)
     if cache_control is None and "cached" not in query:
@@ -87,7 +87,7 @@ def parse_wait(query: Query) -> int:
         raise CallerError("Invalid wait time") from error
 
 
-def refuse_tenants(call: Call) -> None:
+def reject_tenancy(call: Call) -> None:
     """Raises CallerError when a namespace or a partition is named at all."""
     headers, query = call.headers, call.query
     if TENANT_NAMES.isdisjoint(query.names) and TENANT_HEADERS.isdisjoint(headers):
@@ -99,7 +99,7 @@ def refuse_tenants(call: Call) -> None:
             raise CallerError(f'Invalid query parameter: "{parameter}" - {name} are a Consul Enterprise feature')
 
 
-def age_allowed(cache_control: str) -> float:
+def parse_max_age(cache_control: str) -> float:
     """The oldest acceptable cached response, in seconds; 0: revalidate. Raises CallerError for a bad number."""
     allowed = math.inf
     for directive in cache_control.lower().split(","):
@@ -113,6 +113,6 @@ def age_allowed(cache_control: str) -> float:
     return allowed
 
 
-def cached_as(call: Call) -> Hashable:
+def agent_cache_key(call: Call) -> Hashable:
     """The cache key for ``?cached``. It ignores ``passing``."""
-    return call.terms, call.argument, frozenset(pair for pair in call.query.wanted if pair[0] != b"passing")
+    return call.access_rules, call.argument, frozenset(pair for pair in call.query.selectors if pair[0] != b"passing")

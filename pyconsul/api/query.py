@@ -20,7 +20,9 @@ _is_bad = re.compile(rb";|%(?![0-9A-Fa-f]{2})").search
 
 PARAMETERS_MAX = 10_000
 
-HOW = frozenset((b"cached", b"consistent", b"index", b"max_stale", b"pretty", b"stale", b"token", b"wait"))
+OPTION_PARAMETERS = frozenset(
+    (b"cached", b"consistent", b"index", b"max_stale", b"pretty", b"stale", b"token", b"wait")
+)
 """Parameters that say how to respond, not which data to select."""
 
 
@@ -38,13 +40,13 @@ DEFAULT_OPTIONS = ReadOptions()
 class Query:
     """A parsed query string. If a parameter is repeated, the first value counts."""
 
-    __slots__ = ("_first", "datacenter", "options", "pairs", "pretty", "wanted")
+    __slots__ = ("_first", "datacenter", "options", "pairs", "pretty", "selectors")
 
     def __init__(self, pairs: list[tuple[bytes, bytes]], options: ReadOptions | None = None) -> None:
         self.pairs = pairs
         self.options = options
         """Caches the result of ``read_options``, if it depends on the query alone."""
-        self.wanted = tuple([pair for pair in pairs if pair[0] not in HOW])
+        self.selectors = tuple([pair for pair in pairs if pair[0] not in OPTION_PARAMETERS])
         """The parameters that select the data. They are part of cache keys."""
         self._first: dict[str, bytes] = {}
         for name, value in pairs:
@@ -88,8 +90,8 @@ class Query:
 
     def all(self, name: str) -> list[str]:
         """All values of a repeated parameter."""
-        wanted = name.encode()
-        return [to_text(value) for key, value in self.pairs if key == wanted]
+        encoded_name = name.encode()
+        return [to_text(value) for key, value in self.pairs if key == encoded_name]
 
     def encoded(self) -> str:
         """The query as a string again: sorted by name, form-encoded."""
@@ -100,7 +102,7 @@ class Query:
 NO_QUERY = Query([])
 
 
-class Flags:
+class FlagQueryCache:
     """Caches parsed queries that have no values, such as ``recurse`` or ``raw&consistent``.
 
     There are few different ones, and almost every read with a query uses one of them.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pyconsul.api import openapi
 from pyconsul.api.acl import authorize, bootstrap, logins, policies, roles, tokens
-from pyconsul.api.agent import checks, events, host, itself, metrics, monitor, profiles, services
+from pyconsul.api.agent import checks, control, events, host, metrics, monitor, profiles, services
 from pyconsul.api.agent import health as agent_health
 from pyconsul.api.agent import tokens as agent_tokens
-from pyconsul.api.catalog import coordinates, health, lists, prepared_queries, registering, ui, usage
+from pyconsul.api.catalog import coordinates, health, lists, prepared_queries, registration, ui, usage
 from pyconsul.api.cluster import docker_damages, keyring, operator, peerings, snapshot, status
 from pyconsul.api.endpoint import Route
 from pyconsul.api.keys import history, kv, sessions, txn, ui_sessions
@@ -19,11 +19,18 @@ GROUPS: dict[str, tuple[Route, ...]] = {
     "Sessions": (*sessions.ROUTES, *ui_sessions.ROUTES),
     "Events": events.ROUTES,
     "Status": status.ROUTES,
-    "Catalog": (status.DATACENTERS, *registering.ROUTES, *lists.ROUTES, *gateways.ROUTES, *ui.ROUTES, *topology.ROUTES),
+    "Catalog": (
+        status.DATACENTERS,
+        *registration.ROUTES,
+        *lists.ROUTES,
+        *gateways.ROUTES,
+        *ui.ROUTES,
+        *topology.ROUTES,
+    ),
     "Health": health.ROUTES,
     "Prepared queries": prepared_queries.ROUTES,
     "Agent": (
-        *itself.ROUTES,
+        *control.ROUTES,
         *host.ROUTES,
         *metrics.ROUTES,
         *monitor.ROUTES,

@@ -10,7 +10,7 @@ LABEL_BYTES_MAX = 63
 _has_invalid = re.compile(r"[^A-Za-z0-9-]").search
 
 
-def undiscoverable(what: str, name: str) -> str:
+def dns_label_warning(what: str, name: str) -> str:
     """Consul's warning for the name; empty for a valid label. ``what``: the kind of name."""
     if _has_invalid(name):
         why = "invalid characters. Valid characters include all alpha-numerics and dashes."

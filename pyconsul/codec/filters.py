@@ -11,7 +11,7 @@ from typing import Any
 
 from pyconsul.codec.fields import Field
 
-Test = Callable[[Any], bool]
+Predicate = Callable[[Any], bool]
 
 CACHED_MAX = 32
 
@@ -23,11 +23,11 @@ class Filters:
         self._fields = tuple(fields)
         self._cached = lru_cache(CACHED_MAX)(self._compiled)
 
-    def compile(self, text: str) -> Test:
+    def compile(self, text: str) -> Predicate:
         """Returns the expression's predicate. Raises DecodeError."""
         return self._cached(text)
 
-    def _compiled(self, text: str) -> Test:
-        from pyconsul.codec.filter_tests import compiled
+    def _compiled(self, text: str) -> Predicate:
+        from pyconsul.codec.filter_compiler import compile_filter
 
-        return compiled(text, self._fields)
+        return compile_filter(text, self._fields)

@@ -11,7 +11,7 @@ from itertools import accumulate
 from json import JSONDecodeError
 
 from pyconsul.codec.quote import quote
-from pyconsul.codec.text import describe, place
+from pyconsul.codec.text import describe, line_and_column
 
 END = "unexpected end of JSON input"
 DEPTH_MAX = 200
@@ -32,14 +32,14 @@ def explain(error: JSONDecodeError) -> str:
     return _locate_error(error)[0]
 
 
-def explain_with_place(error: JSONDecodeError) -> str:
+def explain_with_position(error: JSONDecodeError) -> str:
     """The same, with the line and column on a second line."""
-    return pointed(*_locate_error(error), error.doc)
+    return with_position(*_locate_error(error), error.doc)
 
 
-def pointed(message: str, at: int, text: str) -> str:
+def with_position(message: str, at: int, text: str) -> str:
     """Adds the position and a hint on a second line, so that the first line is exactly Go's message."""
-    line, column = place(text, at).split(":")
+    line, column = line_and_column(text, at).split(":")
     hint = _hint(message, text, at)
     return f"{message}\n\tat line {line}, column {column}{hint and f': {hint}'}"
 
@@ -70,9 +70,9 @@ def _locate_error(error: JSONDecodeError) -> tuple[str, int]:
         return _error_at(text, at + 1, "in string escape code")
     if what.startswith("Invalid \\uXXXX"):
         begin = text.index("u", at - 1) + 1
-        return _error_at(text, after(_hex_digits, text, begin), "in \\u hexadecimal character escape")
+        return _error_at(text, match_end(_hex_digits, text, begin), "in \\u hexadecimal character escape")
     if what.startswith("Illegal trailing comma"):  # Python 3.13 points at the comma
-        at = after(_blanks, text, at + 1)
+        at = match_end(_blanks, text, at + 1)
         what = "Expecting property name" if what.endswith("object") else "Expecting value"
     if what.startswith("Expecting property name"):
         return _error_at(text, at, "looking for beginning of object key string")
@@ -124,7 +124,7 @@ def _innermost(text: str, at: int) -> str:
     return "object key:value pair" if opened[-1] == "{" else "array element"
 
 
-def after(pattern: re.Pattern[str], text: str, at: int) -> int:
+def match_end(pattern: re.Pattern[str], text: str, at: int) -> int:
     """The end of the pattern's match at ``at``; ``at`` if there is none."""
     found = pattern.match(text, at)
     return at if found is None else found.end()
@@ -144,10 +144,10 @@ def unexpected(char: str, where: str) -> str:
     return f"invalid character '{shown}' {where}"
 
 
-def constant_with_place(name: str, text: str) -> str:
+def constant_with_position(name: str, text: str) -> str:
     """The message of ``constant``, with the position of the first occurrence."""
     at = next(found.start(1) for found in _constant.finditer(text) if found[1] == name)
-    return pointed(constant(name), at, text)
+    return with_position(constant(name), at, text)
 
 
 def constant(name: str) -> str:

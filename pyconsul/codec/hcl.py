@@ -19,7 +19,7 @@ import msgspec
 from pyconsul.codec.hcl_json import parse_hcl_json
 from pyconsul.codec.hcl_values import Blocks, put_item
 from pyconsul.codec.redact import HIDDEN, is_secret
-from pyconsul.codec.text import MARK, describe
+from pyconsul.codec.text import BOM, describe
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import ConfigError
 
@@ -52,13 +52,13 @@ def parse_hcl(text: str, *, drops: bool = False) -> dict[str, object]:
     ``drops`` is for texts that Consul has already accepted: in JSON, whatever follows a missing comma is silently
     dropped, as in Consul (``hcl_json``).
     """
-    text = text.removeprefix(MARK).replace("\r\n", "\n")
+    text = text.removeprefix(BOM).replace("\r\n", "\n")
     if text.lstrip()[:1] == "{":
         return parse_hcl_json(text, drops=drops)
     return _Parser(_Scanner(text)).document()
 
 
-def mend_comments(text: str) -> str:
+def repair_comments(text: str) -> str:
     """For ``decode_text``: replaces invalid UTF-8 in comments with U+FFFD, so that they may be in any encoding."""
     parts: list[str] = []
     done = 0

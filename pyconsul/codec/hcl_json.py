@@ -68,12 +68,12 @@ class _Parser:
         if self._drops and char == "}" and at == self._begin:
             raise _Closed
         message = go_json.unexpected(char, where) if char else go_json.END
-        raise ConfigError(go_json.pointed(message, at, self._text))
+        raise ConfigError(go_json.with_position(message, at, self._text))
 
     def next(self, where: str) -> str:
         """Scans the next token and returns its kind. ``where``: the context for the error message."""
         text = self._text
-        self._begin = begin = go_json.after(_blanks, text, self._at)
+        self._begin = begin = go_json.match_end(_blanks, text, self._at)
         char = text[begin : begin + 1]
         self._at = begin + 1
         if char == '"':
@@ -95,7 +95,7 @@ class _Parser:
         text, at = self._text, self._at
         parts: list[str] = []
         while True:
-            end = go_json.after(_plain, text, at)
+            end = go_json.match_end(_plain, text, at)
             parts.append(text[at:end])
             if text[end : end + 1] == '"':
                 break

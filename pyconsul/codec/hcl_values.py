@@ -20,8 +20,8 @@ def put_item(items: dict[str, object], name: str, value: object) -> None:
         items[name] = value
 
 
-def opened(value: object) -> object:
+def unwrap_blocks(value: object) -> object:
     """Unwraps the one-element lists that HCL-to-JSON converters put around every object."""
     if isinstance(value, list) and len(value) == 1 and isinstance(value[0], dict):
-        return {name: opened(item) for name, item in value[0].items()}
+        return {name: unwrap_blocks(item) for name, item in value[0].items()}
     return value

@@ -19,10 +19,10 @@ def parse_json_object(text: str) -> dict[str, Any]:
 
     The value of a duplicate key is ``Repeated``. All numbers are floats.
     """
-    return the_object(_parse(text, _collect_duplicates, parse_int=float))
+    return require_object(_parse(text, _collect_duplicates, parse_int=float))
 
 
-def the_object(value: Any) -> dict[str, Any]:
+def require_object(value: Any) -> dict[str, Any]:
     """Raises ConfigError for a value of another type; null is an empty object."""
     if isinstance(value, dict):
         return value
@@ -42,12 +42,12 @@ def _parse(text: str, pairs_hook: Any, **options: Any) -> Any:
         raise ConfigError(go_json.TOO_DEEP)
 
     def refuse(name: str) -> NoReturn:
-        raise ConfigError(go_json.constant_with_place(name, text))
+        raise ConfigError(go_json.constant_with_position(name, text))
 
     try:
         return json.loads(text, parse_constant=refuse, object_pairs_hook=pairs_hook, **options)
     except json.JSONDecodeError as error:
-        raise ConfigError(go_json.explain_with_place(error)) from error
+        raise ConfigError(go_json.explain_with_position(error)) from error
     except ValueError as error:  # a number with more digits than Python converts
         raise ConfigError(f"invalid JSON: {error}") from error
 

@@ -19,7 +19,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MARK = "\ufeff"
+BOM = "\ufeff"
 """The byte order mark. Concatenated files have it in the middle, too."""
 _ENCODINGS = (
     (b"\xef\xbb\xbf", "utf-8"),
@@ -31,7 +31,7 @@ _ENCODINGS = (
 """By their byte order marks."""
 
 
-def text_of(data: bytes, mend: Callable[[str], str] | None = None) -> str:
+def decode_text(data: bytes, mend: Callable[[str], str] | None = None) -> str:
     """The text, without byte order marks at the beginning of lines. All lines end with ``\\n``.
 
     Raises ConfigError for what is neither UTF-8 nor marked as UTF-16 or UTF-32: ``At 2:12: illegal UTF-8 encoding …``.
@@ -42,18 +42,20 @@ def text_of(data: bytes, mend: Callable[[str], str] | None = None) -> str:
         text = _normalized(data.decode(encoding))
     except UnicodeDecodeError as error:
         if mend is not None and encoding == "utf-8":
-            return text_of(
+            return decode_text(
                 mend(_normalized(data.decode(encoding, "surrogateescape"))).encode(encoding, "surrogateescape")
             )
         before = _normalized(data[: error.start].decode(encoding))
         name = encoding[:6].rstrip("-").upper()
         bad = f"illegal {name} encoding (byte 0x{data[error.start]:02x})"
-        raise ConfigError(f"At {place(before, len(before))}: {bad}; save the text as UTF-8") from error
+        raise ConfigError(f"At {line_and_column(before, len(before))}: {bad}; save the text as UTF-8") from error
     null_at = text.find("\0")
     if null_at >= 0:
         # PowerShell's >> appends UTF-16 to any file.
         what = "unexpected null character (0x00)"
-        raise ConfigError(f"At {place(text, null_at)}: {what}; is a part of the text UTF-16? Save all of it as UTF-8")
+        raise ConfigError(
+            f"At {line_and_column(text, null_at)}: {what}; is a part of the text UTF-16? Save all of it as UTF-8"
+        )
     return text
 
 
@@ -73,12 +75,12 @@ def _normalized(text: str) -> str:
         # Text that was converted twice has several CRs before each LF.
         *lines, last = text.split("\n")
         text = "\n".join([*(line.rstrip("\r") for line in lines), last]).replace("\r", "\n")
-    if MARK in text:
-        text = text.removeprefix(MARK).replace(f"\n{MARK}", "\n")
+    if BOM in text:
+        text = text.removeprefix(BOM).replace(f"\n{BOM}", "\n")
     return text
 
 
-def place(text: str, at: int) -> str:
+def line_and_column(text: str, at: int) -> str:
     """Line and column of a character, as in ``2:12``."""
     line, line_start = text.count("\n", 0, at) + 1, text.rfind("\n", 0, at)
     return f"{line}:{at - line_start}"

@@ -12,12 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from pyconsul.codec.dns_label import undiscoverable
+from pyconsul.codec.dns_label import dns_label_warning
 from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config import checks as checks
 from pyconsul.config.addresses import ListenAddress, Network, is_any
-from pyconsul.config.authority import check_config
+from pyconsul.config.ca import check_config
 from pyconsul.config.interfaces import private_ipv4, public_ipv6
 from pyconsul.config.keys import CONFIG, REQUEST_LIMITS_MODES
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -26,11 +26,11 @@ from pyconsul.config.sections import (
     AclConfig,
     AclTokens,
     Addresses,
+    AutoConfigAuthorization,
     AutopilotDefaults,
     ConnectConfig,
     DnsConfig,
     HttpConfig,
-    Introductions,
     JoinConfig,
     KeyHistory,
     Limits,
@@ -42,7 +42,7 @@ from pyconsul.config.sections import (
     UnixSockets,
 )
 from pyconsul.config.sources import DEV, Sources, error_list, from_command_line, from_files
-from pyconsul.config.tls import build_tls, open_keys
+from pyconsul.config.tls import build_tls, key_permission_warnings
 from pyconsul.config.values import UNIX_PREFIX, Values
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.timings import LAN, WAN, Timings
@@ -149,7 +149,7 @@ class _Builder:
             dns=values.build(DnsConfig, recursors=values.hosts("recursors", split=True)),
             ui=self._ui(),
             connect=self._connect(),
-            introductions=values.build(Introductions),
+            introductions=values.build(AutoConfigAuthorization),
             acl=values.build(AclConfig, tokens=values.build(AclTokens)),
             telemetry=values.build(TelemetryConfig),
             enable_local_script_checks=values.boolean("enable_local_script_checks")
@@ -170,7 +170,7 @@ class _Builder:
     def _check(self, config: RuntimeConfig) -> RuntimeConfig:
         """Checks the configuration as a whole. The order decides which of several errors is reported first."""
         checks.check_names(config, self._values.integer("raft_protocol"))
-        self._warnings += filter(None, [undiscoverable("Node name", config.node_name)])
+        self._warnings += filter(None, [dns_label_warning("Node name", config.node_name)])
         checks.check_advertised(config.addresses.advertise, config.addresses.advertise_wan)
         self._warnings += checks.check_bootstrap(config)
         for at, entry in enumerate(config.config_entries):
@@ -197,7 +197,7 @@ class _Builder:
                 ("Serf Advertise WAN", wan),
             )
         )
-        self._warnings += open_keys(config.tls)
+        self._warnings += key_permission_warnings(config.tls)
         if checks.has_consuls_state(config) and checks.has_own_state(config):
             self._warnings.append(f"{config.data_dir} also holds the data of a Consul server, which is not used")
         checks.check_descriptors(config.limits.http_max_conns_per_client)
@@ -208,7 +208,7 @@ class _Builder:
                 "use enable-local-script-checks instead, see https://www.hashicorp.com/blog/"
                 "protecting-consul-from-rce-risk-in-specific-configurations/"
             )
-        limits, warnings = checks.fitting(config.limits)
+        limits, warnings = checks.clamp_limits(config.limits)
         self._warnings += warnings
         redacted = tuple(map(redact, self._warnings))
         return msgspec.structs.replace(config, limits=limits, encrypt_key=key, warnings=redacted)

@@ -15,7 +15,7 @@ from pyconsul.codec.redact import redacted_errors
 from pyconsul.config.addresses import ListenAddress, is_any
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sections import Limits, Ports
-from pyconsul.config.sources import is_there
+from pyconsul.config.sources import path_exists
 from pyconsul.config.tls import check_tls
 from pyconsul.errors import ConfigError, DecodeError
 from pyconsul.state.metadata import node_meta_error
@@ -106,7 +106,7 @@ def check_bootstrap(config: RuntimeConfig) -> list[str]:
         )
     if config.bootstrap:
         return ["bootstrap = true: do not enable unless necessary"]
-    if config.data_dir and is_there(Path(config.data_dir, "raft")):
+    if config.data_dir and path_exists(Path(config.data_dir, "raft")):
         return []
     warnings = []
     if expect == 2:
@@ -123,7 +123,7 @@ def check_bootstrap(config: RuntimeConfig) -> list[str]:
     return warnings
 
 
-def fitting(limits: Limits) -> tuple[Limits, list[str]]:
+def clamp_limits(limits: Limits) -> tuple[Limits, list[str]]:
     """Clamps the size limits to what fits into a log entry. Returns them with a warning for each one clamped."""
     sizes = {"kv_max_value_size": limits.kv_max_value_size, "txn_max_req_len": limits.txn_max_req_len}
     warnings = [
@@ -189,10 +189,10 @@ def check_setup(config: RuntimeConfig) -> None:
         raise ConfigError(f"Invalid log level: {config.log.level}. Valid log levels are: [{valid}]")
     check_tls(config.tls, config.server)
     if config.introductions.enabled:
-        from pyconsul.config.introductions import check_introductions  # lazily: most agents never need it
+        from pyconsul.config.auto_config import check_auto_config  # lazily: most agents never need it
 
-        check_introductions(config)
-    if config.data_dir and is_there(Path(config.data_dir, "mdb")):
+        check_auto_config(config)
+    if config.data_dir and path_exists(Path(config.data_dir, "mdb")):
         raise ConfigError(
             f'CRITICAL: Deprecated data folder found at "{config.data_dir}/mdb"!\n'
             "Consul will refuse to boot with this directory present.\n"
@@ -210,7 +210,7 @@ def check_setup(config: RuntimeConfig) -> None:
 def has_consuls_state(config: RuntimeConfig) -> bool:
     """Whether the data directory holds the Raft state of a Consul server."""
     raft = Path(config.data_dir, "raft")
-    return config.server and not config.dev and (is_there(raft / "raft.db") or is_there(raft / "wal"))
+    return config.server and not config.dev and (path_exists(raft / "raft.db") or path_exists(raft / "wal"))
 
 
 def has_own_state(config: RuntimeConfig) -> bool:

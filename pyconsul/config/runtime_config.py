@@ -13,11 +13,11 @@ from pyconsul.config.sections import (
     AclConfig,
     AclTokens,
     Addresses,
+    AutoConfigAuthorization,
     AutopilotDefaults,
     ConnectConfig,
     DnsConfig,
     HttpConfig,
-    Introductions,
     JoinConfig,
     KeyHistory,
     Limits,
@@ -131,7 +131,7 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     dns: DnsConfig
     ui: UiConfig
     connect: ConnectConfig
-    introductions: Introductions
+    introductions: AutoConfigAuthorization
     default_query_seconds: float = setting(
         "default_query_time", "300s", "How long a blocking query waits if it does not say.", flag="default-query-time"
     )
@@ -207,7 +207,7 @@ SECTIONS = (
     DnsConfig,
     UiConfig,
     ConnectConfig,
-    Introductions,
+    AutoConfigAuthorization,
     AclTokens,
     AclConfig,
     TelemetryConfig,

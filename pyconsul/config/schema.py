@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sized
 import msgspec
 
 from pyconsul.codec.go_numbers import WHOLE_MAX
-from pyconsul.codec.hcl_values import Blocks, Repeated, opened
+from pyconsul.codec.hcl_values import Blocks, Repeated, unwrap_blocks
 from pyconsul.codec.redact import HIDDEN, is_secret, without_secrets
 from pyconsul.errors import ConfigError
 
@@ -171,7 +171,7 @@ class _Decoder:
             return self.decode_list(schema, key, value, name)
         # A list with one element is accepted for that element.
         if isinstance(value, list) and len(value) == 1:
-            value = value[0] if key.kind != ANY or isinstance(value, Blocks) else opened(value)
+            value = value[0] if key.kind != ANY or isinstance(value, Blocks) else unwrap_blocks(value)
         if key.kind == ANY:
             return plain(value)
         if key.kind in (OBJECT, SERVICE):

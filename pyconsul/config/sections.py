@@ -200,7 +200,7 @@ class UnixSockets(msgspec.Struct, frozen=True, kw_only=True):
     mode: str = setting("unix_sockets.mode", None, "Their mode as an octal number, as `0660`.")
 
 
-class TlsPart(msgspec.Struct, frozen=True, kw_only=True):
+class TlsProtocolConfig(msgspec.Struct, frozen=True, kw_only=True):
     """TLS settings of one protocol: its own keys, else those of ``tls.defaults``, which ``keys`` declares."""
 
     ca_file: str
@@ -216,9 +216,9 @@ class TlsPart(msgspec.Struct, frozen=True, kw_only=True):
 class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
     """TLS of all connections. ``internal_rpc`` is for connections to servers. ``grpc`` has no effect yet."""
 
-    internal_rpc: TlsPart
-    https: TlsPart
-    grpc: TlsPart
+    internal_rpc: TlsProtocolConfig
+    https: TlsProtocolConfig
+    grpc: TlsProtocolConfig
     verify_server_hostname: bool
     auto_encrypt_allow: bool = setting(
         "auto_encrypt.allow_tls", False, "Servers sign certificates for client agents, and accept them."
@@ -306,11 +306,11 @@ class UiConfig(msgspec.Struct, frozen=True, kw_only=True):
         return self.enabled or bool(self.dir)
 
 
-def _introduction(name: str, help: str = "") -> Any:  # noqa: A002
+def _authorization_setting(name: str, help: str = "") -> Any:  # noqa: A002
     return setting(f"auto_config.authorization.static.{name}", None, help)
 
 
-class Introductions(msgspec.Struct, frozen=True, kw_only=True):
+class AutoConfigAuthorization(msgspec.Struct, frozen=True, kw_only=True):
     """``auto_config.authorization``: how servers validate the intro tokens (JWTs) of Consul's client agents."""
 
     enabled: bool = setting(
@@ -318,22 +318,30 @@ class Introductions(msgspec.Struct, frozen=True, kw_only=True):
         False,
         "Servers tell agents of Consul that show a JWT how to run (`auto_config` there).",
     )
-    jwt_validation_pub_keys: tuple[str, ...] = _introduction("jwt_validation_pub_keys", "Who signs: a key in PEM.")
-    jwks_url: str = _introduction("jwks_url", "Or where the keys are.")
-    jwks_ca_cert: str = _introduction("jwks_ca_cert", "Whom to trust there, in PEM.")
-    oidc_discovery_url: str = _introduction("oidc_discovery_url", "Or an identity provider that tells its keys.")
-    oidc_discovery_ca_cert: str = _introduction("oidc_discovery_ca_cert", "Whom to trust there, in PEM.")
-    jwt_supported_algs: tuple[str, ...] = _introduction("jwt_supported_algs", "Algorithm of signatures; RS256.")
-    bound_issuer: str = _introduction("bound_issuer", "Who has to have issued it.")
-    bound_audiences: tuple[str, ...] = _introduction("bound_audiences", "For whom it may be.")
-    claim_mappings: Mapping[str, str] = _introduction("claim_mappings", "Names of claims for assertions.")
-    list_claim_mappings: Mapping[str, str] = _introduction("list_claim_mappings", "The same for claims that are lists.")
-    claim_assertions: tuple[str, ...] = _introduction(
+    jwt_validation_pub_keys: tuple[str, ...] = _authorization_setting(
+        "jwt_validation_pub_keys", "Who signs: a key in PEM."
+    )
+    jwks_url: str = _authorization_setting("jwks_url", "Or where the keys are.")
+    jwks_ca_cert: str = _authorization_setting("jwks_ca_cert", "Whom to trust there, in PEM.")
+    oidc_discovery_url: str = _authorization_setting(
+        "oidc_discovery_url", "Or an identity provider that tells its keys."
+    )
+    oidc_discovery_ca_cert: str = _authorization_setting("oidc_discovery_ca_cert", "Whom to trust there, in PEM.")
+    jwt_supported_algs: tuple[str, ...] = _authorization_setting(
+        "jwt_supported_algs", "Algorithm of signatures; RS256."
+    )
+    bound_issuer: str = _authorization_setting("bound_issuer", "Who has to have issued it.")
+    bound_audiences: tuple[str, ...] = _authorization_setting("bound_audiences", "For whom it may be.")
+    claim_mappings: Mapping[str, str] = _authorization_setting("claim_mappings", "Names of claims for assertions.")
+    list_claim_mappings: Mapping[str, str] = _authorization_setting(
+        "list_claim_mappings", "The same for claims that are lists."
+    )
+    claim_assertions: tuple[str, ...] = _authorization_setting(
         "claim_assertions", 'What has to hold, as `value.host == "${node}"`.'
     )
-    expiration_leeway_seconds: float = _introduction("expiration_leeway", "How long one without an end holds.")
-    not_before_leeway_seconds: float = _introduction("not_before_leeway", "How long before its end one began.")
-    clock_skew_leeway_seconds: float = _introduction("clock_skew_leeway", "How far clocks may differ.")
+    expiration_leeway_seconds: float = _authorization_setting("expiration_leeway", "How long one without an end holds.")
+    not_before_leeway_seconds: float = _authorization_setting("not_before_leeway", "How long before its end one began.")
+    clock_skew_leeway_seconds: float = _authorization_setting("clock_skew_leeway", "How far clocks may differ.")
 
 
 class ConnectConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -98,7 +98,7 @@ def live_fields(section: type[msgspec.Struct]) -> set[str]:
     return {name for name, given in _settings(section) if given.live}
 
 
-def passed_on(receiver: type[msgspec.Struct], *sections: msgspec.Struct) -> dict[str, Any]:
+def matching_fields(receiver: type[msgspec.Struct], *sections: msgspec.Struct) -> dict[str, Any]:
     """The settings that a layer takes as they are: those that ``receiver`` has under the same name."""
     wanted = receiver.__struct_fields__
     return {name: getattr(each, name) for each in sections for name in each.__struct_fields__ if name in wanted}

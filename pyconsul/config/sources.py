@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.codec.hcl import mend_comments, parse_hcl
+from pyconsul.codec.hcl import parse_hcl, repair_comments
 from pyconsul.codec.json_text import parse_json_object
 from pyconsul.codec.quote import visible
 from pyconsul.codec.redact import redact_all, redacted_errors
@@ -76,7 +76,7 @@ def _find_certificates(tree: Tree, folder: Path) -> None:
     """Paths are relative to the working directory. A missing file is also looked for next to the configuration file."""
     for key in _CERTIFICATES:
         name = look_up(tree, key)
-        if isinstance(name, str) and name and not is_there(Path(name)) and is_there(folder / name):
+        if isinstance(name, str) and name and not path_exists(Path(name)) and path_exists(folder / name):
             put(tree, key, str(folder / name))
 
 
@@ -163,7 +163,7 @@ def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: s
 
 def _read(name: str, kind: str) -> str:
     try:
-        return read_text(name, FILE_BYTES_MAX, mend_comments if kind == "hcl" else None)
+        return read_text(name, FILE_BYTES_MAX, repair_comments if kind == "hcl" else None)
     except OSError as error:
         raise ConfigError(f"config: failed to read {name}: {go_error('open', name, error)}") from error
 
@@ -176,7 +176,7 @@ def _in_folder(path: str, warnings: list[str]) -> list[str]:
     for name in joined:
         if name.rpartition("/")[2].startswith(".#"):
             warnings.append(f"skipping file {name}, an editor keeps it while somebody edits the file beside it")
-        elif Path(name).is_symlink() and not is_there(Path(name)):
+        elif Path(name).is_symlink() and not path_exists(Path(name)):
             warnings.append(f"skipping file {name}, it is a link to {Path(name).readlink()}, which does not exist")
         elif not Path(name).is_dir():
             found.append(name)
@@ -210,6 +210,6 @@ def error_list(errors: Sequence[str]) -> str:
     return f"{count} occurred:{listed}\n\n"
 
 
-def is_there(path: Path) -> bool:
+def path_exists(path: Path) -> bool:
     """Whether the path exists for this user. ``Path.exists`` would raise if its directory is not accessible."""
     return os.path.exists(path)  # noqa: PTH110

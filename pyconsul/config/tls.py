@@ -8,8 +8,8 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.config.keys import TLS_PARTS
-from pyconsul.config.sections import TlsConfig, TlsPart
-from pyconsul.config.sources import is_there
+from pyconsul.config.sections import TlsConfig, TlsProtocolConfig
+from pyconsul.config.sources import path_exists
 from pyconsul.config.tls_context import VERSIONS, check_files
 from pyconsul.config.values import Values
 from pyconsul.errors import ConfigError
@@ -50,12 +50,12 @@ def _allow_only_in(values: Values, name: str, *parts: str) -> None:
         raise ConfigError(f"{name} is not valid in the tls.{part} stanza")
 
 
-def _part(values: Values, part: str) -> TlsPart:
+def _part(values: Values, part: str) -> TlsProtocolConfig:
     def of(name: str) -> str:
         own = f"tls.{part}.{name}"
         return own if values.is_set(own) else f"tls.defaults.{name}"
 
-    return TlsPart(
+    return TlsProtocolConfig(
         ca_file=values.text(of("ca_file")),
         ca_path=values.text(of("ca_path")),
         cert_file=values.text(of("cert_file")),
@@ -106,9 +106,11 @@ def files_of_tls(tls: TlsConfig) -> list[str]:
     return [name for part in parts for name in (part.ca_file, part.ca_path, part.cert_file, part.key_file) if name]
 
 
-def open_keys(tls: TlsConfig) -> list[str]:
+def key_permission_warnings(tls: TlsConfig) -> list[str]:
     """Warnings about private keys that are world-readable."""
-    names = {part.key_file for part in (tls.internal_rpc, tls.https) if part.key_file and is_there(Path(part.key_file))}
+    names = {
+        part.key_file for part in (tls.internal_rpc, tls.https) if part.key_file and path_exists(Path(part.key_file))
+    }
     return [
         f"every user of this host can read the private key {name}: run chmod 600 {name}"
         for name in sorted(names)

@@ -7,7 +7,7 @@ import stat
 import warnings
 from pathlib import Path
 
-from pyconsul.config.sections import TlsPart
+from pyconsul.config.sections import TlsProtocolConfig
 from pyconsul.errors import ConfigError
 from pyconsul.system import pem
 from pyconsul.system.oserrors import go_error
@@ -39,7 +39,7 @@ OLD_VERSIONS_ALLOWED = ":@SECLEVEL=0"
 """Without this OpenSSL refuses TLS 1.0 and 1.1 whatever the minimum is."""
 
 
-def accepting(part: TlsPart) -> ssl.SSLContext:
+def incoming_context(part: TlsProtocolConfig) -> ssl.SSLContext:
     """The context for incoming connections. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0  # hardly any client resumes a session, and each ticket takes a tenth of a handshake
@@ -50,7 +50,7 @@ def accepting(part: TlsPart) -> ssl.SSLContext:
     return context
 
 
-def dialling(part: TlsPart) -> ssl.SSLContext:
+def outgoing_context(part: TlsProtocolConfig) -> ssl.SSLContext:
     """The context for outgoing connections. Certificates are verified, host names are not. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -62,7 +62,7 @@ def dialling(part: TlsPart) -> ssl.SSLContext:
     return context
 
 
-def check_files(part: TlsPart) -> None:
+def check_files(part: TlsProtocolConfig) -> None:
     """Checks that the certificates can be loaded, even if nothing uses them yet. Raises ConfigError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _configure(context, part)
@@ -70,7 +70,7 @@ def check_files(part: TlsPart) -> None:
         _load_ca_certificates(context, part)
 
 
-def authorities(part: TlsPart) -> list[str]:
+def ca_certificates(part: TlsProtocolConfig) -> list[str]:
     """The configured CA certificates, each in PEM. Raises ConfigError."""
     if not (part.ca_file or part.ca_path):
         return []
@@ -79,7 +79,7 @@ def authorities(part: TlsPart) -> list[str]:
     return list(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
 
 
-def _configure(context: ssl.SSLContext, part: TlsPart) -> None:
+def _configure(context: ssl.SSLContext, part: TlsProtocolConfig) -> None:
     context.options |= ssl.OP_NO_RENEGOTIATION
     minimum = VERSIONS[part.tls_min_version]
     names = [name.strip() for name in part.tls_cipher_suites.split(",") if name.strip()]
@@ -102,13 +102,13 @@ def _load_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) ->
         raise ConfigError(f"Failed to load cert/key pair: {error}") from error
 
 
-def _load_ca_certificates(context: ssl.SSLContext, part: TlsPart) -> None:
+def _load_ca_certificates(context: ssl.SSLContext, part: TlsProtocolConfig) -> None:
     context.verify_flags |= (
         ssl.VERIFY_X509_PARTIAL_CHAIN
     )  # any configured CA is a trust anchor, an intermediate one too
     for file in [Path(part.ca_file)] if part.ca_file else _files_in(part.ca_path):
         try:
-            pem.trust(context, str(file))
+            pem.load_ca_file(context, str(file))
         except ConfigError as error:
             raise ConfigError(f"Error loading CA File: {error}") from error
         except OSError as error:

@@ -10,7 +10,7 @@ NODE, SERVICE, CONNECT, INGRESS, QUERY, ADDRESS, VIRTUAL = (
 KINDS = frozenset((NODE, SERVICE, CONNECT, INGRESS, QUERY, ADDRESS, VIRTUAL))
 
 
-class Wanted(NamedTuple):
+class ParsedName(NamedTuple):
     """``tag``: of a service, "" for any. ``datacenter``: "" for the local one."""
 
     kind: str
@@ -23,7 +23,7 @@ def in_domain(name: str, domain: str) -> bool:
     return name == domain or name.endswith(f".{domain}")
 
 
-def parse_name(name: str, is_srv: bool) -> Wanted | None:
+def parse_name(name: str, is_srv: bool) -> ParsedName | None:
     """``name``: in lower case, without the domain. None if it is not a valid name in the zone.
 
     The last label that is a kind decides; for SRV questions also one that begins with an underscore.
@@ -37,17 +37,17 @@ def parse_name(name: str, is_srv: bool) -> Wanted | None:
     return None
 
 
-def _parse_labels(kind: str, labels: list[str], suffix: list[str]) -> Wanted | None:
+def _parse_labels(kind: str, labels: list[str], suffix: list[str]) -> ParsedName | None:
     if not labels or len(suffix) > 2 or (len(suffix) == 2 and suffix[1] != "dc"):
         return None
     datacenter = suffix[0] if suffix else ""
     if kind in (SERVICE, QUERY) and len(labels) == 2 and all(label.startswith("_") for label in labels):
         name, tag = labels[0][1:], labels[1][1:]
-        return Wanted(kind, name, "" if tag == "tcp" else tag, datacenter)
+        return ParsedName(kind, name, "" if tag == "tcp" else tag, datacenter)
     if kind != SERVICE:
-        return Wanted(kind, ".".join(labels), datacenter=datacenter)
+        return ParsedName(kind, ".".join(labels), datacenter=datacenter)
     *tags, service = labels
-    return Wanted(kind, service, ".".join(tags), datacenter)
+    return ParsedName(kind, service, ".".join(tags), datacenter)
 
 
 def reversed_address(name: str) -> str:

@@ -37,7 +37,7 @@ class Recursors:
                         answer = await ask(*split_host_port(recursor), message_id + message[2:])
                 except (OSError, TimeoutError, asyncio.IncompleteReadError):
                     continue
-                if len(answer) >= wire.HEAD_BYTES and answer[3] & 0xF in ANSWERED:
+                if len(answer) >= wire.HEADER_BYTES and answer[3] & 0xF in ANSWERED:
                     return message[:2] + answer[2:]
         finally:
             self._in_flight -= 1

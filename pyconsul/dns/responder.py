@@ -9,19 +9,19 @@ from collections.abc import Callable
 import msgspec
 
 from pyconsul.dns import wire
-from pyconsul.dns.directory import Asked, Directory
-from pyconsul.dns.fitting import encode_reply, limits_of
+from pyconsul.dns.backend import DnsBackend, DnsRequest
 from pyconsul.dns.names import in_domain
 from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.settings import DnsSettings
-from pyconsul.dns.wire import Question, Unanswerable, read_question
+from pyconsul.dns.truncation import encode_reply, limits_of
+from pyconsul.dns.wire import Question, RcodeError, read_question
 from pyconsul.dns.zone import Item, Reply
 from pyconsul.errors import PyconsulError
-from pyconsul.state.kept import Kept
+from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
-from pyconsul.telemetry.metrics import Metrics, ShortTimes
+from pyconsul.telemetry.metrics import Metrics, SampledTimer
 from pyconsul.telemetry.names import DNS_DOMAIN, DNS_REVERSE
 
 REVERSE = ("in-addr.arpa", "ip6.arpa")
@@ -33,23 +33,23 @@ CACHE_BYTES_MAX = 8 * 1024 * 1024
 Send = Callable[[bytes], None]
 
 
-class QuestionTimes:
+class DnsMetrics:
     """Latency metrics of DNS questions. ``node``: the agent's. ``now``: monotonic seconds."""
 
     def __init__(self, metrics: Metrics, node: str, now: Callable[[], float]) -> None:
         self.now = now
-        self.domain = ShortTimes(metrics.sample(DNS_DOMAIN, node), now)
-        self.reverse = ShortTimes(metrics.sample(DNS_REVERSE, node), now)
+        self.domain = SampledTimer(metrics.sample(DNS_DOMAIN, node), now)
+        self.reverse = SampledTimer(metrics.sample(DNS_REVERSE, node), now)
 
 
 class Responder:
     """``settings`` may be replaced at any time."""
 
-    def __init__(self, directory: Directory, random: Random, logger: logging.Logger, times: QuestionTimes) -> None:
+    def __init__(self, directory: DnsBackend, random: Random, logger: logging.Logger, times: DnsMetrics) -> None:
         self.settings = DnsSettings()
         self._directory = directory
         self._times = times
-        self._cache: Kept[bytes] = Kept(CACHE_BYTES_MAX)
+        self._cache: Cache[bytes] = Cache(CACHE_BYTES_MAX)
         """Answers about nodes, keyed by the question without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
@@ -76,8 +76,8 @@ class Responder:
             return
         try:
             question = read_question(message)
-        except Unanswerable as error:
-            send(wire.write_code(error.question, error.code))
+        except RcodeError as error:
+            send(wire.write_rcode(error.question, error.code))
             return
         name = question.name.lower()
         domain = next((each for each in settings.domains if in_domain(name, each)), "")
@@ -86,7 +86,7 @@ class Responder:
             if settings.recursors:
                 self._tasks.start(self._recurse(message, question, over_tcp, send))
             else:
-                send(wire.write_code(question, wire.REFUSED))
+                send(wire.write_rcode(question, wire.REFUSED))
             return
 
         limits = limits_of(question, settings, over_tcp, size_max)
@@ -113,18 +113,18 @@ class Responder:
                 data = encoded(reply)
                 if reply.is_of_node and version[1] is not None:
                     size = len(message) + len(data)
-                    self._cache.keep((question_bytes, over_tcp, size_max), version, data[2:], size)
+                    self._cache.put((question_bytes, over_tcp, size_max), version, data[2:], size)
                 answer(data)
 
         spelled = question.name[-len(domain) :] if domain else ""
         client = question.subnet.network if question.subnet is not None else client
         self._directory.ask(
-            Asked(question.name, question.type, spelled, settings, client=client, most=limits[0] + 1), done
+            DnsRequest(question.name, question.type, spelled, settings, client=client, most=limits[0] + 1), done
         )
 
     async def _recurse(self, message: bytes, question: Question, over_tcp: bool, send: Send) -> None:
         answer = await self._recursors.ask(self.settings, message, over_tcp)
-        send(answer or wire.write_code(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
+        send(answer or wire.write_rcode(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
 
     async def _resolve_external(self, reply: Reply, kind: int, done: Callable[[Reply], None]) -> None:
         """Adds the recursors' records for external names. ``kind``: the question's type."""

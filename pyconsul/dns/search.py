@@ -8,17 +8,17 @@ from typing import NamedTuple
 from pyconsul.dns import names
 from pyconsul.model.catalog import CRITICAL, WARNING, Check, Health, Service
 from pyconsul.model.prepared_query import PreparedQuery
+from pyconsul.state.cache import Cache
 from pyconsul.state.catalog import Catalog
-from pyconsul.state.kept import Kept
 from pyconsul.state.store import Store
-from pyconsul.system.time_slices import part_by_part
+from pyconsul.system.time_slices import in_batches
 
 CACHE_BYTES_MAX = 48 * 1024 * 1024
 INSTANCE_BYTES = 256
 """Estimated memory per instance in a cached list."""
 
 
-class Found(NamedTuple):
+class QueryResult(NamedTuple):
     """The result of a prepared query. ``ttl``: a duration; "" for the service's TTL."""
 
     instances: list[Health]
@@ -26,7 +26,7 @@ class Found(NamedTuple):
     ttl: str
 
 
-class Unfinished(Exception):
+class SearchPending(Exception):
     """The question cannot be answered yet: ``steps`` must run first, yielding to the event loop in between."""
 
     def __init__(self, steps: Iterator[bytes]) -> None:
@@ -34,7 +34,7 @@ class Unfinished(Exception):
         self.steps = steps
 
 
-class NothingHereError(Exception):
+class FailoverNeededError(Exception):
     """A prepared query found no instance in this datacenter, and has a failover policy."""
 
     def __init__(self, query: PreparedQuery) -> None:
@@ -42,7 +42,7 @@ class NothingHereError(Exception):
         self.query = query
 
 
-class LongSearches:
+class IncrementalSearches:
     """The searches of one question, which is evaluated again after each has finished."""
 
     def __init__(self) -> None:
@@ -64,23 +64,23 @@ class LongSearches:
             self._found[name] = version, found
 
             def take_steps() -> Iterator[bytes]:
-                yield from part_by_part(services(), lambda part: found.extend(find(part)))
+                yield from in_batches(services(), lambda part: found.extend(find(part)))
                 found[:] = in_order(found)
 
             steps = take_steps()
             for _ in steps:
-                raise Unfinished(steps)
+                raise SearchPending(steps)
         return self._found[name]
 
 
-class Services:
+class InstanceCache:
     """Caches the healthy instances of a service until it changes."""
 
     def __init__(self) -> None:
-        self._cache: Kept[list[Health]] = Kept(CACHE_BYTES_MAX)
+        self._cache: Cache[list[Health]] = Cache(CACHE_BYTES_MAX)
 
     def healthy(
-        self, store: Store, wanted: names.Wanted, only_passing: bool, searches: LongSearches
+        self, store: Store, wanted: names.ParsedName, only_passing: bool, searches: IncrementalSearches
     ) -> Sequence[Health]:
         """In the order of the catalog. Raises ``SearchPending``."""
         catalog = store.catalog
@@ -98,11 +98,11 @@ class Services:
                 lambda part: _healthy(catalog, part, wanted.tag, only_passing),
             )
             if found:  # questions for nonexistent names must not evict the others
-                self._cache.keep(key, version_found, found, len(found) * INSTANCE_BYTES)
+                self._cache.put(key, version_found, found, len(found) * INSTANCE_BYTES)
         return found
 
 
-def _services(catalog: Catalog, wanted: names.Wanted) -> list[Service]:
+def _services(catalog: Catalog, wanted: names.ParsedName) -> list[Service]:
     if wanted.kind == names.SERVICE:
         return catalog.instances(wanted.name)
     return catalog.connect_instances(wanted.name) if wanted.kind == names.CONNECT else []
@@ -123,8 +123,8 @@ def _healthy(catalog: Catalog, services: Iterable[Service], wanted_tag: str, onl
             yield Health(node, service, checks)
 
 
-class Search(NamedTuple):
+class Lookups(NamedTuple):
     """The lookups for one question. ``execute``: runs the prepared query of a name; None if there is none."""
 
-    instances: Callable[[names.Wanted], Sequence[Health]]
-    execute: Callable[[str], Found | None]
+    instances: Callable[[names.ParsedName], Sequence[Health]]
+    execute: Callable[[str], QueryResult | None]

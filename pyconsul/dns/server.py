@@ -7,15 +7,15 @@ import logging
 import socket
 from typing import Any, Protocol, cast
 
-from pyconsul.dns import any_address, wire
-from pyconsul.dns.directory import Directory
-from pyconsul.dns.responder import QuestionTimes, Responder, Send
+from pyconsul.dns import wildcard_udp, wire
+from pyconsul.dns.backend import DnsBackend
+from pyconsul.dns.responder import DnsMetrics, Responder, Send
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import DecodeError
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, address_of, are_descriptors_short
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
 from pyconsul.net.udp import bind_udp
 from pyconsul.system.clock import Clock, Random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 
 CONNECTIONS_MAX = 100
@@ -27,7 +27,7 @@ LARGE_ANSWERS_MAX = 1000
 """Per second and address, over UDP. It limits amplification attacks with spoofed source addresses."""
 
 
-class Responds(Protocol):
+class DnsHandler(Protocol):
     """Answers DNS messages: ``Responder``, or a handler for another zone."""
 
     def respond(self, message: bytes, over_tcp: bool, send: Send, client: str, size_max: int, /) -> None: ...
@@ -35,18 +35,18 @@ class Responds(Protocol):
     async def stop(self) -> None: ...
 
 
-class DnsPort:
+class DnsListener:
     """Listens on any number of sockets. ``connections_max``: per client address."""
 
     def __init__(
-        self, responder: Responds, clock: Clock, logger: logging.Logger, connections_max: int = CONNECTIONS_MAX
+        self, responder: DnsHandler, clock: Clock, logger: logging.Logger, connections_max: int = CONNECTIONS_MAX
     ) -> None:
         self.answers = responder
         self.clients = ClientLimit(connections_max)
-        self.refusals = Refusals(logger, "DNS connection refused")
+        self.refusals = RefusalLog(logger, "DNS connection refused")
         self.connections: set[_Connection] = set()
-        self.large_answers = LargeAnswers(clock)
-        self.turns = Turns(clock)
+        self.large_answers = ResponseRateLimit(clock)
+        self.time_slices = TimeSlices(clock)
         """Shared by all connections: each may have pipelined thousands of questions."""
         self._servers: list[asyncio.Server] = []
         self._transports: list[asyncio.DatagramTransport] = []
@@ -72,18 +72,18 @@ class DnsPort:
         await self.answers.stop()
 
 
-class DnsServer(DnsPort):
+class DnsServer(DnsListener):
     """Answers questions about the catalog."""
 
     def __init__(
         self,
-        directory: Directory,
+        directory: DnsBackend,
         clock: Clock,
         random: Random,
         logger: logging.Logger,
-        times: QuestionTimes | None = None,
+        times: DnsMetrics | None = None,
     ) -> None:
-        self.responder = Responder(directory, random, logger, times or QuestionTimes(Metrics(), "", clock.monotonic))
+        self.responder = Responder(directory, random, logger, times or DnsMetrics(Metrics(), "", clock.monotonic))
         super().__init__(self.responder, clock, logger)
 
     def configure(self, settings: DnsSettings) -> None:
@@ -97,13 +97,13 @@ class DnsServer(DnsPort):
     async def start_udp(self, host: str, port: int) -> None:
         """Raises OSError."""
         sock = bind_udp(host, port, one_family=True)
-        if host in any_address.ANY and any_address.IS_SUPPORTED:
-            self._transports.append(any_address.AnyAddressTransport(sock, _Datagrams(self)))
+        if host in wildcard_udp.ANY and wildcard_udp.IS_SUPPORTED:
+            self._transports.append(wildcard_udp.WildcardTransport(sock, _Datagrams(self)))
         else:
             await self.serve_udp(sock)
 
 
-class LargeAnswers:
+class ResponseRateLimit:
     """Response rate limiting: counts the large answers of the current second by client address."""
 
     def __init__(self, clock: Clock) -> None:
@@ -124,7 +124,7 @@ class LargeAnswers:
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    def __init__(self, server: DnsPort) -> None:
+    def __init__(self, server: DnsListener) -> None:
         self._respond = server.answers.respond
         self._large = server.large_answers
         self._transport: asyncio.DatagramTransport
@@ -148,7 +148,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 class _Connection(asyncio.Protocol):
     """DNS over TCP: each message has a length prefix. Answers are sent as they become ready, in any order."""
 
-    def __init__(self, server: DnsPort) -> None:
+    def __init__(self, server: DnsListener) -> None:
         self.transport: asyncio.Transport
         self._server = server
         self._data = b""
@@ -173,7 +173,7 @@ class _Connection(asyncio.Protocol):
             self._reject("too many connections of one address")
 
     def _reject(self, why: str) -> None:
-        self._server.refusals.tell(self.transport, why)
+        self._server.refusals.log(self.transport, why)
         self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
@@ -182,11 +182,11 @@ class _Connection(asyncio.Protocol):
 
     def _process(self) -> None:
         """Answers the complete questions in the buffer, until backpressure or the end of the time slice stops it."""
-        turns = self._server.turns
+        time_slices = self._server.time_slices
         while not self._yielded and (end := self._end_of_next()):
-            if turns.is_over():
+            if time_slices.is_over():
                 self._yielded = True
-                turns.later(self._resume_in_slice)
+                time_slices.later(self._resume_in_slice)
             elif not self._answer_next(end):
                 return
         if self._pending >= PIPELINED_MAX or self._write_paused or self._yielded:

@@ -26,7 +26,7 @@ RESPONSE, AUTHORITATIVE, TRUNCATED, RECURSION_DESIRED, RECURSION_AVAILABLE = 0x8
 OPCODE = 0x7800
 CLASS_IN, CLASS_ANY = 1, 255
 
-HEAD_BYTES = 12
+HEADER_BYTES = 12
 PLAIN_MAX = 512
 """The UDP message size that every client accepts, without EDNS."""
 MESSAGE_MAX = 65_535
@@ -46,7 +46,7 @@ _fixed = struct.Struct(">HHIH")  # type, class, TTL, length
 _SRV = struct.Struct(">HHH")
 
 
-class Subnet(NamedTuple):
+class ClientSubnet(NamedTuple):
     """The EDNS Client Subnet option. ``source``: the source prefix length in bits."""
 
     family: int
@@ -68,10 +68,10 @@ class Question(NamedTuple):
     name: str
     type: int
     payload: int | None = None
-    subnet: Subnet | None = None
+    subnet: ClientSubnet | None = None
 
 
-class Unanswerable(DecodeError):
+class RcodeError(DecodeError):
     """A question that is answered with only an RCODE. ``question``: as much of it as was decoded."""
 
     def __init__(self, text: str, code: int, question: Question) -> None:
@@ -95,29 +95,29 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 def read_question(data: bytes) -> Question:
     """Raises ``RcodeError``, or DecodeError for a message that must not be answered at all."""
-    if len(data) < HEAD_BYTES:
+    if len(data) < HEADER_BYTES:
         raise DecodeError("shorter than the head of a DNS message")
     message_id, flags, questions, answers, authorities, additionals = _header.unpack_from(data)
     if flags & RESPONSE:
         raise DecodeError("an answer where questions are expected")
     nothing = Question(message_id, flags, b"", "", 0)
     if flags & OPCODE:
-        raise Unanswerable("not a standard query", NOTIMP, nothing)
+        raise RcodeError("not a standard query", NOTIMP, nothing)
     try:
         if questions != 1:
             raise DecodeError("not one question")
-        name, at = _read_labels(data, HEAD_BYTES)
+        name, at = _read_labels(data, HEADER_BYTES)
         kind, family = struct.unpack_from(">HH", data, at)
         at += 4
-        question, version = nothing._replace(raw=data[HEAD_BYTES:at], name=name, type=kind), 0
+        question, version = nothing._replace(raw=data[HEADER_BYTES:at], name=name, type=kind), 0
         if answers or authorities or additionals:
             question, version = _with_options(data, at, answers + authorities + additionals, question)
     except (DecodeError, struct.error, IndexError) as error:
-        raise Unanswerable(f"unreadable question: {error}", FORMERR, nothing) from None
+        raise RcodeError(f"unreadable question: {error}", FORMERR, nothing) from None
     if version:
-        raise Unanswerable(f"version {version} of EDNS", BADVERS, question)
+        raise RcodeError(f"version {version} of EDNS", BADVERS, question)
     if family not in (CLASS_IN, CLASS_ANY):
-        raise Unanswerable("not about names of the internet", REFUSED, question)
+        raise RcodeError("not about names of the internet", REFUSED, question)
     return question
 
 
@@ -160,7 +160,7 @@ def _with_options(data: bytes, at: int, records: int, question: Question) -> tup
     return question, 0
 
 
-def _subnet(options: bytes) -> Subnet | None:
+def _subnet(options: bytes) -> ClientSubnet | None:
     at = 0
     while at + 4 <= len(options):
         code, length = struct.unpack_from(">HH", options, at)
@@ -169,7 +169,7 @@ def _subnet(options: bytes) -> Subnet | None:
             family, source, _ = struct.unpack_from(">HBB", value)
             if source > ADDRESS_BITS.get(family, 0) or len(value) != 4 + (source + 7) // 8:
                 raise DecodeError("invalid client subnet")
-            return Subnet(family, source, value[4:])
+            return ClientSubnet(family, source, value[4:])
         at += 4 + length
     return None
 
@@ -200,7 +200,7 @@ def srv_record(owner: str, ttl: int, weight: int, port: int, target: str) -> Rec
     return Record(owner, SRV, ttl, _SRV.pack(1, weight & 0xFFFF, port & 0xFFFF), target)
 
 
-def text_record(owner: str, ttl: int, text: str) -> Record:
+def txt_record(owner: str, ttl: int, text: str) -> Record:
     """A text of more than 255 bytes is split into several strings."""
     data = text.encode("utf-8", "surrogateescape")
     parts = [data[at : at + TEXT_MAX] for at in range(0, len(data) or 1, TEXT_MAX)]
@@ -228,13 +228,13 @@ def _suffixes(name: str) -> tuple[bytes, ...]:
     return tuple(found[:-1]) or (b"\0",)
 
 
-class Writer:
+class MessageWriter:
     """Builds an answer, section by section. ``compress``: use name compression."""
 
     def __init__(self, question: Question, compress: bool) -> None:
         self._question = question
         self._compress = compress
-        self._data = bytearray(HEAD_BYTES) + question.raw
+        self._data = bytearray(HEADER_BYTES) + question.raw
         self._pointers: dict[bytes, bytes] = {}
         """Compression pointers to the names written so far."""
         self._counts: list[int] = []
@@ -302,9 +302,9 @@ class Writer:
         return bytes(self._data)
 
 
-def write_code(question: Question, flags: int) -> bytes:
+def write_rcode(question: Question, flags: int) -> bytes:
     """An answer with only an RCODE and flags."""
-    return Writer(question, True).end(flags)
+    return MessageWriter(question, True).end(flags)
 
 
 # Messages to and from recursors
@@ -317,15 +317,15 @@ def write_question(name: str, kind: int) -> bytes:
 
 def is_answer(data: bytes, question: bytes) -> bool:
     """Whether it has the ID and the question section of ``question``."""
-    length = _after_name(question, HEAD_BYTES) + 4
-    return data[:2] == question[:2] and data[HEAD_BYTES:length].lower() == question[HEAD_BYTES:length].lower()
+    length = _after_name(question, HEADER_BYTES) + 4
+    return data[:2] == question[:2] and data[HEADER_BYTES:length].lower() == question[HEADER_BYTES:length].lower()
 
 
 def read_records(data: bytes) -> list[Record]:
     """The A, AAAA and CNAME records of the answer section. Raises DecodeError."""
     try:
         _, _, questions, answers, _, _ = _header.unpack_from(data)
-        at = HEAD_BYTES
+        at = HEADER_BYTES
         for _ in range(questions):
             at = _after_name(data, at) + 4
         found = []

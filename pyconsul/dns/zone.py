@@ -13,7 +13,7 @@ import msgspec
 
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.dns import names, wire
-from pyconsul.dns.search import Search
+from pyconsul.dns.search import Lookups
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Record
 from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, Health, Node, Service
@@ -62,16 +62,16 @@ class Reply(msgspec.Struct, array_like=True, frozen=True, gc=False):
 EMPTY = Reply()
 
 
-class ElsewhereError(Exception):
+class RemoteDatacenterError(Exception):
     """The name is in a remote datacenter. ``missing``: the reply if that datacenter is unknown."""
 
-    def __init__(self, wanted: names.Wanted, missing: Reply) -> None:
+    def __init__(self, wanted: names.ParsedName, missing: Reply) -> None:
         super().__init__()
         self.wanted = wanted
         self.missing = missing
 
 
-class Places(Protocol):
+class CatalogView(Protocol):
     """The part of the catalog that is used here."""
 
     def node(self, name: str) -> Node | None: ...
@@ -90,13 +90,13 @@ class Zone:
 
     def __init__(
         self,
-        catalog: Places,
+        catalog: CatalogView,
         settings: DnsSettings,
         datacenter: str,
         domain: str,
         random: Random,
         now: float,
-        search: Search,
+        search: Lookups,
         most: int,
     ) -> None:
         self._catalog = catalog
@@ -120,15 +120,15 @@ class Zone:
         if wanted.kind == names.ADDRESS:
             return self._address(name.lower(), wanted.name, kind)
         if wanted.datacenter not in ("", self._datacenter.lower()):
-            raise ElsewhereError(wanted, self._nxdomain())
+            raise RemoteDatacenterError(wanted, self._nxdomain())
         return self._found(wanted, name, kind)
 
-    def answer_for(self, name: str, kind: int) -> Reply:
+    def answer_remote(self, name: str, kind: int) -> Reply:
         """Like ``answer``, but ignores the datacenter in the name: for results that came from there."""
         wanted = names.parse_name(name.lower()[: -len(self._domain) - 1], kind == wire.SRV)
         return self._nxdomain() if wanted is None else self._found(wanted, name, kind)
 
-    def _found(self, wanted: names.Wanted, name: str, kind: int) -> Reply:
+    def _found(self, wanted: names.ParsedName, name: str, kind: int) -> Reply:
         if wanted.kind == names.NODE:
             return self._node(wanted.name, kind)
         if wanted.kind == names.QUERY:
@@ -177,7 +177,7 @@ class Zone:
         items = []
         if kind != wire.TXT:
             items = self._addresses([Health(node, NO_SERVICE, [])], name, owner, kind, ttl, depth)
-        texts = [wire.text_record(owner, ttl, text) for text in _metadata(node)]
+        texts = [wire.txt_record(owner, ttl, text) for text in _metadata(node)]
         if kind in ADDRESS_TYPES:
             more = texts if self._settings.enable_additional_node_meta_txt else []
             return Reply(
@@ -272,7 +272,7 @@ class Zone:
         elif service.address:
             target = f"{packed.hex()}.addr.{self._datacenter}.{self._domain}"
         if self._settings.enable_additional_node_meta_txt:
-            texts = [wire.text_record(of_node, ttl, text) for text in _metadata(node)]
+            texts = [wire.txt_record(of_node, ttl, text) for text in _metadata(node)]
         record = wire.srv_record("", ttl, weight, service.port, target)
         if packed is not None:
             return Item(record, _present(wire.address_record(target, ttl, address)), texts)

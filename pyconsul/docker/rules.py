@@ -16,12 +16,12 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.docker.damage import Change, Damage, deletion, new_value
-from pyconsul.docker.look import Look
 from pyconsul.docker.numberset import NumberSet
-from pyconsul.docker.shapes import Count, Numbers, Pools, decode, vxlan_ids, whole_pool
+from pyconsul.docker.records import Count, Numbers, Pools, decode, vxlan_ids, whole_pool
+from pyconsul.docker.scan import Scan
 from pyconsul.errors import DecodeError
 
-LASTS_S = 5.0
+SCAN_INTERVAL_S = 5.0
 """The interval between the two scans. Creating a network or starting a container takes engines about a second."""
 
 CHANGES_MAX = 64
@@ -34,18 +34,18 @@ VXLAN_IDS_MAX = 1000
 Subject = TypeVar("Subject", str, int)
 
 
-def find_damages(before: Look, now: Look) -> list[Damage]:
+def find_damages(before: Scan, now: Scan) -> list[Damage]:
     """The inconsistencies that are in both scans."""
     return [damage for rule in RULES for damage in rule(before, now)]
 
 
-def _persistent(find: Callable[[Look], dict[Subject, Hashable]], before: Look, now: Look) -> list[Subject]:
+def _persistent(find: Callable[[Scan], dict[Subject, Hashable]], before: Scan, now: Scan) -> list[Subject]:
     """The subjects that both scans have in the same state, sorted."""
     found = find(now).items()
     return sorted(subject for subject, _ in (found if now is before else found & find(before).items()))
 
 
-def half_removed(before: Look, now: Look) -> list[Damage]:
+def half_removed(before: Scan, now: Scan) -> list[Damage]:
     """A network whose removal stopped in the middle."""
     damages = []
     for network in _persistent(_in_removal, before, now):
@@ -58,7 +58,7 @@ def half_removed(before: Look, now: Look) -> list[Damage]:
     return damages
 
 
-def _in_removal(scan: Look) -> dict[str, Hashable]:
+def _in_removal(scan: Scan) -> dict[str, Hashable]:
     return {
         network: entry.modify_index
         for network, entry in scan.networks.items()
@@ -66,7 +66,7 @@ def _in_removal(scan: Look) -> dict[str, Hashable]:
     }
 
 
-def miscounted(before: Look, now: Look) -> list[Damage]:
+def miscounted(before: Scan, now: Scan) -> list[Damage]:
     """A network whose endpoint count does not match its endpoints."""
     damages = []
     for network in _persistent(_differently_counted, before, now):
@@ -89,7 +89,7 @@ def miscounted(before: Look, now: Look) -> list[Damage]:
     return damages
 
 
-def _differently_counted(scan: Look) -> dict[str, Hashable]:
+def _differently_counted(scan: Scan) -> dict[str, Hashable]:
     found: dict[str, Hashable] = {}
     for network in scan.networks:
         value = scan.network(network)
@@ -100,7 +100,7 @@ def _differently_counted(scan: Look) -> dict[str, Hashable]:
     return found
 
 
-def orphaned_keys(before: Look, now: Look) -> list[Damage]:
+def orphaned_keys(before: Scan, now: Scan) -> list[Damage]:
     """Orphaned keys of deleted networks."""
     entries = [entry for network in _persistent(_orphaned, before, now) for entry in now.keys_of(network)]
     harm = "Engines neither need nor remove them."
@@ -110,12 +110,12 @@ def orphaned_keys(before: Look, now: Look) -> list[Damage]:
     ]
 
 
-def _orphaned(scan: Look) -> dict[str, Hashable]:
+def _orphaned(scan: Scan) -> dict[str, Hashable]:
     networks = (scan.counts.keys() | scan.overlays.keys() | scan.endpoints.keys()) - scan.networks.keys()
     return {network: max(entry.modify_index for entry in scan.keys_of(network)) for network in networks}
 
 
-def unused_pools(before: Look, now: Look) -> list[Damage]:
+def unused_pools(before: Scan, now: Scan) -> list[Damage]:
     """Address pools without a network."""
     unused = _persistent(_pools_without_network, before, now)[: CHANGES_MAX - 1]
     if not unused:
@@ -141,7 +141,7 @@ def _without(pools: Pools, unused: list[str]) -> Pools:
     return pools
 
 
-def _pools_without_network(scan: Look) -> dict[str, Hashable]:
+def _pools_without_network(scan: Scan) -> dict[str, Hashable]:
     """A pool's state is the index of its address bitmap; sub-pools have none, so theirs is that of the pool list."""
     used: set[str] = set()
     try:
@@ -156,7 +156,7 @@ def _pools_without_network(scan: Look) -> dict[str, Hashable]:
     return {pool: entry.modify_index for pool in known - used if (entry := scan.addresses.get(pool, scan.pools_entry))}
 
 
-def unused_vxlan_ids(before: Look, now: Look) -> list[Damage]:
+def unused_vxlan_ids(before: Scan, now: Scan) -> list[Damage]:
     """VXLAN IDs that are allocated, but not used by any network."""
     unused = _persistent(_vxlan_ids_without_network, before, now)
     if not unused or now.vxlan_ids is None:
@@ -168,7 +168,7 @@ def unused_vxlan_ids(before: Look, now: Look) -> list[Damage]:
     return [Damage(what, harm, "", [new_value(now.vxlan_ids, msgspec.json.encode(value))])]
 
 
-def _vxlan_ids_without_network(scan: Look) -> dict[int, Hashable]:
+def _vxlan_ids_without_network(scan: Scan) -> dict[int, Hashable]:
     """The state covers all networks, because an ID is allocated before it is stored in its network."""
     if scan.vxlan_ids is None:
         return {}
@@ -184,7 +184,7 @@ def _vxlan_ids_without_network(scan: Look) -> dict[int, Hashable]:
     return dict.fromkeys(islice(unused, VXLAN_IDS_MAX), state)
 
 
-def _name(scan: Look, network: str) -> str:
+def _name(scan: Scan, network: str) -> str:
     value = scan.network(network)
     return value.name if value is not None and value.name else network[:12]
 

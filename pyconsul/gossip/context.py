@@ -73,7 +73,7 @@ class GossipEvent(msgspec.Struct, frozen=True):
     flaps: bool = False
 
 
-class QueryAnswer(msgspec.Struct, frozen=True):
+class QueryReply(msgspec.Struct, frozen=True):
     """A response to our own query. ``ack``: only confirms that the query was received."""
 
     query_id: int
@@ -94,7 +94,7 @@ class KeyringChanged(msgspec.Struct, frozen=True):
     keys: tuple[bytes, ...]
 
 
-Effect = Datagram | OpenStream | Log | Record | BroadcastDone | GossipEvent | QueryAnswer | QueryDone | KeyringChanged
+Effect = Datagram | OpenStream | Log | Record | BroadcastDone | GossipEvent | QueryReply | QueryDone | KeyringChanged
 
 
 class Timer:

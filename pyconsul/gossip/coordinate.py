@@ -13,8 +13,8 @@ from collections.abc import Sequence
 import msgspec
 
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.dialect import pack, unpack_map
 from pyconsul.gossip.fields import FLOAT, FLOATS
+from pyconsul.gossip.msgpack_codec import pack, unpack_map
 from pyconsul.system.clock import Random
 
 DIMENSIONS = 8

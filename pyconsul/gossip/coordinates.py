@@ -22,7 +22,7 @@ class Coordinates:
         """How often this member's coordinate was reset."""
         return self._client.resets
 
-    def learn(self, name: str, payload: bytes, seconds: float, is_member: bool) -> None:
+    def observe(self, name: str, payload: bytes, seconds: float, is_member: bool) -> None:
         """Records a probe's ack: its ``payload`` and round-trip time. Raises DecodeError."""
         other = decode_coordinate(payload)
         if other is None:

@@ -12,7 +12,6 @@ import msgspec
 
 from pyconsul.errors import DecodeError, PeerError
 from pyconsul.gossip.context import Context, Effect, OpenStream
-from pyconsul.gossip.known_members import Recorder, replay
 from pyconsul.gossip.merger import Merger
 from pyconsul.gossip.messages import (
     Ack,
@@ -30,6 +29,7 @@ from pyconsul.gossip.messages import (
 from pyconsul.gossip.packet import decode_packet
 from pyconsul.gossip.probe import Prober
 from pyconsul.gossip.serf import Serf, SerfConfig
+from pyconsul.gossip.snapshot import Recorder, replay
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import LOGGER, Swim, SwimConfig, push_pull_interval
 from pyconsul.system.clock import Random
@@ -208,7 +208,7 @@ class GossipCore:
         context, swim = self.context, self.swim
         interval = push_pull_interval(swim.timings.push_pull_interval, len(swim.order))
         context.after(interval, self._push_pull_tick)
-        for node in swim.some(1, lambda node: node.alive):
+        for node in swim.random_nodes(1, lambda node: node.alive):
             context.emit(self._open_push_pull(node.address, node.port, False))
 
     def _reconnect(self) -> None:

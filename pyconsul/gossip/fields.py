@@ -11,7 +11,7 @@ from typing import Any, ClassVar, NamedTuple, Self
 import msgspec
 
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.dialect import pack, unpack_map
+from pyconsul.gossip.msgpack_codec import pack, unpack_map
 
 
 class Kind(NamedTuple):

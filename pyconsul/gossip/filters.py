@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from pyconsul.codec.pattern import Pattern
 from pyconsul.errors import DecodeError, OverBudgetError
-from pyconsul.gossip.dialect import pack, unpack_map, unpack_prefix
 from pyconsul.gossip.fields import load_list, load_text
+from pyconsul.gossip.msgpack_codec import pack, unpack_map, unpack_prefix
 
 NAMES = b"\0"
 TAG = b"\1"

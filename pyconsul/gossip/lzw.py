@@ -18,14 +18,14 @@ PAUSE_EVERY_BYTES = 2048
 _LITERALS = [bytes((value,)) for value in range(256)]
 
 
-Rest = Callable[[], None]
+Pause = Callable[[], None]
 
 
-def no_rest() -> None:
+def no_pause() -> None:
     """For short inputs, which need no pause."""
 
 
-def compress(data: bytes, pause: Rest = no_rest) -> bytes:
+def compress(data: bytes, pause: Pause = no_pause) -> bytes:
     output = bytearray()
     bits = 0
     count = 0
@@ -79,7 +79,7 @@ def compress(data: bytes, pause: Rest = no_rest) -> bytes:
     return bytes(output)
 
 
-def decompress(data: bytes, size_max: int, pause: Rest = no_rest) -> bytes:
+def decompress(data: bytes, size_max: int, pause: Pause = no_pause) -> bytes:
     """Raises DecodeError on bad codes or a missing end code, OverBudgetError beyond ``size_max`` bytes of output."""
     pieces: list[bytes] = []
     size = 0

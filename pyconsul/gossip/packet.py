@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from pyconsul.errors import DecodeError, OverBudgetError
-from pyconsul.gossip.dialect import pack, raw_at
 from pyconsul.gossip.keyring import OVERHEAD, Keyring
-from pyconsul.gossip.lzw import Rest, compress, decompress, no_rest
+from pyconsul.gossip.lzw import Pause, compress, decompress, no_pause
 from pyconsul.gossip.messages import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, SimpleMessage, User, decode_simple
+from pyconsul.gossip.msgpack_codec import pack, raw_at
 
 PACKET_BUDGET = 1400  # bytes of an outgoing datagram
 COMPOUND_HEADER = 2
@@ -81,7 +81,7 @@ def strip_crc(data: bytes) -> bytes:
     return data
 
 
-def add_compression(data: bytes, pause: Rest = no_rest) -> bytes:
+def add_compression(data: bytes, pause: Pause = no_pause) -> bytes:
     return bytes((COMPRESS,)) + pack({"Algo": 0, "Buf": compress(data, pause)})
 
 
@@ -96,7 +96,7 @@ def compressed_part(body: bytes | bytearray) -> bytes | None:
     return bytes(body[slice(*span)]) if span is not None and len(body) >= span[1] else None
 
 
-def unfold(body: bytes, size_max: int) -> bytes:
+def remove_compression(body: bytes, size_max: int) -> bytes:
     """Decompresses a compress message, given without its type byte. Raises DecodeError."""
     part = compressed_part(body)
     if part is None:
@@ -150,7 +150,7 @@ def decode_packet(data: bytes, security: Security) -> Packet:
         raise OverBudgetError(f"datagram of {len(data)} bytes")
     data = open_packet(data, security)
     if data[:1] == bytes((COMPRESS,)):
-        data = unfold(data[1:], RECEIVED_MAX)
+        data = remove_compression(data[1:], RECEIVED_MAX)
     if data[:1] != bytes((COMPOUND,)):
         return Packet([decode_simple(data)], [])
     packet = Packet([], [])

@@ -115,7 +115,9 @@ class Prober:
         probe.direct = False
         swim, target = self._swim, probe.target
         config = swim.config
-        for helper in swim.some(self._timings.indirect_checks, lambda node: node.alive and node.name != target.name):
+        for helper in swim.random_nodes(
+            self._timings.indirect_checks, lambda node: node.alive and node.name != target.name
+        ):
             nack = helper.protocol_max >= 4
             request = IndirectPing(
                 probe.seq, target.address, target.port, target.name, nack, config.address, config.name, config.port

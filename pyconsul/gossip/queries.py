@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from pyconsul.errors import CallerError, DecodeError, OverBudgetError
-from pyconsul.gossip.context import KeyringChanged, QueryAnswer, QueryDone
+from pyconsul.gossip.context import KeyringChanged, QueryDone, QueryReply
 from pyconsul.gossip.filters import matches
 from pyconsul.gossip.keyring import format_key
 from pyconsul.gossip.lamport import LamportClock
@@ -136,7 +136,7 @@ class Queries:
         if response.sender in seen or len(seen) > 2 * len(self._serf.members) + 16:
             return
         seen.add(response.sender)
-        self._context.emit(QueryAnswer(response.id, response.sender, response.payload, ack))
+        self._context.emit(QueryReply(response.id, response.sender, response.payload, ack))
 
     # --- receiving ---------------------------------------------------------------------------------------------
 
@@ -183,7 +183,9 @@ class Queries:
         factor = min(query.relay_factor, RELAYS_MAX)
         if factor and len(serf.members) >= factor + 1:
             relay = Relay(RelayAddress(query.address, query.port), query.source_node, message).encode()
-            for node in serf.swim.some(factor, lambda node: node.alive and node.protocol_max >= RELAY_PROTOCOL_MIN):
+            for node in serf.swim.random_nodes(
+                factor, lambda node: node.alive and node.protocol_max >= RELAY_PROTOCOL_MIN
+            ):
                 serf.swim.send_user(node.address, node.port, relay)
 
     def _internal(self, query: Query) -> bytes | None:

@@ -10,8 +10,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from pyconsul.gossip.known_members import Restored, parse_endpoint
 from pyconsul.gossip.member import ALIVE, FAILED, Member, normal_address
+from pyconsul.gossip.snapshot import Restored, parse_endpoint
 from pyconsul.system.clock import Random
 
 

@@ -14,14 +14,13 @@ from pyconsul.errors import ConfigError, DecodeError, OverBudgetError
 from pyconsul.gossip.admission import MergeCheck, member_of, reason_to_refuse, reason_to_refuse_name
 from pyconsul.gossip.context import BroadcastDone, Context, GossipEvent
 from pyconsul.gossip.coordinates import Coordinates
-from pyconsul.gossip.early_intents import EarlyIntent, EarlyIntents
-from pyconsul.gossip.known_members import Recorder, Restored
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, Node, endpoint_text
 from pyconsul.gossip.members import Members
 from pyconsul.gossip.messages import NodeState
 from pyconsul.gossip.queries import Queries
 from pyconsul.gossip.queue import BroadcastQueue
+from pyconsul.gossip.recent_intents import RecentIntent, RecentIntents
 from pyconsul.gossip.reconnect import Reconnect, Target
 from pyconsul.gossip.serf_messages import (
     META_MAX,
@@ -38,6 +37,7 @@ from pyconsul.gossip.serf_messages import (
     read_state,
 )
 from pyconsul.gossip.serf_queues import SerfQueues
+from pyconsul.gossip.snapshot import Recorder, Restored
 from pyconsul.gossip.swim import Swim
 from pyconsul.gossip.timings import Timings
 from pyconsul.gossip.user_events import EventBuffer
@@ -69,9 +69,9 @@ class Serf:
         self.leaving = False
         self.recorder = recorder
         self.coordinates = Coordinates(context.random)
-        self.rivals: dict[str, str] = {}
+        self.name_conflicts: dict[str, str] = {}
         """Name conflicts, by member name: the address of another agent that claimed the name."""
-        self._early_intents = EarlyIntents()
+        self._recent_intents = RecentIntents()
         self._own_meta = b""
         self.swim: Swim
         self.queues = SerfQueues(
@@ -174,7 +174,7 @@ class Serf:
         self.clock.witness(intent.ltime)
         member = self.members.get(intent.node)
         if member is None:
-            fresh = self._early_intents.add(intent.node, EarlyIntent(True, intent.ltime, self.context.now))
+            fresh = self._recent_intents.add(intent.node, RecentIntent(True, intent.ltime, self.context.now))
             if fresh and self._reconnect.settle(intent.node):
                 self._record_gone(intent.node)
             return fresh
@@ -200,8 +200,8 @@ class Serf:
         self.clock.witness(intent.ltime)
         member = self.members.get(intent.node)
         if member is None:
-            early = EarlyIntent(False, intent.ltime, self.context.now)
-            fresh = self._early_intents.add(intent.node, early, first_hand)
+            early = RecentIntent(False, intent.ltime, self.context.now)
+            fresh = self._recent_intents.add(intent.node, early, first_hand)
             node = self.swim.nodes.get(intent.node)
             if fresh and node is not None and node.alive:
                 self.node_joined(node)  # it was pruned before its refutation arrived
@@ -232,7 +232,7 @@ class Serf:
 
     def _erase(self, member: Member) -> None:
         del self.members[member.name]
-        self.rivals.pop(member.name, None)
+        self.name_conflicts.pop(member.name, None)
         self._record_gone(member.name)
         self.coordinates.forget(member.name)
         self.context.info(LOGGER, f"serf: EventMemberReap: {member.name}")
@@ -255,7 +255,7 @@ class Serf:
     def node_joined(self, node: Node) -> None:
         known = self.members.get(node.name)
         status, ltime = ALIVE, known.status_ltime if known is not None else 0
-        intent = self._early_intents.take(node.name)
+        intent = self._recent_intents.take(node.name)
         if known is None and intent is not None:
             ltime = intent.ltime
             if intent.leaving:
@@ -293,7 +293,7 @@ class Serf:
         self._emit("member-update", changed)
 
     def name_conflict(self, node: Node, address: bytes, port: int) -> None:
-        other = self.rivals[node.name] = endpoint_text(address, port)
+        other = self.name_conflicts[node.name] = endpoint_text(address, port)
         if node.name != self.me:
             self.context.warn(
                 LOGGER,
@@ -369,7 +369,7 @@ class Serf:
 
     def ping_complete(self, node: Node, seconds: float, payload: bytes) -> None:
         try:
-            self.coordinates.learn(node.name, payload, seconds, node.name in self.members)
+            self.coordinates.observe(node.name, payload, seconds, node.name in self.members)
         except DecodeError as error:
             self.context.log(LOGGER, logging.DEBUG, f"serf: Rejected coordinate from {node.name}: {error}")
 
@@ -393,7 +393,7 @@ class Serf:
                 limit = override(member, limit)
             if now - member.leave_time > limit:
                 self._erase(member)
-        self._early_intents.forget_before(now - timings.recent_intent_timeout)
+        self._recent_intents.forget_before(now - timings.recent_intent_timeout)
 
     def reconnect_target(self) -> Target | None:
         """The member to reconnect to now, if any."""

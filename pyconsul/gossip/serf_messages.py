@@ -9,7 +9,6 @@ import msgspec
 
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import DecodeError, OverBudgetError
-from pyconsul.gossip.dialect import Cursor, pack, unpack_map, unpack_prefix
 from pyconsul.gossip.fields import (
     BOOL,
     BYTE_STRINGS,
@@ -28,6 +27,7 @@ from pyconsul.gossip.fields import (
     load_map,
     load_text,
 )
+from pyconsul.gossip.msgpack_codec import Cursor, pack, unpack_map, unpack_prefix
 
 LEAVE, JOIN, PUSH_PULL, USER_EVENT, QUERY = range(5)
 QUERY_RESPONSE, CONFLICT_RESPONSE, KEY_REQUEST, KEY_RESPONSE, RELAY = range(5, 10)

@@ -9,8 +9,7 @@ other threads run.
 from __future__ import annotations
 
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.dialect import Incremental
-from pyconsul.gossip.lzw import Rest, decompress, no_rest
+from pyconsul.gossip.lzw import Pause, decompress, no_pause
 from pyconsul.gossip.messages import ACK as ACK_TYPE
 from pyconsul.gossip.messages import (
     COMPRESS,
@@ -29,6 +28,7 @@ from pyconsul.gossip.messages import (
     User,
     UserHeader,
 )
+from pyconsul.gossip.msgpack_codec import StreamingUnpacker
 from pyconsul.gossip.packet import Security, add_compression, add_label, compressed_part
 
 MESSAGE_MAX = 20 * 1024 * 1024  # encrypted body, user state, user message
@@ -57,7 +57,7 @@ class StreamError(DecodeError):
 
 
 def encode_stream(
-    message: bytes, security: Security, initiator: bool, compression: bool, pause: Rest = no_rest
+    message: bytes, security: Security, initiator: bool, compression: bool, pause: Pause = no_pause
 ) -> bytes:
     """All bytes of one direction. Only the initiator sends the label; both authenticate it."""
     data = add_compression(message, pause) if compression and len(message) <= COMPRESSED_MAX else message
@@ -87,7 +87,7 @@ class StreamDecoder:
         """True when at least one byte came."""
         return self._received > 0
 
-    def feed(self, data: bytes, pause: Rest = no_rest) -> StreamMessage | None:
+    def feed(self, data: bytes, pause: Pause = no_pause) -> StreamMessage | None:
         self._received += len(data)
         if self._received > RECEIVED_MAX:
             raise StreamError("stream too long", silent=True)
@@ -101,7 +101,7 @@ class StreamDecoder:
         except DecodeError as error:
             raise StreamError(str(error)) from None
 
-    def _begin(self, pause: Rest) -> StreamMessage | None:
+    def _begin(self, pause: Pause) -> StreamMessage | None:
         buffer = self._buffer
         label = self._security.label
         if self._label_expected:
@@ -145,7 +145,7 @@ class StreamDecoder:
         return self._body.feed(remainder, pause)
 
 
-def _decode_complete(data: bytes, pause: Rest) -> StreamMessage:
+def _decode_complete(data: bytes, pause: Pause) -> StreamMessage:
     """A message that must be complete, since its wrapper was."""
     if not data:
         raise StreamError("empty stream message")
@@ -162,12 +162,12 @@ class _Body:
         if kind not in (PING, ACK_TYPE, PUSH_PULL, USER, COMPRESS, ERR):
             raise StreamError(f"unexpected message type {kind} on a stream", silent=True)
         self._kind = kind
-        self._input = Incremental(RECEIVED_MAX)
+        self._input = StreamingUnpacker(RECEIVED_MAX)
         self._header: PushPullHeader | None = None
         self._length: int | None = None
         self._nodes: list[NodeState] = []
 
-    def feed(self, data: bytes, pause: Rest) -> StreamMessage | None:
+    def feed(self, data: bytes, pause: Pause) -> StreamMessage | None:
         self._input.feed(data)
         if self._kind == COMPRESS:
             return self._decompress(pause)
@@ -184,7 +184,7 @@ class _Body:
             return Ack.from_map(fields)
         return Err.from_map(fields)
 
-    def _decompress(self, pause: Rest) -> StreamMessage | None:
+    def _decompress(self, pause: Pause) -> StreamMessage | None:
         part = compressed_part(self._input.everything())
         if part is None:
             return None
@@ -193,7 +193,7 @@ class _Body:
             raise StreamError("compression within compression", silent=True)
         return _decode_complete(plain, pause)
 
-    def _push_pull(self, pause: Rest) -> PushPull | None:
+    def _push_pull(self, pause: Pause) -> PushPull | None:
         if self._header is None:
             fields = self._input.next_map()
             if fields is None:

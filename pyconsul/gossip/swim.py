@@ -59,7 +59,7 @@ class SwimConfig(msgspec.Struct, kw_only=True):
     security: Security
     compression: bool = True
     allowed: Callable[[bytes], bool] | None = None
-    scarecrow: tuple[str, bytes] | None = None
+    sentinel: tuple[str, bytes] | None = None
     """Name and Meta of a sentinel member that never existed. Unknown peers receive it as left, so that incompatible
     clusters reject the merge.
     """
@@ -353,7 +353,7 @@ class Swim:
             self.order = kept
             self.nodes = {node.name: node for node in kept}
 
-    def some(self, count: int, wanted: Callable[[Node], bool]) -> list[Node]:
+    def random_nodes(self, count: int, wanted: Callable[[Node], bool]) -> list[Node]:
         """Up to ``count`` random records that are ``wanted``, never ourselves."""
         found: list[Node] = []
         size = len(self.order)
@@ -399,7 +399,7 @@ class Swim:
         def wanted(node: Node) -> bool:
             return not node.gone or (node.state == STATE_DEAD and node.state_change > limit)
 
-        for node in self.some(self.timings.gossip_nodes, wanted):
+        for node in self.random_nodes(self.timings.gossip_nodes, wanted):
             messages = self.fetch()
             if not messages:
                 return
@@ -410,8 +410,8 @@ class Swim:
     def state(self, join: bool, to_stranger: bool = False) -> PushPull:
         """The local state for a push/pull. ``to_stranger``: the peer may belong to another cluster."""
         nodes = tuple(node.to_state() for node in self.order)
-        if to_stranger and self.config.scarecrow is not None:
-            name, meta = self.config.scarecrow
+        if to_stranger and self.config.sentinel is not None:
+            name, meta = self.config.sentinel
             # Incarnation 0: a real member with this name has a later one, and stays.
             nodes += (NodeState(name, self.config.address, self.config.port, meta, 0, STATE_LEFT, VERSIONS),)
         return PushPull(join, nodes, self.delegate.local_state())

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import CallerError
 from pyconsul.gossip.context import Context, GossipEvent
-from pyconsul.gossip.known_members import Recorder
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.serf_messages import EVENTS_PER_TIME_MAX, EventSlot, UserEvent
+from pyconsul.gossip.snapshot import Recorder
 
 BUFFER_SIZE = 512
 SIZE_MAX = 4 * 1024 * 1024

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Aliases:
+class AliasTracker:
     """The IDs of alias checks, by their target service."""
 
     def __init__(self) -> None:

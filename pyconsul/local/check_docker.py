@@ -13,7 +13,7 @@ from pyconsul.local.check_script import STATUSES, Output
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.local.docker_api import versions
 from pyconsul.model.catalog import CRITICAL
-from pyconsul.system.libraries import load
+from pyconsul.system.lazy_import import import_in_thread
 
 if TYPE_CHECKING:
     import aiohttp
@@ -45,7 +45,7 @@ def _host() -> str:
 
 
 async def run_docker(definition: CheckDefinition, timeout_s: float) -> Result:
-    await load("aiohttp")
+    await import_in_thread("aiohttp")
     import aiohttp
 
     container = definition.docker_container_id

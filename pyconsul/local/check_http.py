@@ -11,8 +11,8 @@ from functools import cache
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from pyconsul.system.libraries import load
-from pyconsul.system.pem import checking
+from pyconsul.system.lazy_import import import_in_thread
+from pyconsul.system.pem import verifying_context
 
 READ_BYTES_MAX = 1_048_576
 """The limit for reading a response's body, and for each of its headers."""
@@ -23,7 +23,7 @@ TOO_MANY_REQUESTS = 429
 
 
 async def run_http(definition: CheckDefinition, timeout_s: float) -> Result:
-    await load("pyconsul.local.http_connector")
+    await import_in_thread("pyconsul.local.http_connector")
     import aiohttp
     from yarl import URL
 
@@ -76,7 +76,7 @@ async def verifying(verifies: bool) -> ssl.SSLContext | bool:
 @cache
 def _context() -> ssl.SSLContext:
     """Loads the system's CA certificates, which takes some milliseconds."""
-    return checking()
+    return verifying_context()
 
 
 def _headers(definition: CheckDefinition) -> list[tuple[str, str]]:

@@ -16,8 +16,8 @@ from pyconsul.local.check_sockets import address_of, close
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.net.dial import dial_error_text
-from pyconsul.system.libraries import load
-from pyconsul.system.pem import checking
+from pyconsul.system.lazy_import import import_in_thread
+from pyconsul.system.pem import verifying_context
 
 if TYPE_CHECKING:
     from h2.connection import H2Connection
@@ -38,14 +38,14 @@ CODES = (
 SERVING_STATUSES = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
-class RpcError(Exception):
+class GrpcError(Exception):
     """A call that ended with a gRPC error status."""
 
     def __init__(self, code: str, description: str) -> None:
         super().__init__(f"rpc error: code = {code} desc = {description}")
 
 
-class Connection:
+class Http2Connection:
     """An HTTP/2 connection for one request."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -81,7 +81,7 @@ class Connection:
 
 
 @asynccontextmanager
-async def connected(address: str, tls: bool, definition: CheckDefinition) -> AsyncIterator[Connection]:
+async def connected(address: str, tls: bool, definition: CheckDefinition) -> AsyncIterator[Http2Connection]:
     """Raises OSError."""
     host, port = address_of(address)
     if tls:
@@ -92,7 +92,7 @@ async def connected(address: str, tls: bool, definition: CheckDefinition) -> Asy
     else:
         streams = await asyncio.open_connection(host, port)
     try:
-        yield Connection(*streams)
+        yield Http2Connection(*streams)
     finally:
         await close(streams[1])
 
@@ -100,7 +100,7 @@ async def connected(address: str, tls: bool, definition: CheckDefinition) -> Asy
 @cache
 def _tls_context(skip_verify: bool) -> ssl.SSLContext:
     """Loads the system's CA certificates, which takes some milliseconds."""
-    context = checking()
+    context = verifying_context()
     if skip_verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -109,7 +109,7 @@ def _tls_context(skip_verify: bool) -> ssl.SSLContext:
 
 
 async def run_h2ping(definition: CheckDefinition, timeout_s: float) -> Result:
-    await load("h2.connection")
+    await import_in_thread("h2.connection")
     from h2.events import PingAckReceived
 
     address = definition.h2ping
@@ -125,24 +125,24 @@ async def run_h2ping(definition: CheckDefinition, timeout_s: float) -> Result:
 
 
 async def run_grpc(definition: CheckDefinition, timeout_s: float) -> Result:
-    await load("h2.connection")
+    await import_in_thread("h2.connection")
     target = definition.grpc
     address, _, service = target.partition("/")
     try:
         async with asyncio.timeout(timeout_s), connected(address, definition.grpc_use_tls, definition) as connection:
             status = await _health(connection, address, service, "https" if definition.grpc_use_tls else "http")
-    except RpcError as error:
+    except GrpcError as error:
         return CRITICAL, str(error)
     except TimeoutError:
-        return CRITICAL, str(RpcError("DeadlineExceeded", "context deadline exceeded"))
+        return CRITICAL, str(GrpcError("DeadlineExceeded", "context deadline exceeded"))
     except OSError as error:
-        return CRITICAL, str(RpcError("Unavailable", f"connection error: {dial_error_text(address, error)}"))
+        return CRITICAL, str(GrpcError("Unavailable", f"connection error: {dial_error_text(address, error)}"))
     if status != "SERVING":
         return CRITICAL, f"gRPC {target} serving status: {status}"
     return PASSING, f"gRPC check {target}: success"
 
 
-async def _health(connection: Connection, address: str, service: str, scheme: str) -> str:
+async def _health(connection: Http2Connection, address: str, service: str, scheme: str) -> str:
     """The serving status of a service, "" for that of the whole server. Raises RpcError, OSError."""
     from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
 
@@ -161,28 +161,28 @@ async def _health(connection: Connection, address: str, service: str, scheme: st
             response = (response + event.data)[:RESPONSE_BYTES_MAX]
             connection.h2.acknowledge_received_data(event.flow_controlled_length, STREAM)
         elif isinstance(event, StreamReset):
-            raise RpcError("Unavailable", f"stream terminated by RST_STREAM with error code: {event.error_code}")
+            raise GrpcError("Unavailable", f"stream terminated by RST_STREAM with error code: {event.error_code}")
         elif isinstance(event, StreamEnded):
             break
     code = metadata.get("grpc-status", "")
     if code == "0":
-        return decode_answer(response)
+        return decode_response(response)
     if not code.isdecimal():
-        raise RpcError(
+        raise GrpcError(
             "Unknown", f"unexpected HTTP status code received from server: {metadata.get(':status', 'none')}"
         )
     name = CODES[int(code)] if int(code) < len(CODES) else f"Code({code})"
-    raise RpcError(name, unquote(metadata.get("grpc-message", "")))
+    raise GrpcError(name, unquote(metadata.get("grpc-message", "")))
 
 
 def encode_request(service: str) -> bytes:
     return protobuf.framed(protobuf.text(1, service))
 
 
-def decode_answer(data: bytes) -> str:
+def decode_response(data: bytes) -> str:
     """The status in a length-prefixed message; a missing field means 0. Raises RpcError."""
     try:
         number = protobuf.read(data[protobuf.PREFIX_BYTES :]).get(1, 0)
     except DecodeError as error:
-        raise RpcError("Internal", f"grpc: failed to unmarshal the received message: {error}") from error
+        raise GrpcError("Internal", f"grpc: failed to unmarshal the received message: {error}") from error
     return SERVING_STATUSES[number] if isinstance(number, int) and number < len(SERVING_STATUSES) else str(number)

@@ -82,7 +82,7 @@ class Threshold:
         self._critical = self._failures = definition.failures_before_critical
         self._warning = definition.failures_before_warning or self._critical
 
-    def judge(self, status: str) -> str | None:
+    def update(self, status: str) -> str | None:
         """The new status of the check, or None if it stays. A warning counts as a success."""
         if status != CRITICAL:
             self._successes, self._failures = self._successes + 1, 0
@@ -133,7 +133,7 @@ class CheckRunner:
             await asyncio.sleep(pause)
             pause = interval_s
             found, output = await self.once(definition)
-            status = threshold.judge(found)
+            status = threshold.update(found)
             if status is not None:
                 with errors_logged(self._logger, "failed to take the result of a check"):
                     await self._report(check_id, status, output)

@@ -14,7 +14,7 @@ from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from pyconsul.system.processes import StartError, running
+from pyconsul.system.processes import StartError, child_process
 
 STATUSES = {0: PASSING, 1: WARNING}
 """Status by exit code. All other codes are critical."""
@@ -36,7 +36,7 @@ async def run_program(args: Sequence[str], timeout_s: float, output_bytes_max: i
         return CRITICAL, f"The last run has not ended, and may not be killed: process {previous.pid}"
     output = Output(output_bytes_max)
     try:
-        async with running(args, output) as process, asyncio.timeout(timeout_s):
+        async with child_process(args, output) as process, asyncio.timeout(timeout_s):
             code = await process.wait()
             await output.ended.wait()  # its child processes may keep it open
     except StartError as error:

@@ -17,17 +17,17 @@ import msgspec
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, PyconsulError, StorageError
-from pyconsul.local.catalog_sync import CatalogSync
+from pyconsul.local.anti_entropy import AntiEntropy
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.check_runner import PROBES, CheckRunner, Probe, must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, Result
-from pyconsul.local.files import LocalFiles, SavedCheck, SavedReport
-from pyconsul.local.names import warn_of_names
+from pyconsul.local.dns_names import warn_of_names
+from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import CRITICAL, Node, Service
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
-from pyconsul.storage.in_order import in_order
+from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import errors_logged, in_steps
@@ -69,7 +69,7 @@ class LocalServices:
         self._runner = CheckRunner(self._report, random, logger, {**PROBES, "alias": Probe(self.run_alias)})
         self._changing = asyncio.Lock()
         self._wake = asyncio.Event()
-        self.sync = CatalogSync(state, consensus, node, clock, random, logger, self._wake)
+        self.sync = AntiEntropy(state, consensus, node, clock, random, logger, self._wake)
         self._reap_at = clock.monotonic() + REAP_SECONDS
         self._task: asyncio.Task[None] | None = None
 
@@ -79,9 +79,9 @@ class LocalServices:
         """Loads what was registered before a restart. Call ``configure`` next. Raises StorageError."""
         if self._files is None:
             return
-        services, self._pending_checks = await in_order(self._files.load)
-        self.state.secrets.update(await in_order(self._files.load_secrets))
-        self._reports = await in_order(self._files.load_reports)
+        services, self._pending_checks = await run_in_file_queue(self._files.load)
+        self.state.secrets.update(await run_in_file_queue(self._files.load_secrets))
+        self._reports = await run_in_file_queue(self._files.load_reports)
         now = self._clock.monotonic()
         async for service in in_steps(services):
             self.state.add_service(msgspec.structs.replace(service, node=self.state.node), (), now)
@@ -122,7 +122,7 @@ class LocalServices:
         async with self._changing:
             service_ids = {service.id for service, _ in services}
             old = self._configured_services - service_ids
-            refuse_strays(checks, (self.state.services.keys() - old) | service_ids)
+            reject_orphan_checks(checks, (self.state.services.keys() - old) | service_ids)
             every = [*[check async for _, own in in_steps(services) for check in own], *checks]
             check_ids = {check.check_id async for check in in_steps(every)}
             before = {name: check.record async for name, check in in_steps(list(self.state.checks.items()))}
@@ -156,7 +156,7 @@ class LocalServices:
             self._reports, self._pending_checks = {}, []
             await self._save((), (), list(added_or_removed), gone_checks | stale)
         if self._task is not None:
-            await self.sync.write_changes()
+            await self.sync.sync_changes()
 
     def _restore_report(self, check: LocalCheck) -> bool:
         """Restores the last update of a TTL check, whose TTL begins anew. Returns False if the update has expired."""
@@ -199,7 +199,7 @@ class LocalServices:
                 if new:
                     await self._roll_back([service.id], self.state.remove_service(service.id) or ())
                 raise
-        await self.sync.write_changes()
+        await self.sync.sync_changes()
 
     async def deregister_service(self, service_id: str) -> bool:
         """Returns False if there is no such service."""
@@ -209,7 +209,7 @@ class LocalServices:
             services = self.state.with_sidecar(service_id)
             gone = [check_id for each in services for check_id in self.state.remove_service(each) or ()]
             await self._save((), (), services, gone)
-        await self.sync.write_changes()
+        await self.sync.sync_changes()
         return True
 
     async def register_check(self, definition: CheckDefinition) -> None:
@@ -225,7 +225,7 @@ class LocalServices:
                     self.state.remove_check(definition.check_id)
                     await self._roll_back((), [definition.check_id])
                 raise
-        await self.sync.write_changes()
+        await self.sync.sync_changes()
 
     async def deregister_check(self, check_id: str) -> bool:
         """Returns False if there is no such check."""
@@ -233,7 +233,7 @@ class LocalServices:
             if not self.state.remove_check(check_id):
                 return False
             await self._save((), (), (), [check_id])
-        await self.sync.write_changes()
+        await self.sync.sync_changes()
         return True
 
     async def update_ttl(self, check_id: str, status: str, output: str) -> None:
@@ -245,9 +245,9 @@ class LocalServices:
             if self._files is not None:
                 until = self._clock.wall() + check.definition.ttl_ns / SECOND
                 report = SavedReport(check_id, check.record.status, check.record.output, until)
-                await in_order(partial(self._files.save_report, report))
+                await run_in_file_queue(partial(self._files.save_report, report))
         if check.record is not old:
-            await self.sync.write_changes()
+            await self.sync.sync_changes()
 
     async def set_maintenance(self, service_id: str, enable: bool, reason: str) -> None:
         """Switches maintenance of a service, or of the node (empty ID), on or off."""
@@ -261,12 +261,12 @@ class LocalServices:
             self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
             after = set(self.state.checks)
             await self._save((), after - before, (), before - after)
-        await self.sync.write_changes()
+        await self.sync.sync_changes()
 
     async def node_changed(self) -> None:
         """Writes the node's record again, because the configuration was reloaded."""
         self.state.dirty_node = True
-        await self.sync.write_changes()
+        await self.sync.sync_changes()
 
     async def _report(self, check_id: str, status: str, output: str) -> None:
         """Handles a result from the CheckRunner."""
@@ -281,7 +281,7 @@ class LocalServices:
                     self._logger.warning("Check is now critical", extra=pairs(check=check_id))
                 await self._save_status([check_id])
         if check.record is not old:
-            await self.sync.write_changes()
+            await self.sync.sync_changes()
 
     async def catalog_about(self, node: str) -> Catalog:
         """A catalog that has this node's services and checks, by a stale read. Raises PyconsulError."""
@@ -344,8 +344,8 @@ class LocalServices:
                 self._logger.info("deregistered service, it was critical for too long", extra=pairs(service=service_id))
                 with errors_logged(self._logger, "failed to remove a service from the disk"):
                     await self.deregister_service(service_id)
-        if not await self.sync.compare_if_due() and (expired or self.state.has_changes):
-            await self.sync.write_changes()
+        if not await self.sync.sync_full_if_due() and (expired or self.state.has_changes):
+            await self.sync.sync_changes()
 
     async def _roll_back(self, services: Sequence[str], checks: Sequence[str]) -> None:
         """Rolls back a registration that was only partly persisted, on disk and in the catalog."""
@@ -383,7 +383,7 @@ class LocalServices:
             for service_id in gone_services:
                 files.remove_service(service_id)
 
-        await in_order(work)
+        await run_in_file_queue(work)
 
     async def _save_status(self, checks: Iterable[str]) -> None:
         """Persists a status that changed without a request. A disk error can only be logged."""
@@ -391,7 +391,7 @@ class LocalServices:
             await self._save((), checks, (), ())
 
 
-def refuse_strays(checks: Iterable[CheckDefinition], services: Container[str]) -> None:
+def reject_orphan_checks(checks: Iterable[CheckDefinition], services: Container[str]) -> None:
     """Raises CallerError for a check whose service is not in ``services``."""
     for check in checks:
         if check.service_id and check.service_id not in services:

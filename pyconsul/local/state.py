@@ -13,8 +13,7 @@ import msgspec
 
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.errors import CallerError
-from pyconsul.local.alarms import Alarms
-from pyconsul.local.aliases import Aliases
+from pyconsul.local.aliases import AliasTracker
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.definitions import (
     DEREGISTER_AFTER_MIN_NS,
@@ -23,6 +22,7 @@ from pyconsul.local.definitions import (
     LocalCheck,
     cut_output,
 )
+from pyconsul.local.timers import TimerHeap
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Service
 from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Random
@@ -47,8 +47,8 @@ class LocalState:
         self.checks: dict[str, LocalCheck] = {}
         """To be changed by ``add_check`` and ``remove_check`` only."""
         self._by_service: defaultdict[str, dict[str, LocalCheck]] = defaultdict(dict)
-        self._aliases = Aliases()
-        self._timers = Alarms()
+        self._aliases = AliasTracker()
+        self._timers = TimerHeap()
         self.secrets: dict[str, str] = {}
         """Secrets of the tokens that registered services, by service ID. Anti-entropy syncs each service with its
         token.

@@ -25,14 +25,14 @@ if sys.platform != "win32":
     import syslog
 
 ROOT = "agent"
-LINES_WAITING_MAX = 20_000
+QUEUED_LINES_MAX = 20_000
 """Lines queued for the writer thread; a line is some 100 bytes."""
-LINES_WATCHED_MAX = 512
+MONITOR_LINES_MAX = 512
 """Lines queued for one monitor; older ones are dropped."""
 CLOSE_SECONDS_MAX = 5.0
 
 
-class Watcher:
+class Monitor:
     """A subscriber to the log lines of a level. ``wake`` is called, in any thread, when there are new ones."""
 
     def __init__(self, level: int, as_json: bool, wake: Callable[[], None]) -> None:
@@ -40,7 +40,7 @@ class Watcher:
         self.dropped = 0
         self._format = json_line if as_json else text_line
         self._wake = wake
-        self._lines: deque[str] = deque(maxlen=LINES_WATCHED_MAX)
+        self._lines: deque[str] = deque(maxlen=MONITOR_LINES_MAX)
 
     def take(self) -> list[str]:
         """The lines since the last call, without line breaks."""
@@ -50,7 +50,7 @@ class Watcher:
         return lines
 
     def put(self, record: logging.LogRecord) -> None:
-        if len(self._lines) == LINES_WATCHED_MAX:
+        if len(self._lines) == MONITOR_LINES_MAX:
             self.dropped += 1
         self._lines.append(self._format(record))
         self._wake()
@@ -88,7 +88,7 @@ class AgentLog:
                 config.rotate_max_files,
             )
         self._level = level
-        self._monitors: list[Watcher] = []
+        self._monitors: list[Monitor] = []
         self._queue: deque[tuple[int, str]] = deque()
         self._dropped = 0
         self._condition = threading.Condition()
@@ -118,14 +118,14 @@ class AgentLog:
         self._set_logger_level()
         return True
 
-    def watch(self, level: int, wake: Callable[[], None], *, as_json: bool = False) -> Watcher:
+    def watch(self, level: int, wake: Callable[[], None], *, as_json: bool = False) -> Monitor:
         """Adds a monitor. Its level may be lower than that of the log."""
-        monitor = Watcher(level, as_json, wake)
+        monitor = Monitor(level, as_json, wake)
         self._monitors = [*self._monitors, monitor]
         self._set_logger_level()
         return monitor
 
-    def unwatch(self, monitor: Watcher) -> None:
+    def unwatch(self, monitor: Monitor) -> None:
         self._monitors = [other for other in self._monitors if other is not monitor]
         self._set_logger_level()
 
@@ -152,7 +152,7 @@ class AgentLog:
         if record.levelno >= self._level:
             line = self._format(record)
             with self._condition:
-                if len(self._queue) < LINES_WAITING_MAX:
+                if len(self._queue) < QUEUED_LINES_MAX:
                     self._queue.append((record.levelno, line))
                     self._condition.notify()
                 else:

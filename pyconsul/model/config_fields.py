@@ -14,7 +14,7 @@ from typing import Any
 from pyconsul.codec.duration import format_duration, parse_duration
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.go_numbers import WHOLE_MAX, parse_bool, parse_int_literal
-from pyconsul.codec.hcl_values import opened
+from pyconsul.codec.hcl_values import unwrap_blocks
 from pyconsul.codec.quote import quote, visible
 from pyconsul.codec.times import format_time, pack_time, parse_time, unpack_time
 from pyconsul.codec.utf8 import to_text
@@ -316,7 +316,7 @@ class _Reading:
         if type_ == "any":
             return _plain(given)
         if isinstance(given, list) and len(given) == 1:  # a block in HCL
-            given = opened(given) if type_ == "{any}" else given[0]
+            given = unwrap_blocks(given) if type_ == "{any}" else given[0]
         if type_[0] == "{":
             if isinstance(given, list) and all(isinstance(item, dict) for item in given):  # several blocks
                 given = {name: item for block in given for name, item in block.items()}

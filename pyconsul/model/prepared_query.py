@@ -66,7 +66,7 @@ class ServiceQuery(Struct, frozen=True, rename="pascal"):
     peer: str = ""
 
 
-class ForDns(Struct, frozen=True):
+class DnsOptions(Struct, frozen=True):
     """``ttl``: a duration as it was written."""
 
     ttl: str = field(default="", name="TTL")
@@ -82,7 +82,7 @@ class PreparedQuery(Struct, frozen=True, rename="pascal"):
     token: str = ""
     template: Template = Template()
     service: ServiceQuery = ServiceQuery()
-    dns: ForDns = field(default=ForDns(), name="DNS")
+    dns: DnsOptions = field(default=DnsOptions(), name="DNS")
     create_index: int = 0
     modify_index: int = 0
 
@@ -102,7 +102,7 @@ _GO_NAMES = {
     Target: "QueryFailoverTarget",
     Failover: "QueryFailoverOptions",
     ServiceQuery: "ServiceQuery",
-    ForDns: "QueryDNSOptions",
+    DnsOptions: "QueryDNSOptions",
 }
 
 

@@ -59,7 +59,7 @@ class ClientLimit:
             self._open.pop(address, None)
 
 
-class Refusals:
+class RefusalLog:
     """Logs refused connections, rate-limited: one line per reason and interval, with the total so far."""
 
     def __init__(self, logger: logging.Logger, message: str) -> None:
@@ -68,7 +68,7 @@ class Refusals:
         self._message = message
         self._muted: set[str] = set()
 
-    def tell(self, transport: asyncio.BaseTransport, why: str) -> None:
+    def log(self, transport: asyncio.BaseTransport, why: str) -> None:
         self.count += 1
         if why not in self._muted and len(self._muted) < REASONS_MAX:
             self._muted.add(why)

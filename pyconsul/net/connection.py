@@ -11,8 +11,8 @@ from typing import cast
 from pyconsul.errors import DecodeError
 from pyconsul.net.admission import peer_of
 from pyconsul.net.frames import FrameReader
-from pyconsul.net.silence import end_when_silent
-from pyconsul.system.time_slices import Turns
+from pyconsul.net.keepalive import set_user_timeout
+from pyconsul.system.time_slices import TimeSlices
 
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
 """Past this, ``send`` refuses: the peer does not keep up, and memory is bounded."""
@@ -23,23 +23,23 @@ FRAMES_PER_ITERATION = 64
 WRITE_BYTES = 256 * 1024
 """The most that is written at once: more would block the event loop."""
 
-SILENT_SECONDS_MAX = 10
+USER_TIMEOUT_SECONDS = 10
 """The connection is dropped if the peer's host acknowledges nothing for this long. Gossip routes around a broken link,
 so it would not notice.
 """
 
 
-def prepared(transport: asyncio.BaseTransport) -> asyncio.Transport:
+def configure_socket(transport: asyncio.BaseTransport) -> asyncio.Transport:
     """Sets the socket options of a new connection: TCP_NODELAY, keepalive and the user timeout."""
     sock = transport.get_extra_info("socket")
     if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        end_when_silent(sock, SILENT_SECONDS_MAX)
+        set_user_timeout(sock, USER_TIMEOUT_SECONDS)
     # uvloop's transports have the interface of asyncio's, but are not subclasses.
     return cast(asyncio.Transport, transport)
 
 
-class Dialled(asyncio.Protocol):
+class OutboundProtocol(asyncio.Protocol):
     """The client side of a connection to a server port. It sends its protocol byte itself."""
 
     @property
@@ -51,7 +51,7 @@ class Dialled(asyncio.Protocol):
         raise NotImplementedError
 
 
-class FrameConnection(Dialled):
+class FrameConnection(OutboundProtocol):
     """The client or server side of a framed connection.
 
     ``on_frames(connection, payloads)`` and ``on_close(connection, reason)`` are called from the event loop; after
@@ -78,7 +78,7 @@ class FrameConnection(Dialled):
         self._closed = False
         self._waiting: list[bytes] = []  # payloads for later iterations
         self._dispatch_scheduled = False
-        self.turns: Turns | None = None
+        self.time_slices: TimeSlices | None = None
         """Work for the peer. It is paused while the write buffer is full."""
         self.answers = False
         self.from_server = True
@@ -88,7 +88,7 @@ class FrameConnection(Dialled):
         self.peer = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = transport = prepared(transport)
+        self._transport = transport = configure_socket(transport)
         self.peer = peer_of(transport)
         if self._outgoing:
             self._flush()
@@ -147,8 +147,8 @@ class FrameConnection(Dialled):
             self._outgoing.clear()
             self._outgoing_bytes = 0
             self._on_close(self, reason)
-            if self.turns is not None:
-                self.turns.release()
+            if self.time_slices is not None:
+                self.time_slices.release()
 
     @property
     def closed(self) -> bool:
@@ -179,15 +179,15 @@ class FrameConnection(Dialled):
     def _fall_behind(self) -> None:
         if not self._behind:
             self._behind = True
-            if self.turns is not None:
-                self.turns.hold()
+            if self.time_slices is not None:
+                self.time_slices.hold()
             self._update_reading()
 
     def _catch_up(self) -> None:
         if self._behind and not self._full and not self._outgoing:
             self._behind = False
-            if self.turns is not None:
-                self.turns.release()
+            if self.time_slices is not None:
+                self.time_slices.release()
             self._update_reading()
 
     def _flush_soon(self) -> None:

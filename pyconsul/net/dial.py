@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from pyconsul.codec.host_port import split_host_port
 from pyconsul.errors import RpcError
-from pyconsul.net.connection import Dialled, FrameConnection
+from pyconsul.net.connection import FrameConnection, OutboundProtocol
 from pyconsul.net.frames import TLS_PROTOCOL
 
 DIAL_SECONDS_MAX = 5.0
@@ -31,7 +31,7 @@ def dial_error_text(address: str, error: BaseException) -> str:
     return f"dial tcp {address}: {error}"
 
 
-class Dialler:
+class Dialer:
     """How an agent connects to server ports: with TLS if ``context`` is set.
 
     ``server_name``: the name that certificates must have, if the context verifies host names.
@@ -53,7 +53,7 @@ class Dialler:
         await self.reach(address, connection, self.server_name)
         return connection
 
-    async def reach(self, address: str, connection: Dialled, server_name: str, own_tls: bool = False) -> None:
+    async def reach(self, address: str, connection: OutboundProtocol, server_name: str, own_tls: bool = False) -> None:
         """Connects ``connection`` to ``host:port``, whose certificate is for ``server_name``. Raises RpcError (not
         sent).
 
@@ -71,7 +71,7 @@ class Dialler:
             raise RpcError(f"failed to get conn: {address} closed the connection", sent=False)
 
     async def _connect(
-        self, address: str, connection: Dialled, context: ssl.SSLContext | None, server_name: str
+        self, address: str, connection: OutboundProtocol, context: ssl.SSLContext | None, server_name: str
     ) -> None:
         loop = asyncio.get_running_loop()
         host, port = split_host_port(address)

@@ -9,16 +9,16 @@ from collections.abc import Callable
 from typing import Any, Protocol, cast
 from urllib.parse import urlsplit
 
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, address_of, are_descriptors_short
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
+from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL, CERTIFY_PROTOCOL, RAFT_PROTOCOL, TLS_PROTOCOL
-from pyconsul.net.held_bytes import HeldBytes
 from pyconsul.net.rpc import REDIAL
 from pyconsul.net.stream import bind_tcp
 from pyconsul.net.tls import TlsConnection, TlsServer
 
 
-class Conversation(Protocol):
+class InboundProtocol(Protocol):
     """The protocol that handles an accepted connection after its first byte."""
 
     answers: bool
@@ -51,7 +51,7 @@ class Conversation(Protocol):
     def connection_lost(self, exc: Exception | None) -> None: ...
 
 
-Acceptor = Callable[[], Conversation]
+Acceptor = Callable[[], InboundProtocol]
 """The protocol factory for accepted connections."""
 
 SWEEP_SECONDS = 1.0
@@ -70,7 +70,7 @@ class _Accepted(asyncio.Protocol):
         """The transport that the protocol writes to: the socket's, or the TLS connection on it."""
         self._listener = listener
         self._tls: TlsConnection | None = None
-        self._frames: Conversation | None = None
+        self._frames: InboundProtocol | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._full = False
         self._inner_protocol: int | None = None
@@ -131,7 +131,7 @@ class _Accepted(asyncio.Protocol):
             if self._inner_protocol is None:
                 data = data[1:]
         frames.data_received(data)
-        self._listener.half_frames.update(self, *frames.unfinished, asyncio.get_running_loop().time())
+        self._listener.partial_frames.update(self, *frames.unfinished, asyncio.get_running_loop().time())
 
     def eof_received(self) -> bool | None:
         if self._tls is not None:
@@ -176,7 +176,7 @@ class _Accepted(asyncio.Protocol):
             self._frames.send(REDIAL)  # on a Raft connection any reply closes it, and Raft redials
 
     def refuse(self, why: str) -> None:
-        self._listener.refusals.tell(self.transport, why)
+        self._listener.refusals.log(self.transport, why)
         self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -254,9 +254,9 @@ class Listener:
         """Roots (DER) that sign for client agents and services: their certificates never identify a server."""
         self.handshake_seconds = handshake_seconds
         self.clients = ClientLimit(per_address)
-        self.half_frames: HeldBytes[_Accepted] = HeldBytes("unfinished frames", _Accepted.refuse)
-        self.unread: HeldBytes[_Accepted] = HeldBytes("answers that are not read", _Accepted.refuse)
-        self.refusals = Refusals(logger, "RPC connection refused")
+        self.partial_frames: BufferBudget[_Accepted] = BufferBudget("unfinished frames", _Accepted.refuse)
+        self.unread: BufferBudget[_Accepted] = BufferBudget("answers that are not read", _Accepted.refuse)
+        self.refusals = RefusalLog(logger, "RPC connection refused")
         self.accepted: set[_Accepted] = set()
         self._server: asyncio.Server | None = None
         self._sweeper: asyncio.TimerHandle | None = None
@@ -304,7 +304,7 @@ class Listener:
 
     def closed(self, connection: _Accepted) -> None:
         self.accepted.discard(connection)
-        self.half_frames.forget(connection)
+        self.partial_frames.forget(connection)
         self.unread.forget(connection)
         if connection.counted:
             self.clients.leave(connection.address)
@@ -313,7 +313,7 @@ class Listener:
         loop = asyncio.get_running_loop()
         self._sweeper = loop.call_later(SWEEP_SECONDS, self._sweep)
         now = loop.time()
-        self.half_frames.expire(now)
+        self.partial_frames.expire(now)
         self.unread.expire(now)
 
     async def stop(self) -> None:

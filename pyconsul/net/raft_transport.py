@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.system.log import pairs
 
@@ -48,7 +48,7 @@ class _Peer:
     async def _dial(self) -> None:
         loop = asyncio.get_running_loop()
         try:
-            connection = await self._transport.dialler.dial(self.address, RAFT_PROTOCOL, self._unexpected, self._closed)
+            connection = await self._transport.dialer.dial(self.address, RAFT_PROTOCOL, self._unexpected, self._closed)
         except RpcError as error:
             self._queued.clear()
             self._not_before = loop.time() + self._backoff
@@ -87,9 +87,9 @@ class RaftTransport:
     """
 
     def __init__(
-        self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialler: Dialler | None = None
+        self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialer: Dialer | None = None
     ) -> None:
-        self.dialler = dialler or Dialler()
+        self.dialer = dialer or Dialer()
         self._logger = logger
         self._on_payloads = on_payloads
         self._peers: dict[str, _Peer] = {}

@@ -23,7 +23,7 @@ from pyconsul.version import VERSION
 
 A = TypeVar("A")
 
-ASK_VERSION = Method[None, tuple[int, str]]("version", 3)
+GET_VERSION = Method[None, tuple[int, str]]("version", 3)
 """Result: the server's format (formats.py) and its version."""
 
 
@@ -40,7 +40,7 @@ class RpcFailure(msgspec.Struct, array_like=True, gc=False):
     text: str
 
 
-class RpcAnswer(msgspec.Struct, array_like=True, gc=False):
+class RpcReply(msgspec.Struct, array_like=True, gc=False):
     number: int
     failure: RpcFailure | None
     result: bytes
@@ -53,7 +53,7 @@ UNKNOWN = "unknown-method"
 UNREADABLE = "unreadable"
 """Failure kinds: the server has another version, and has done nothing."""
 
-REDIAL = _encode(RpcAnswer(0, None, b""))
+REDIAL = _encode(RpcReply(0, None, b""))
 """An unsolicited reply: the server wants the peer to replace this connection."""
 
 Reply = Callable[[RpcFailure | None, bytes], None]
@@ -73,7 +73,7 @@ class RpcServer:
         self._for_servers: set[str] = set()
         self._legacy_handlers: dict[str, tuple[Method[Any, Any], ConnectedHandler[Any]]] = {}
         self._closed: list[Callable[[FrameConnection], None]] = []
-        self.register_for_clients(ASK_VERSION, lambda _, reply: reply(None, _encode((FORMAT, VERSION))))
+        self.register_for_clients(GET_VERSION, lambda _, reply: reply(None, _encode((FORMAT, VERSION))))
 
     def register(self, method: Method[A, Any], handler: Handler[A]) -> None:
         """A method for servers only, as far as the listener can authenticate the peer."""
@@ -88,7 +88,7 @@ class RpcServer:
         """A method that client agents may call, too."""
         self._handlers[method.name] = method, handler
 
-    def register_older(self, method: Method[A, Any], handler: ConnectedHandler[A]) -> None:
+    def register_legacy(self, method: Method[A, Any], handler: ConnectedHandler[A]) -> None:
         """A method for client agents of older versions. A current method of the same name is tried first."""
         self._legacy_handlers[method.name] = method, handler
 
@@ -139,7 +139,7 @@ class RpcServer:
 
 def _reply_on(connection: FrameConnection, number: int) -> Reply:
     def reply(failure: RpcFailure | None, result: bytes) -> None:
-        if not connection.closed and not connection.send(_encode(RpcAnswer(number, failure, result))):
+        if not connection.closed and not connection.send(_encode(RpcReply(number, failure, result))):
             # The peer sends requests and does not read: the close tells it that no replies will come.
             connection.close("answers not read")
 

@@ -11,11 +11,11 @@ import msgspec
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.formats import FORMAT
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
-from pyconsul.net.meeting import meet
+from pyconsul.net.handshake import dial_with_handshake
 from pyconsul.net.method import Method
-from pyconsul.net.rpc import UNKNOWN, UNREADABLE, RpcAnswer, RpcFailure, RpcRequest
+from pyconsul.net.rpc import UNKNOWN, UNREADABLE, RpcFailure, RpcReply, RpcRequest
 from pyconsul.version import VERSION
 
 A = TypeVar("A")
@@ -24,13 +24,13 @@ R = TypeVar("R")
 Done = Callable[[RpcFailure | RpcError | None, bytes], None]
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_reply = msgspec.msgpack.Decoder(RpcAnswer).decode
+_decode_reply = msgspec.msgpack.Decoder(RpcReply).decode
 
 
-class Older(Protocol):
+class LegacyAdapter(Protocol):
     """Translates calls into the layouts of a server of an older version."""
 
-    def takes(self, number: int, name: str, argument: bytes) -> bool:
+    def handles(self, number: int, name: str, argument: bytes) -> bool:
         """Whether the adapter handles this call. It then calls ``RpcClient.complete`` with this number."""
 
 
@@ -43,17 +43,17 @@ class RpcClient:
     def __init__(
         self,
         address: str,
-        dialler: Dialler | None = None,
+        dialer: Dialer | None = None,
         protocol: int = RPC_PROTOCOL,
-        older: Mapping[int, Callable[[RpcClient], Older]] | None = None,
+        older: Mapping[int, Callable[[RpcClient], LegacyAdapter]] | None = None,
     ) -> None:
         self.address = address
         self.format, self.version = FORMAT, VERSION
         """The server's format and version, once there is a connection."""
         self._protocol = protocol
-        self._dialler = dialler or Dialler()
+        self._dialler = dialer or Dialer()
         self._adapters = older or {}
-        self._adapter: Older | None = None
+        self._adapter: LegacyAdapter | None = None
         self._connection: FrameConnection | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._queued: dict[int, tuple[Method[Any, Any], bytes]] = {}  # until connected
@@ -97,7 +97,7 @@ class RpcClient:
         """Whether it is connected or dialing."""
         return self._connection is not None or self._dialling is not None
 
-    async def ask(self, method: Method[A, R], argument: A, seconds_max: float | None = 5.0) -> R:
+    async def invoke(self, method: Method[A, R], argument: A, seconds_max: float | None = 5.0) -> R:
         """``call`` as a coroutine. Raises RpcError, also for the peer's failure and on timeout (None: no timeout)."""
         future: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
@@ -138,7 +138,9 @@ class RpcClient:
     async def _connected(self) -> FrameConnection:
         if self._protocol != RPC_PROTOCOL:
             return await self._dialler.dial(self.address, self._protocol, self._on_frames, self._on_close)
-        connection, self.format, self.version = await meet(self._dialler, self.address, self._on_frames, self._on_close)
+        connection, self.format, self.version = await dial_with_handshake(
+            self._dialler, self.address, self._on_frames, self._on_close
+        )
         older = self._adapters.get(self.format)
         self._adapter = None if older is None else older(self)
         return connection
@@ -149,27 +151,27 @@ class RpcClient:
             done(error, b"")
 
     def _send(self, connection: FrameConnection, number: int, method: Method[Any, Any], argument: bytes) -> None:
-        if self._adapter is not None and self._adapter.takes(number, method.name, argument):
+        if self._adapter is not None and self._adapter.handles(number, method.name, argument):
             return
         if method.since > self.format:
             failure = RpcFailure(UNKNOWN, f"rpc: can't find method {method.name}")
-            asyncio.get_running_loop().call_soon(self.answered, number, failure, b"")
+            asyncio.get_running_loop().call_soon(self.complete, number, failure, b"")
         else:
             self._write(connection, number, method.name, argument)
 
     def _write(self, connection: FrameConnection, number: int, name: str, argument: bytes) -> None:
         if not connection.send(_encode(RpcRequest(number, name, argument))):
             error = RpcError(f"{self.address} does not keep up", sent=False)
-            asyncio.get_running_loop().call_soon(self.answered, number, error, b"")
+            asyncio.get_running_loop().call_soon(self.complete, number, error, b"")
 
-    def send_older(self, method: Method[A, Any], argument: A, done: Done) -> None:
+    def send_legacy(self, method: Method[A, Any], argument: A, done: Done) -> None:
         """Sends a request in the layout of an older server, for ``LegacyAdapter``."""
         if self._connection is None:
             asyncio.get_running_loop().call_soon(done, RpcError("EOF", sent=False), b"")
         else:
             self._write(self._connection, self._register(done), method.name, method.write(argument))
 
-    def answered(self, number: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+    def complete(self, number: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         done = self.waiting.pop(number, None)
         if done is None:
             return
@@ -191,7 +193,7 @@ class RpcClient:
             except msgspec.MsgspecError as error:
                 raise DecodeError(f"unreadable RPC answer: {error}") from error
             if reply.number:
-                self.answered(reply.number, reply.failure, reply.result)
+                self.complete(reply.number, reply.failure, reply.result)
             else:
                 self.on_redial()
         self._close_if_finished()

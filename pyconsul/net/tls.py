@@ -12,9 +12,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
 
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, address_of, are_descriptors_short
-from pyconsul.net.direct import DirectWriter
-from pyconsul.system.time_slices import Turns
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
+from pyconsul.net.direct_write import DirectWriter
+from pyconsul.system.time_slices import TimeSlices
 
 RECORD_BYTES_MAX = 16_384
 """The largest TLS record: one read takes it whole."""
@@ -32,19 +32,19 @@ class TlsServer:
     def __init__(
         self,
         context: ssl.SSLContext,
-        turns: Turns,
-        refusals: Refusals,
+        time_slices: TimeSlices,
+        refusals: RefusalLog,
         handshake_seconds: float,
-        plain_answer: bytes = b"",
+        plaintext_response: bytes = b"",
         *,
         for_agents: bool = False,
         handshakes: ClientLimit | None = None,
     ) -> None:
         self.context = context
-        self.turns = turns
+        self.time_slices = time_slices
         self.refusals = refusals
         self.handshake_seconds = handshake_seconds
-        self.plain_answer = plain_answer
+        self.plaintext_response = plaintext_response
         self.for_agents = for_agents
         self.handshakes = handshakes or ClientLimit(0)
 
@@ -92,7 +92,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         if not self._begun:
             self._begun = True
             if data[0] != HANDSHAKE_RECORD:
-                self._below.write(self._server.plain_answer)
+                self._below.write(self._server.plaintext_response)
                 self._end()
                 return
         self._incoming.write(data)
@@ -100,7 +100,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._read()
         elif not self._step_queued:
             self._step_queued = True
-            self._server.turns.later(self._handshake_step)
+            self._server.time_slices.later(self._handshake_step)
 
     def _handshake_step(self) -> None:
         self._step_queued = False
@@ -169,7 +169,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             above.connection_lost(exc)
 
     def _refuse(self, why: str) -> None:
-        self._server.refusals.tell(self._below, why)
+        self._server.refusals.log(self._below, why)
         self._end()
 
     def _end(self) -> None:

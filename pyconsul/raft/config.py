@@ -199,7 +199,7 @@ class Configurations:
         invariant(index > self.index, "configurations must come in log order", index=index, latest=self.index)
         self._history.append((index, configuration))
 
-    def cut(self, index: int) -> bool:
+    def truncate(self, index: int) -> bool:
         """Forgets the configurations from ``index`` on. Returns True if the one in force changed."""
         history = self._history
         count = len(history)

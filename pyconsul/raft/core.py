@@ -119,7 +119,7 @@ class Raft:
         self.election_elapsed = 0
         self.election_timeout = 0
         self.votes: dict[str, bool] = {}
-        self.draw_timeout()
+        self.reset_election_timer()
 
         # As leader. See on_append.py, on_read.py, on_config.py.
         self.peers: dict[str, Progress] = {}
@@ -135,7 +135,7 @@ class Raft:
         # As follower.
         self.follower_reads = on_read.FollowerReads(random)
         self.incoming: on_snapshot.Incoming | None = None
-        self.retry = on_snapshot.Retry()
+        self.retry = on_snapshot.Backoff()
 
         # Collected for the next Ready.
         self.messages: list[AnyMessage] = []
@@ -231,7 +231,7 @@ class Raft:
         self.contact_elapsed += 1
         self.election_elapsed += 1
         on_read.expire(self)
-        if self.election_elapsed >= self.election_timeout and on_config.may_stand(self):
+        if self.election_elapsed >= self.election_timeout and on_config.may_campaign(self):
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
     def _tick_leader(self) -> None:
@@ -239,7 +239,7 @@ class Raft:
             self.become_follower(self.term, "")
             return
         on_config.tick_transfer(self)
-        on_config.forget_leavers(self)
+        on_config.drop_removed_peers(self)
         on_snapshot.tick_chunks(self)
         self.heartbeat_elapsed += 1
         if self.heartbeat_elapsed >= self.config.heartbeat_ticks:
@@ -262,7 +262,7 @@ class Raft:
         peers = self.peers
         return reached([own if voter == self.id else value(peers[voter]) for voter in self.voters])
 
-    def stood_still(self, ticks: int) -> None:
+    def paused_for(self, ticks: int) -> None:
         """The process was paused and missed this many ticks.
 
         They count for the leader's lease. Silence during the pause is not held against other servers, and starts no
@@ -371,7 +371,7 @@ class Raft:
         if self.log.last_index or self.term:
             raise CallerError("bootstrap only works on new clusters")
         configuration = checked(configuration)
-        self.term = on_vote.FOUNDING_TERM
+        self.term = on_vote.BOOTSTRAP_TERM
         self.forgotten = NOTHING
         self.log.append([Entry(self.term, 1, CONFIG, encode_configuration(configuration))])
         self.configurations.append(1, configuration)
@@ -390,7 +390,7 @@ class Raft:
 
     def campaign(self) -> None:
         """Starts an election now. No effect on leaders and non-voters."""
-        if self.role is not LEADER and on_config.may_stand(self):
+        if self.role is not LEADER and on_config.may_campaign(self):
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
     def unreachable(self, server_id: str) -> None:
@@ -492,7 +492,7 @@ class Raft:
 
     # ---- changes of role, used by the message families
 
-    def draw_timeout(self) -> None:
+    def reset_election_timer(self) -> None:
         """Restarts the election timer with a random timeout (Raft dissertation, section 3.4)."""
         self.election_elapsed = 0
         self.election_timeout = self.config.election_ticks + self.random.randrange(self.config.election_ticks)
@@ -512,7 +512,7 @@ class Raft:
         self.role = Role.FOLLOWER
         self.votes = {}
         self.set_leader(leader)
-        self.draw_timeout()
+        self.reset_election_timer()
 
     def become_leader(self) -> None:
         self.role = LEADER

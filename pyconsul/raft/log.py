@@ -98,7 +98,7 @@ class Log:
         self.last_index += len(entries)
         self.bytes_added += data_bytes(entries)
 
-    def new_part(self, entries: list[Entry]) -> int:
+    def find_conflict(self, entries: list[Entry]) -> int:
         """The position of the first entry that is missing here or differs.
 
         The entries must follow one that is in the log. Two logs with the same term at an index agree in everything
@@ -114,7 +114,7 @@ class Log:
                 return position
         return common
 
-    def cut(self, index: int) -> None:
+    def truncate(self, index: int) -> None:
         """Drops the entries from ``index`` on, because another leader's entries replace them."""
         invariant(index > self.commit, "a committed entry would be overwritten", index=index, commit=self.commit)
         del self.entries[index - self.offset - 1 :]

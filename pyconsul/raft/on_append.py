@@ -53,7 +53,7 @@ def flush(raft: Raft) -> None:
     for peer in raft.peers.values():
         _send(raft, peer, batches)
     if raft.leaving:
-        on_config.leave_office(raft)
+        on_config.step_down(raft)
 
 
 def _send(raft: Raft, peer: Progress, batches: dict[int, tuple[list[Entry], int]]) -> None:
@@ -101,13 +101,13 @@ def on_append_reply(raft: Raft, message: AppendReply) -> None:
         raise PeerError(f"{message.sender} confirms entries that it was never sent: {message}")
     peer.last_contact = raft.ticks
     if message.read_round:
-        on_read.on_round_answer(raft, peer, message.read_round)
+        on_read.on_round_reply(raft, peer, message.read_round)
     if not message.success:
         hint = message.conflict_index
         if message.conflict_term:
             # Where this log has entries of the follower's term, the two may agree up to the last of them.
             hint = max(hint, log.last_of_term(message.conflict_term) + 1)
-        if peer.parted(hint, message.read_round):
+        if peer.rejected(hint, message.read_round):
             on_read.start_round(raft)
         return
     advanced = peer.matched(message.match, message.read_round)
@@ -150,12 +150,12 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
         _reject(raft, message)
         return
     if entries:
-        known = log.new_part(entries)
+        known = log.find_conflict(entries)
         if known < len(entries):
             fresh = entries[known:] if known else entries
             if fresh[0].index <= log.last_index:
-                log.cut(fresh[0].index)
-                if raft.configurations.cut(fresh[0].index):
+                log.truncate(fresh[0].index)
+                if raft.configurations.truncate(fresh[0].index):
                     on_config.members_changed(raft)
             log.append(fresh)
             for index, configuration in configurations:

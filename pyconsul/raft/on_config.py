@@ -28,7 +28,7 @@ def read_members(raft: Raft) -> None:
     raft.is_alone = raft.voters == (raft.id,)
 
 
-def may_stand(raft: Raft) -> bool:
+def may_campaign(raft: Raft) -> bool:
     """Whether this server may start an election.
 
     A voter may, unless it lost its disk and does not have everything again. So may a server whose removal is in its log
@@ -110,7 +110,7 @@ def committed(raft: Raft) -> None:
         raft.leaving = True
 
 
-def leave_office(raft: Raft) -> None:
+def step_down(raft: Raft) -> None:
     """Steps down after the commit index was sent to all servers. The most up-to-date voter takes over at once."""
     successor = _most_up_to_date_voter(raft)
     if successor is not None:
@@ -118,7 +118,7 @@ def leave_office(raft: Raft) -> None:
     raft.become_follower(raft.term, "")
 
 
-def forget_leavers(raft: Raft) -> None:
+def drop_removed_peers(raft: Raft) -> None:
     config_index = raft.configurations.index
     for peer in list(raft.peers.values()):
         informed = peer.match >= config_index and peer.sent_commit >= config_index

@@ -153,7 +153,7 @@ def share_round(raft: Raft) -> None:
         start_round(raft)
 
 
-def on_round_answer(raft: Raft, peer: Progress, number: int) -> None:
+def on_round_reply(raft: Raft, peer: Progress, number: int) -> None:
     """Handles a reply to an append message of this round."""
     if number > peer.acked_round:
         peer.acked_round = number

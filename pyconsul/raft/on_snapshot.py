@@ -38,7 +38,7 @@ class Incoming:
         return self.sender == chunk.sender and self.meta == chunk.meta and self.total == chunk.total
 
 
-class Retry:
+class Backoff:
     """Exponential backoff before a follower accepts a snapshot again, after a corrupt one or a full disk."""
 
     __slots__ = ("pause", "tick")
@@ -155,7 +155,7 @@ def installed(raft: Raft, meta: SnapshotMeta) -> bool:
         "a snapshot was installed that was not received", meta=meta,
     )  # fmt: skip
     raft.incoming = None
-    raft.retry = Retry()
+    raft.retry = Backoff()
     kept = raft.log.install(meta)
     raft.configurations = Configurations(meta.configuration_index, meta.configuration)
     for index, configuration in configurations_in(raft.log.entries):

@@ -11,13 +11,13 @@ from pyconsul.raft.role import Role
 if TYPE_CHECKING:
     from pyconsul.raft.core import Raft
 
-FOUNDING_TERM = 1
+BOOTSTRAP_TERM = 1
 """The term of the first configuration, which is written without an election."""
 
 
 def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:
     """Asks all voters for their vote; with ``pre_vote``, whether they would give it."""
-    raft.draw_timeout()
+    raft.reset_election_timer()
     raft.set_leader("")
     if pre_vote:
         raft.role = Role.PRECANDIDATE
@@ -57,7 +57,7 @@ def _may_lead(raft: Raft, message: PreVoteRequest | VoteRequest) -> bool:
     One that has not heard from a leader yet cannot know what that was. It may be new, too, and its vote be needed to
     bootstrap the cluster: nothing is lost with a candidate whose log has no more than the first configuration.
     """
-    if raft.forgotten == ANYTHING and message.last_term <= FOUNDING_TERM:
+    if raft.forgotten == ANYTHING and message.last_term <= BOOTSTRAP_TERM:
         return True
     complete = (message.last_term, message.last_index) >= raft.forgotten
     if not complete:
@@ -92,7 +92,7 @@ def on_vote_request(raft: Raft, message: VoteRequest) -> None:
         raft.vote = message.sender
         if raft.forgotten == ANYTHING:
             raft.forgotten = NOTHING  # a bootstrap vote: this cluster begins with it
-        raft.draw_timeout()
+        raft.reset_election_timer()
     raft.messages_after_sync.append(VoteReply(raft.id, message.sender, raft.term, granted))
 
 

@@ -102,7 +102,7 @@ class Progress:
                 self.waiting = False
         return advanced
 
-    def parted(self, hint: int, read_round: int) -> bool:
+    def rejected(self, hint: int, read_round: int) -> bool:
         """The follower rejected an append; ``hint`` is the next index to try. A stale rejection costs one more probe.
 
         Returns True if it has lost its disk: it rejects, in a later round, what it had acknowledged as ``match``. Its

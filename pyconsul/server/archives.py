@@ -15,11 +15,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import IO, Any, NamedTuple
 
-from pyconsul.config.authority import normal_names
+from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.server.authority import first_authority
 from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
+from pyconsul.server.ca import new_ca
 from pyconsul.server.secondary.own_data import is_unconfirmed, keeps_own_data
 from pyconsul.state.acl import BOOTSTRAP
 from pyconsul.state.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter, Meta
@@ -27,11 +27,11 @@ from pyconsul.state.archive.state_reader import Row, StateReader
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.fsm.commands import RestoreEnd, RestorePiece
 from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
-from pyconsul.state.store import AUTHORITY, MARKS
+from pyconsul.state.store import AUTHORITY, INDEX_TABLE
 from pyconsul.storage.files import Files
-from pyconsul.storage.large_files import GentleWriter, free
+from pyconsul.storage.large_files import SyncingWriter, free
 from pyconsul.system.clock import Clock, random_uuid
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 READ_BYTES = 16_384
 """Compressed bytes per read: they may expand a thousandfold."""
@@ -42,7 +42,7 @@ ROWS_MAX = 256
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
 
 
-class Saved(NamedTuple):
+class SavedSnapshot(NamedTuple):
     """``last_index``: the highest index in the state. ``pieces``: the archive."""
 
     last_index: int
@@ -62,14 +62,14 @@ def _scratch_file() -> IO[bytes]:
 class Archives:
     """Saves and restores snapshots for one HTTP API."""
 
-    def __init__(self, consensus: ConsensusApi, clock: Clock, turns: Turns) -> None:
+    def __init__(self, consensus: ConsensusApi, clock: Clock, time_slices: TimeSlices) -> None:
         self._consensus = consensus
         self._clock = clock
-        self._time_slices = turns
+        self._time_slices = time_slices
 
     # Saving
 
-    async def save(self, mode: ReadMode) -> Saved:
+    async def save(self, mode: ReadMode) -> SavedSnapshot:
         """A point-in-time snapshot. Raises PyconsulError if there is no leader, and OSError if a disk is full."""
         read = await self._consensus.read(mode)
         store = self._consensus.store
@@ -86,7 +86,7 @@ class Archives:
         loop = asyncio.get_running_loop()
         # The archive begins with the size of the state.
         file = await loop.run_in_executor(None, _scratch_file)
-        write = GentleWriter(file).write
+        write = SyncingWriter(file).write
         try:
             for piece in write_state(contents, index):
                 meta.size += len(piece)
@@ -97,7 +97,7 @@ class Archives:
             raise
         pieces = self._compressed(file, meta)
         weakref.finalize(pieces, file.close)  # the generator may never be started
-        return Saved(index, read, pieces)
+        return SavedSnapshot(index, read, pieces)
 
     async def _compressed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes, None]:
         loop = asyncio.get_running_loop()
@@ -119,7 +119,7 @@ class Archives:
         """
         loop = asyncio.get_running_loop()
         async with _closing(await loop.run_in_executor(None, _scratch_file)) as file:
-            write = GentleWriter(file).write
+            write = SyncingWriter(file).write
             async for data in archive:
                 await loop.run_in_executor(None, write, data)
             async for _ in self._rows(file, _Summary()):
@@ -130,7 +130,7 @@ class Archives:
                     summary.note(row)
                     await restore.add(row)
                 if config is not None and self._needs_root(config, summary):
-                    made = await first_authority(normal_names(config.connect.ca_config), self._clock.wall())
+                    made = await new_ca(normalize_names(config.connect.ca_config), self._clock.wall())
                     await restore.add((AUTHORITY, made))
                 await restore.finish(summary)
             except BaseException:
@@ -190,7 +190,7 @@ class _Summary:
         kind, value = row
         if kind == AUTHORITY:
             self.has_ca = True
-        elif kind == MARKS and value[0] == BOOTSTRAP:
+        elif kind == INDEX_TABLE and value[0] == BOOTSTRAP:
             self.bootstrap_index = value[1]
 
 

@@ -82,7 +82,7 @@ class MemberInfo(msgspec.Struct, frozen=True):
         return self.status == ALIVE
 
 
-class KeyringAnswer(msgspec.Struct, frozen=True):
+class KeyringResponse(msgspec.Struct, frozen=True):
     """The gossip keys of one pool.
 
     ``keys``, ``primary_keys``: how many members have each key (in base64). ``nodes``: the number of members.
@@ -234,7 +234,7 @@ class AgentApi(Protocol):
 
     async def keyring(
         self, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
-    ) -> list[KeyringAnswer]:
+    ) -> list[KeyringResponse]:
         """Lists or changes the gossip keys of all members, first in the WAN pool, then in the LAN pool.
 
         ``operation``: list, install, use or remove. ``key``: in base64. Raises CallerError (500) on a client agent.

@@ -27,13 +27,13 @@ class Conflict(msgspec.Struct, frozen=True):
     why: str
 
 
-class AskPeers(msgspec.Struct, frozen=True):
+class QueryPeers(msgspec.Struct, frozen=True):
     """Enough servers are known. Query each for its Raft peers; if none has any, bootstrap with ``configuration``."""
 
     configuration: Configuration
 
 
-Decision = Wait | Conflict | AskPeers
+Decision = Wait | Conflict | QueryPeers
 
 
 def decide(expect: int, datacenter: str, servers: Sequence[ServerInfo]) -> Decision:
@@ -53,7 +53,7 @@ def decide(expect: int, datacenter: str, servers: Sequence[ServerInfo]) -> Decis
     voters = sum(1 for server in same if not server.read_replica)
     if voters < expect:
         return Wait(f"{voters} of {expect} expected servers are known")
-    return AskPeers(
+    return QueryPeers(
         Configuration(
             tuple(
                 Server(server.id, server.rpc_address, not server.read_replica)

@@ -20,9 +20,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.errors import CallerError
-from pyconsul.model.authority import Certificate, Root
+from pyconsul.model.ca import Certificate, Root
 from pyconsul.server.spiffe import Host
-from pyconsul.system.pem import WITHOUT_PASSPHRASE, blocks_in
+from pyconsul.system.pem import REMOVE_PASSPHRASE, blocks_in
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
@@ -69,8 +69,8 @@ def read_key(private_key: str, is_stored: bool = False) -> Key:
     ``is_stored``: it was validated when it was written. Validating an RSA key holds the GIL for up to half a second.
     """
     found = next((block for block in blocks_in(private_key) if block.is_key), None)
-    if found is not None and found.is_locked:
-        remedy = WITHOUT_PASSPHRASE.format("KEY_FILE")
+    if found is not None and found.is_encrypted:
+        remedy = REMOVE_PASSPHRASE.format("KEY_FILE")
         raise CallerError(f"error parsing private key: it has a passphrase; {remedy}", 500)
     try:
         pem = found.text.encode() if found else b""
@@ -113,7 +113,7 @@ def cross_signed(new: Root, old: Root) -> str:
     return _pem(_signed(builder, read_key(old.private_key, is_stored=True), _key_id(signer)))
 
 
-def certify_signer(root: Root, request: str, trust_domain: str, now: float, seconds: float) -> str:
+def sign_intermediate(root: Root, request: str, trust_domain: str, now: float, seconds: float) -> str:
     """Signs the intermediate CA certificate of a secondary datacenter, in PEM. Raises CallerError."""
     signer, csr = x509.load_pem_x509_certificate(root.certificate.encode()), _read_request(request)
     own = f"spiffe://{trust_domain}"
@@ -129,7 +129,7 @@ def certify_signer(root: Root, request: str, trust_domain: str, now: float, seco
     return _pem(_signed(builder, read_key(root.private_key, is_stored=True), _key_id(signer)))
 
 
-def signer_request(trust_domain: str, datacenter: str, key: Key) -> str:
+def intermediate_csr(trust_domain: str, datacenter: str, key: Key) -> str:
     """The CSR of a secondary datacenter for its intermediate certificate."""
     name = f"sec-{x509.random_serial_number() >> 128:x}.{datacenter}.consul.ca.{trust_domain[:8]}.consul"
     builder = x509.CertificateSigningRequestBuilder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])]))
@@ -138,7 +138,7 @@ def signer_request(trust_domain: str, datacenter: str, key: Key) -> str:
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
-def signing_with(root: Root, signer: str, key: Key) -> Root:
+def with_intermediate(root: Root, signer: str, key: Key) -> Root:
     """The primary datacenter's root, with the intermediate certificate and key that a secondary one signs with."""
     found = x509.load_pem_x509_certificate(signer.encode())
     return msgspec.structs.replace(
@@ -152,7 +152,7 @@ def lifetime(certificate: str) -> tuple[float, float]:
     return found.not_valid_before_utc.timestamp(), found.not_valid_after_utc.timestamp()
 
 
-def new_request() -> tuple[str, str]:
+def new_csr() -> tuple[str, str]:
     """A private key, and a CSR for it. The CA adds the name."""
     key = ec.generate_private_key(ec.SECP256R1())
     request = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(key, hashes.SHA256())

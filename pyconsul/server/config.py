@@ -55,7 +55,7 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     primary_datacenter_confirmed: bool = False
     replicates_tokens: bool = False
     """Tokens are replicated from the primary datacenter, too, and there may be local ones."""
-    first_entries: tuple[ConfigEntry, ...] = ()
+    bootstrap_entries: tuple[ConfigEntry, ...] = ()
     """``config_entries.bootstrap``: the leader writes them unless they exist."""
 
     @property

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import ConfigError
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RAFT_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.raft_transport import RaftTransport
@@ -31,8 +31,8 @@ class Connections:
         self.listener = Listener(
             logger.getChild("rpc"), limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client
         )
-        self.dialler = Dialler()
-        self.pool = rpc_methods.RpcPool(self.dialler)
+        self.dialer = Dialer()
+        self.pool = rpc_methods.RpcPool(self.dialer)
         self.rpc = RpcServer(metrics.count(RPC_REQUEST))
         self._config = config
         self._transport: RaftTransport | None = None
@@ -42,9 +42,9 @@ class Connections:
         """The address (host:port) at which other servers reach this one."""
         return join_host_port(self._config.advertise_address, self.port)
 
-    def carry_raft(self, receive: Callable[[list[bytes]], None], logger: logging.Logger) -> RaftTransport:
+    def create_raft_transport(self, receive: Callable[[list[bytes]], None], logger: logging.Logger) -> RaftTransport:
         """Creates the Raft transport. Incoming messages go to ``receive``."""
-        self._transport = transport = RaftTransport(logger, receive, self.dialler)
+        self._transport = transport = RaftTransport(logger, receive, self.dialer)
         self.listener.protocols[RAFT_PROTOCOL] = transport.accept
         return transport
 

@@ -25,13 +25,13 @@ from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.role import LEADER
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
-from pyconsul.server.holding import Holding
+from pyconsul.server.format_gate import FormatGate
+from pyconsul.server.held_requests import HeldRequests
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.readers import Readers
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.audit_header import encode_header, with_header_of, with_timestamp
 from pyconsul.state.fsm.commands import Command, R
-from pyconsul.state.fsm.signature import signature, signed_at, signed_like
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 
@@ -65,9 +65,9 @@ class Consensus:
     ) -> None:
         self.raft = raft
         self.pool = pool
-        self.readers = Readers(raft, pool)
+        self.format_gate = FormatGate(raft, pool)
         self._expiry = expiry
-        self.holding = Holding(clock, random, hold_seconds, lambda: bool(raft.core.leader_id))
+        self.held_requests = HeldRequests(clock, random, hold_seconds, lambda: bool(raft.core.leader_id))
         self._clock = clock
         self.describe_peer = describe_peer
         self._loop = asyncio.get_running_loop()
@@ -162,7 +162,7 @@ class Consensus:
         if begun is None:
             if not self._audit_headers:
                 self._loop.call_later(AUDIT_CACHE_SECONDS, self._audit_headers.clear)
-            begun = self._audit_headers[by] = signature(by, int(self._clock.wall() * 1000))
+            begun = self._audit_headers[by] = encode_header(by, int(self._clock.wall() * 1000))
         return begun + commands.encode(command)
 
     def submit_here(self, command: Command[R], done: Callable[[R | PyconsulError], None]) -> None:
@@ -218,7 +218,7 @@ class Consensus:
         Raises the leader's errors, NoLeaderError after the hold timeout, and RpcError if the connection to the leader
         was lost.
         """
-        deadline = self.holding.deadline()
+        deadline = self.held_requests.deadline()
         while True:
             address = self.leader_address()
             try:
@@ -231,11 +231,11 @@ class Consensus:
                     raise
             except (NoLeaderError, NotLeaderError):
                 pass  # held below, like any request without a leader
-            await self.holding.pause(deadline)
+            await self.held_requests.pause(deadline)
 
     def propose_for(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
         """``propose`` for a forwarded command. Its audit header gets this server's time."""
-        self.propose(command, signed_at(data, int(self._clock.wall() * 1000)), done)
+        self.propose(command, with_timestamp(data, int(self._clock.wall() * 1000)), done)
 
     def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
         """Appends to the log. ``data``: the encoded command.
@@ -243,7 +243,7 @@ class Consensus:
         ``done`` gets NotLeaderError, at once, if this server may not propose the command now. A command that cannot
         succeed gets its result without being replicated.
         """
-        is_plain = type(command) in self.readers.plain
+        is_plain = type(command) in self.format_gate.plain
         if is_plain and not command.refusable and self.raft.core.role is LEADER:
             self.raft.propose(command, data, done)
             return
@@ -256,7 +256,7 @@ class Consensus:
             if refused is not None:
                 self._loop.call_soon(done, refused)
                 return
-        self.readers.propose(command, data, done)
+        self.format_gate.propose(command, data, done)
 
     async def _call(self, address: str, method: Method[A, T], argument: A) -> T:
         """Sends a request to another server. Raises RpcError, or the error that the server returns."""
@@ -323,10 +323,10 @@ class _HeldRead:
         self._consensus = consensus
         self._mode = mode
         self._done = done
-        self._deadline = consensus.holding.deadline()
+        self._deadline = consensus.held_requests.deadline()
 
     def hold(self) -> None:
-        self._consensus.holding.hold(self._deadline, self._retry, self._expired)
+        self._consensus.held_requests.hold(self._deadline, self._retry, self._expired)
 
     def _retry(self) -> None:
         consensus = self._consensus
@@ -369,9 +369,9 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             self._hold()
             return
         data = self._data
-        if type(self._command) not in consensus.readers.plain:
+        if type(self._command) not in consensus.format_gate.plain:
             try:
-                data = signed_like(consensus.readers.encode_for(raft.core.leader_id, self._command), data)
+                data = with_header_of(consensus.format_gate.encode_for(raft.core.leader_id, self._command), data)
             except NotYetError as error:
                 asyncio.get_running_loop().call_soon(self._done, error)
                 return
@@ -401,8 +401,8 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
 
     def _hold(self) -> None:
         if self._deadline == 0.0:
-            self._deadline = self._consensus.holding.deadline()
-        self._consensus.holding.hold(self._deadline, self.route, self._expired)
+            self._deadline = self._consensus.held_requests.deadline()
+        self._consensus.held_requests.hold(self._deadline, self.route, self._expired)
 
     def _expired(self) -> None:
         self._done(NoLeaderError())

@@ -17,31 +17,31 @@ from pyconsul.errors import PyconsulError
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import Role
 from pyconsul.server import leaving
-from pyconsul.server.authority import CertificateAuthority
-from pyconsul.server.authority_calls import LeadersAuthority
-from pyconsul.server.bootstrap_work import BootstrapWork
+from pyconsul.server.bootstrapper import Bootstrapper
+from pyconsul.server.ca import CertificateAuthority
+from pyconsul.server.ca_rpc import ForwardingCa
 from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.connections import Connections
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.consensus_calls import ConsensusCalls
+from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.leadership.duties import LeaderDuties
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.full_disk import FullDisk
-from pyconsul.server.replication.history_disk import HistoryDisk
-from pyconsul.server.replication.opening import open_stored
+from pyconsul.server.replication.history_pager import HistoryPager
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.replication.snapshot_work import SnapshotWork
+from pyconsul.server.replication.snapshotter import Snapshotter
+from pyconsul.server.replication.startup import open_stored
 from pyconsul.server.replication.withheld_votes import WithheldVotes
-from pyconsul.server.role_log import Leaders, log_role, shown
-from pyconsul.server.secondary.authority import SecondaryAuthority
+from pyconsul.server.role_log import LeaderChanges, format_configuration, log_role
+from pyconsul.server.secondary.ca import SecondaryCa
 from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
-from pyconsul.server.secondary.own_data_work import SECONDARY, is_founding
+from pyconsul.server.secondary.own_data_duties import SECONDARY, is_founding
 from pyconsul.server.secondary.primary import Primary
-from pyconsul.server.secondary.work import SecondaryWork
-from pyconsul.state.effects import StateGivenUp, StateReplaced
+from pyconsul.server.secondary.replication import SecondaryReplication
+from pyconsul.state.effects import RestoreAborted, StateReplaced
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
@@ -67,11 +67,11 @@ class ConsensusServer:
         self.connections = Connections(config, self.metrics, logger)
         self.consensus: Consensus
         self.operators: Operators
-        self.ca: LeadersAuthority
+        self.ca: ForwardingCa
         self.duties: LeaderDuties
         self.raft: RaftLoop
-        self.snapshots: SnapshotWork
-        self.bootstrap: BootstrapWork
+        self.snapshots: Snapshotter
+        self.bootstrap: Bootstrapper
         self.membership: Membership | None = None
         self._clock = clock
         self._random = random
@@ -100,8 +100,10 @@ class ConsensusServer:
             storage, asyncio.get_running_loop(), core.stored, self._storage_failed,
             lambda full: self._full_disk.changed(full),
         )  # fmt: skip
-        self.snapshots = SnapshotWork(storage, self._raft_logger, self._storage_failed, config.raft, clock)
-        transport = self.connections.carry_raft(lambda payloads: self.raft.receive(payloads), self._raft_logger)
+        self.snapshots = Snapshotter(storage, self._raft_logger, self._storage_failed, config.raft, clock)
+        transport = self.connections.create_raft_transport(
+            lambda payloads: self.raft.receive(payloads), self._raft_logger
+        )
         self.raft = raft = RaftLoop(
             core, machine, self._writer, transport, self.snapshots, clock, self._raft_logger, config.tick_seconds,
             ELECTION_TICKS, metrics=self.metrics,
@@ -118,19 +120,19 @@ class ConsensusServer:
         self._local_ca = (
             CertificateAuthority(*ca_arguments)
             if primary is None
-            else SecondaryAuthority(*ca_arguments, primary, lambda: not keeps_own_data(config, consensus.store))
+            else SecondaryCa(*ca_arguments, primary, lambda: not keeps_own_data(config, consensus.store))
         )
-        self._leader_changes = Leaders(consensus, logger)
-        self.ca = LeadersAuthority(consensus, self._local_ca)
-        self.bootstrap = BootstrapWork(config, raft, consensus, pool, lambda: self.membership, self._tasks, logger)
+        self._leader_changes = LeaderChanges(consensus, logger)
+        self.ca = ForwardingCa(consensus, self._local_ca)
+        self.bootstrap = Bootstrapper(config, raft, consensus, pool, lambda: self.membership, self._tasks, logger)
         self.duties = LeaderDuties(
             config, consensus, self._expiry, self._local_ca, self.bootstrap, lambda: self.membership, clock,
             self._tasks, logger,
         )  # fmt: skip
         if primary is not None:
-            self.duties.replication = SecondaryWork(
+            self.duties.replication = SecondaryReplication(
                 primary, consensus, clock, logger.getChild("replication"),
-                access=config.initial_management is not None, tokens=config.replicates_tokens,
+                acls=config.initial_management is not None, tokens=config.replicates_tokens,
             )  # fmt: skip
         self.operators = Operators(
             consensus, raft, clock, self.duties.autopilot_state, config.data_dir, self.duties.replication_status
@@ -141,22 +143,23 @@ class ConsensusServer:
     async def start(self) -> None:
         """Opens the server port and starts consensus. Raises ConfigError if the port is not available."""
         core, connections = self.raft.core, self.connections
-        founds = await self.bootstrap.founds()
-        for part in (ConsensusCalls(self.consensus, self._expiry), self.operators, self.ca, self._full_disk):
+        founds = await self.bootstrap.should_bootstrap_alone()
+        for part in (ConsensusHandlers(self.consensus, self._expiry), self.operators, self.ca, self._full_disk):
             part.register(connections.rpc)
         await connections.listen()
         self._writer.start()
         if founds:
-            self.bootstrap.found(connections.own_address)
+            self.bootstrap.bootstrap_alone(connections.own_address)
         self._raft_logger.info(
-            "initial configuration", extra=pairs(index=core.configuration_index, servers=shown(core.configuration))
+            "initial configuration",
+            extra=pairs(index=core.configuration_index, servers=format_configuration(core.configuration)),
         )
         log_role(Role.FOLLOWER, core.leader_id, core.term, connections.own_address, self._raft_logger)
         if [each.id for each in core.configuration.servers] == [self.config.node_id]:
             core.campaign()  # a single voter need not wait for an election timeout
         self.raft.start()
         self._tasks.start(self._tick_loop())
-        self._tasks.start(self.consensus.readers.watch())
+        self._tasks.start(self.consensus.format_gate.watch())
 
     def configure(self, config: ServerConfig) -> None:
         """Applies the reloadable settings."""
@@ -167,13 +170,13 @@ class ConsensusServer:
 
     async def prepare_leave(self) -> None:
         """Transfers leadership to another server, if one can take it."""
-        await leaving.hand_over(self.raft, self._clock, self._logger)
+        await leaving.transfer_leadership(self.raft, self._clock, self._logger)
 
     async def refuse_requests(self) -> None:
         """The last voter steps down after leaving, so that clients fail over. It then serves only stale reads."""
         if self.raft.is_leader and len(self.raft.core.voters) == 1:
-            await leaving.give_up(self.raft, self._clock)
-            self.consensus.holding.give_up()
+            await leaving.step_down(self.raft, self._clock)
+            self.consensus.held_requests.give_up()
 
     async def finish_leave(self) -> None:
         """Waits until the leader has removed this server from the Raft configuration."""
@@ -203,7 +206,7 @@ class ConsensusServer:
             return
         servers = by_id(membership.servers(), self.raft.core.configuration)
         self.raft.peers.known_addresses = addresses(servers)
-        self.consensus.readers.members_changed(servers)
+        self.consensus.format_gate.members_changed(servers)
         self.duties.members_changed(names)
         if joined_server:
             self.bootstrap.check()
@@ -215,19 +218,19 @@ class ConsensusServer:
             self._logger.info("cluster leadership lost")
             self.duties.end()
         self._leader_changes.changed(soft.leader)
-        self.consensus.readers.refresh()
+        self.consensus.format_gate.refresh()
         if soft.role is Role.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(
                 SECONDARY, self._secondary_recorded
             )  # before the first node makes the state look old
-        self.consensus.holding.wake()
+        self.consensus.held_requests.wake()
 
     def _secondary_recorded(self, result: bool | PyconsulError) -> None:
         if isinstance(result, PyconsulError):
             self._logger.warning("the new cluster was not recorded as a secondary one", extra=pairs(error=result))
 
     def _applied(self) -> None:
-        raft, readers = self.raft, self.consensus.readers
+        raft, readers = self.raft, self.consensus.format_gate
         store = raft.machine.store
         if store.format != readers.format:
             readers.refresh()
@@ -239,7 +242,7 @@ class ConsensusServer:
                 if isinstance(effect, StateReplaced):
                     self._logger.info("restored snapshot", extra=pairs(index=store.applied_index + store.shift))
                     self._tasks.start(self.snapshots.dismantle(effect.before))
-                elif isinstance(effect, StateGivenUp):
+                elif isinstance(effect, RestoreAborted):
                     self._tasks.start(self.snapshots.dismantle(effect.store))
         if raft.leads_and_caught_up and not self._expiry.active:
             readers.refresh()
@@ -248,7 +251,7 @@ class ConsensusServer:
 
     async def _tick_loop(self) -> None:
         withheld_votes = WithheldVotes(self.raft, self._clock, self._raft_logger)
-        history = HistoryDisk(self._storage.history, self._writer, lambda: self.raft.machine.store.history)
+        history = HistoryPager(self._storage.history, self._writer, lambda: self.raft.machine.store.history)
         while True:
             await asyncio.sleep(CHECK_SECONDS)
             self._expiry.tick()

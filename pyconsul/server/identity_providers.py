@@ -17,8 +17,8 @@ from weakref import WeakKeyDictionary
 from pyconsul.acl.jwt_config import JwtConfig
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.net.proxy import proxy_for
-from pyconsul.system.libraries import load
-from pyconsul.system.pem import checking
+from pyconsul.system.lazy_import import import_in_thread
+from pyconsul.system.pem import verifying_context
 
 if TYPE_CHECKING:
     import ssl
@@ -37,10 +37,10 @@ JWKS_REFETCH_S = 1.0
 
 _semaphores: WeakKeyDictionary[asyncio.AbstractEventLoop, defaultdict[str, asyncio.Semaphore]] = WeakKeyDictionary()
 """A semaphore for each host."""
-_providers: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[tuple[str, str, bool], Provider]] = WeakKeyDictionary()
+_providers: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[tuple[str, str, bool], JwksCache]] = WeakKeyDictionary()
 
 
-async def ask(url: str, ca_pem: str = "", body: object = None, bearer: str = "") -> dict[str, Any]:
+async def fetch_json(url: str, ca_pem: str = "", body: object = None, bearer: str = "") -> dict[str, Any]:
     """The JSON object in the response. ``ca_pem``: empty for the system's trust store. Raises CallerError (500)."""
     host = urlsplit(url).netloc
     semaphores = _semaphores.setdefault(
@@ -61,7 +61,7 @@ async def ask(url: str, ca_pem: str = "", body: object = None, bearer: str = "")
 
 
 async def _request(url: str, ca_pem: str, body: object, bearer: str) -> tuple[int, bytes]:
-    await load("aiohttp")
+    await import_in_thread("aiohttp")
     import aiohttp
 
     headers = {"Accept": "application/json"}
@@ -90,12 +90,12 @@ def _failed(url: str, why: str) -> CallerError:
 @cache
 def _context(ca_pem: str) -> ssl.SSLContext:
     try:
-        return checking(ca_pem)
+        return verifying_context(ca_pem)
     except ConfigError as error:
         raise CallerError("the auth method's CA certificate cannot be read", 500) from error
 
 
-class Provider:
+class JwksCache:
     """The cached signing keys of a provider, from its JWKS URL or by OIDC discovery."""
 
     def __init__(self, url: str, ca_pem: str, discovery: bool) -> None:
@@ -141,9 +141,9 @@ class Provider:
 
         url = self._url
         if self._discovery:
-            about = await ask(f"{url.rstrip('/')}/.well-known/openid-configuration", self._ca_pem)
+            about = await fetch_json(f"{url.rstrip('/')}/.well-known/openid-configuration", self._ca_pem)
             url = str(about.get("jwks_uri", ""))
-        published = (await ask(url, self._ca_pem)).get("keys")
+        published = (await fetch_json(url, self._ca_pem)).get("keys")
         keys = []
         for each in published if isinstance(published, list) else []:
             try:
@@ -163,7 +163,7 @@ def _retrieve_exception(fetching: asyncio.Task[None]) -> None:
 
 
 async def keys_of(config: JwtConfig, key_id: str | None) -> list[PyJWK]:
-    """As ``Provider.keys``."""
+    """As ``JwksCache.keys``."""
     which = (
         (config.discovery_url, config.discovery_ca, True)
         if config.discovery_url
@@ -171,5 +171,5 @@ async def keys_of(config: JwtConfig, key_id: str | None) -> list[PyJWK]:
     )
     providers = _providers.setdefault(asyncio.get_running_loop(), {})
     if which not in providers:
-        providers[which] = Provider(*which)
+        providers[which] = JwksCache(*which)
     return await providers[which].keys(key_id)

@@ -16,7 +16,7 @@ REMOVED_SECONDS_MAX = 5.0
 POLL_SECONDS = 0.02
 
 
-async def hand_over(raft: RaftLoop, clock: Clock, logger: logging.Logger) -> None:
+async def transfer_leadership(raft: RaftLoop, clock: Clock, logger: logging.Logger) -> None:
     """Transfers leadership, if this server is the leader and another can take over."""
     core = raft.core
     if not raft.is_leader or len(core.voters) < 2:
@@ -32,7 +32,7 @@ async def hand_over(raft: RaftLoop, clock: Clock, logger: logging.Logger) -> Non
         logger.info("leadership was transferred", extra=pairs(leader=core.leader_id))
 
 
-async def give_up(raft: RaftLoop, clock: Clock) -> None:
+async def step_down(raft: RaftLoop, clock: Clock) -> None:
     """Steps down without a successor, as soon as the pending writes are done."""
     raft.proposals_max = 0
     await _until(lambda: not raft.is_writing, TRANSFER_SECONDS_MAX, clock)

@@ -6,31 +6,31 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
 from typing import Any
 
-from pyconsul.acl.binding import Facts
+from pyconsul.acl.binding import IdentityAttributes
 from pyconsul.acl.jwt_config import JwtConfig, read_jwt_config
 from pyconsul.acl.kubernetes import account_path, read_kubernetes_config, service_account, service_name
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import AuthMethod
-from pyconsul.server.identity_providers import ask, keys_of
-from pyconsul.server.issuers import public_key
-from pyconsul.system.libraries import load
+from pyconsul.server.auth_method_keys import public_key
+from pyconsul.server.identity_providers import fetch_json, keys_of
+from pyconsul.system.lazy_import import import_in_thread
 
 
-async def identify(method: AuthMethod, bearer: str, now: float) -> Facts:
+async def identify(method: AuthMethod, bearer: str, now: float) -> IdentityAttributes:
     """The bearer's verified identity. Raises CallerError: 403 if the token is not accepted."""
     return await _VERIFIERS[method.kind](method.config, bearer, now)
 
 
-async def _by_jwt(config: Mapping[str, Any], bearer: str, now: float) -> Facts:
+async def _by_jwt(config: Mapping[str, Any], bearer: str, now: float) -> IdentityAttributes:
     settings = read_jwt_config(config)
     claims = await verified_claims(settings, bearer)
     settings.check_claims(claims, now)
-    return settings.facts(claims)
+    return settings.attributes(claims)
 
 
 async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
     """The claims, if one of the issuer's keys signed them."""
-    await load("jwt")  # slow to import, and most servers never need it
+    await import_in_thread("jwt")  # slow to import, and most servers never need it
     import jwt
 
     if bearer.count(".") != 2:
@@ -66,13 +66,13 @@ def _public_key(text: str) -> Any:
         return text
 
 
-async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> Facts:
+async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> IdentityAttributes:
     """Sends a TokenReview to Kubernetes, and looks up the service name of the service account."""
     settings = read_kubernetes_config(config)
     host = settings.host if "://" in settings.host else f"https://{settings.host}"
 
     async def call_api(path: str, body: object = None) -> dict[str, Any]:
-        return await ask(host.rstrip("/") + path, settings.ca, body, settings.service_account_jwt)
+        return await fetch_json(host.rstrip("/") + path, settings.ca, body, settings.service_account_jwt)
 
     facts = service_account(
         await call_api(
@@ -87,7 +87,7 @@ async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> 
     return service_name(facts, account)
 
 
-_VERIFIERS: dict[str, Callable[[Mapping[str, Any], str, float], Awaitable[Facts]]] = {
+_VERIFIERS: dict[str, Callable[[Mapping[str, Any], str, float], Awaitable[IdentityAttributes]]] = {
     "jwt": _by_jwt,
     "kubernetes": _by_kubernetes,
 }

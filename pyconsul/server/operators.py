@@ -14,10 +14,10 @@ from pyconsul.model.replication import ReplicationStatus
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.config import RemoveServer
 from pyconsul.server import rpc_methods
-from pyconsul.server.answering import Answering, send
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import RemovePeerRequest
+from pyconsul.server.rpc_replies import ReplyTasks, send_reply
 from pyconsul.state.fsm.commands import AclBootstrap
 from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import Clock
@@ -52,7 +52,7 @@ class Operators:
         self._state = state
         self._replication = replication
         self._reset_file = TextFile(data_dir / RESET_FILE)
-        self._replies = Answering()
+        self._replies = ReplyTasks()
         self.stop = self._replies.stop
 
     # OperatorApi
@@ -71,14 +71,14 @@ class Operators:
         await self._consensus.at_leader(rpc_methods.TRANSFER_LEADER, to.encode(), lambda: self._transfer(to))
 
     async def bootstrap_access(self, token: Token) -> Token:
-        return await self._consensus.at_leader(rpc_methods.BOOTSTRAP_ACCESS, token, lambda: self._bootstrap(token))
+        return await self._consensus.at_leader(rpc_methods.BOOTSTRAP_ACL, token, lambda: self._bootstrap(token))
 
     async def replication_status(self) -> ReplicationStatus | None:
         async def here() -> ReplicationStatus | None:
             return self._replication()
 
         leader_id = self._raft.core.leader_id
-        if leader_id and self._consensus.readers.format_of(leader_id) < rpc_methods.REPLICATION_STATUS.since:
+        if leader_id and self._consensus.format_gate.format_of(leader_id) < rpc_methods.REPLICATION_STATUS.since:
             return None  # an older leader does not replicate
         return await self._consensus.at_leader(rpc_methods.REPLICATION_STATUS, None, here)
 
@@ -88,23 +88,23 @@ class Operators:
         server.register(rpc_methods.AUTOPILOT_STATE, self._on_state)
         server.register(rpc_methods.REMOVE_PEER, self._on_remove)
         server.register(rpc_methods.TRANSFER_LEADER, self._on_transfer)
-        server.register(rpc_methods.BOOTSTRAP_ACCESS, self._on_bootstrap)
+        server.register(rpc_methods.BOOTSTRAP_ACL, self._on_bootstrap)
         server.register(rpc_methods.REPLICATION_STATUS, self._on_replication)
 
     def _on_state(self, argument: None, reply: Reply) -> None:
-        send(reply, self._state() if self._consensus.is_leader else NotLeaderError())
+        send_reply(reply, self._state() if self._consensus.is_leader else NotLeaderError())
 
     def _on_replication(self, argument: None, reply: Reply) -> None:
-        send(reply, self._replication() if self._consensus.is_leader else NotLeaderError())
+        send_reply(reply, self._replication() if self._consensus.is_leader else NotLeaderError())
 
     def _on_remove(self, request: RemovePeerRequest, reply: Reply) -> None:
-        self._replies.answer(self._remove(request), reply)
+        self._replies.start(self._remove(request), reply)
 
     def _on_transfer(self, to: bytes, reply: Reply) -> None:
-        self._replies.answer(self._transfer(to.decode(errors="replace")), reply)
+        self._replies.start(self._transfer(to.decode(errors="replace")), reply)
 
     def _on_bootstrap(self, token: Token, reply: Reply) -> None:
-        self._replies.answer(self._bootstrap(token), reply)
+        self._replies.start(self._bootstrap(token), reply)
 
     # At the leader
 

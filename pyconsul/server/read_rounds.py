@@ -50,7 +50,7 @@ class ReadRounds:
             self._lease_round = self._new_round(waiting)
             self._core.read_index(self._lease_round, lease=True)
 
-    def answered(self, state: ReadState) -> bool:
+    def confirmed(self, state: ReadState) -> bool:
         """The index of a round was confirmed. Returns True if more reads wait for a round."""
         round_ = self._rounds.pop(state.context, None)
         if round_ is None:

@@ -24,7 +24,7 @@ def log_role(role: Role, leader: str, term: int, address: str, logger: logging.L
         logger.info("entering follower state", extra=pairs(follower=f"Node at {address} [Follower]", leader=leader))
 
 
-def shown(configuration: Configuration) -> str:
+def format_configuration(configuration: Configuration) -> str:
     """The servers of a Raft configuration as Consul's log and ``info`` show them."""
     servers = " ".join(
         f"{{Suffrage:{'Voter' if each.voter else 'Nonvoter'} ID:{each.id} Address:{each.address}}}"
@@ -33,7 +33,7 @@ def shown(configuration: Configuration) -> str:
     return f"[{servers}]"
 
 
-class Leaders:
+class LeaderChanges:
     """Logs each new leader, and closes the connections to the former one."""
 
     def __init__(self, consensus: Consensus, logger: logging.Logger) -> None:

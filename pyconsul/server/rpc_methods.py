@@ -21,14 +21,14 @@ from pyconsul.errors import (
 )
 from pyconsul.formats import FIRST, SECOND, THIRD
 from pyconsul.model.acl import Token
-from pyconsul.model.authority import Certificate
 from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.ca import Certificate
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.session import Session
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
-from pyconsul.net.rpc_client import Older, RpcClient
+from pyconsul.net.rpc_client import LegacyAdapter, RpcClient
 
 
 class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -64,16 +64,16 @@ REMOVE_PEER = Method[RemovePeerRequest, None]("operator.remove-peer", FIRST)
 TRANSFER_LEADER = Method[bytes, None]("operator.transfer-leader", FIRST)
 """Argument: the ID of the next leader, or nothing. The reply comes when this server has stepped down."""
 
-BOOTSTRAP_ACCESS = Method[Token, Token]("operator.bootstrap-access", SECOND)
+BOOTSTRAP_ACL = Method[Token, Token]("operator.bootstrap-access", SECOND)
 """Argument: the first management token. Result: the token as it is stored."""
 
 REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replication-status", THIRD)
 """Result: None in the primary datacenter."""
 
-HAS_ROOM = Method[None, bool]("status.has-room", FIRST)
+HAS_DISK_SPACE = Method[None, bool]("status.has-room", FIRST)
 """Result: whether the server has free disk space."""
 
-BEGIN_AUTHORITY = Method[None, None]("authority.begin", SECOND)
+INIT_CA = Method[None, None]("authority.begin", SECOND)
 """The reply comes when there is a root."""
 
 Purpose = Literal["service", "agent"]
@@ -81,10 +81,10 @@ Purpose = Literal["service", "agent"]
 CERTIFY = Method[tuple[str, str, Purpose], Certificate]("authority.certify", SECOND)
 """Argument: name, CSR, kind of SPIFFE ID. Only followers of earlier releases call it."""
 
-CERTIFY_SIGNER = Method[str, str]("authority.certify-signer", THIRD)
+SIGN_INTERMEDIATE = Method[str, str]("authority.certify-signer", THIRD)
 """Argument: a CSR. Result: an intermediate CA certificate for a secondary datacenter."""
 
-CONFIGURE_AUTHORITY = Method[tuple[str, dict[str, Any]], None]("authority.configure", SECOND)
+CONFIGURE_CA = Method[tuple[str, dict[str, Any]], None]("authority.configure", SECOND)
 """Argument: provider, configuration. The reply comes when the change is committed."""
 
 SESSION_TIMES = Method[None, dict[str, float]]("session.times", FIRST)
@@ -131,9 +131,9 @@ class RpcPool:
     """One RPC client for each server address. ``older``: as for ``RpcClient``."""
 
     def __init__(
-        self, dialler: Dialler | None = None, older: Mapping[int, Callable[[RpcClient], Older]] | None = None
+        self, dialer: Dialer | None = None, older: Mapping[int, Callable[[RpcClient], LegacyAdapter]] | None = None
     ) -> None:
-        self._dialler = dialler or Dialler()
+        self._dialler = dialer or Dialer()
         self._older = older
         self._clients: dict[str, RpcClient] = {}
 

@@ -13,9 +13,9 @@ from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import (
     ANONYMOUS_ID,
     ANONYMOUS_SECRET,
-    Learn,
     LocalTokenError,
-    Resolved,
+    Prefetch,
+    ResolvedToken,
     Resolver,
     UnknownTokenError,
 )
@@ -26,7 +26,7 @@ from pyconsul.server.backend import result_of
 from pyconsul.state.acl import ACL
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock
-from pyconsul.telemetry.metrics import Metrics, ShortTimes
+from pyconsul.telemetry.metrics import Metrics, SampledTimer
 from pyconsul.telemetry.names import ACL_RESOLVE
 
 CACHE_MAX = 65_536
@@ -57,9 +57,9 @@ def forwarded_secret(resolver: Resolver, secret: str) -> str:
         return secret
 
 
-async def judged(resolver: Resolver, secret: str) -> Resolved:
+async def resolve_token(resolver: Resolver, secret: str) -> ResolvedToken:
     """``resolver.resolve``, after fetching the token if the resolver has not cached it."""
-    fetch = resolver.learn(secret) if resolver.learn is not None else None
+    fetch = resolver.prefetch(secret) if resolver.prefetch is not None else None
     if fetch is not None:
         await result_of(fetch)
     return resolver.resolve(secret)
@@ -68,7 +68,7 @@ async def judged(resolver: Resolver, secret: str) -> Resolved:
 class TokenResolver:
     """A ``Resolver``. ``default``: whether the default policy is allow."""
 
-    learn: Learn | None = None
+    prefetch: Prefetch | None = None
 
     def __init__(
         self,
@@ -82,15 +82,15 @@ class TokenResolver:
         self._store = store
         self._now = clock.wall
         self._monotonic = clock.monotonic
-        self._times = ShortTimes((metrics or Metrics()).sample(ACL_RESOLVE), clock.monotonic)
+        self._times = SampledTimer((metrics or Metrics()).sample(ACL_RESOLVE), clock.monotonic)
         self._datacenter = datacenter
         self._default = default
         self._seen: Store | None = None
         self._epoch: object = None
-        self._cache: dict[str, Resolved] = {}
+        self._cache: dict[str, ResolvedToken] = {}
         self._authorizers: dict[tuple[tuple[str, int], ...], Authorizer] = {}
 
-    def resolve(self, secret: str) -> Resolved:
+    def resolve(self, secret: str) -> ResolvedToken:
         began = self._monotonic() if self._times.due() else None
         try:
             if self._seen is not self._store():
@@ -120,7 +120,7 @@ class TokenResolver:
     def _changed(self) -> None:
         self._seen = None
 
-    def _look_up(self, secret: str) -> Resolved:
+    def _look_up(self, secret: str) -> ResolvedToken:
         """Resolves a secret without the cache. The lookup is by hash, so its timing does not reveal how much of a
         guessed secret is right.
         """
@@ -133,7 +133,7 @@ class TokenResolver:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)
             token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has created it
         expires = token.expires_ns / 1e9
-        return Resolved(token.accessor, self._authorizer(token), expires, token.description, local=token.local)
+        return ResolvedToken(token.accessor, self._authorizer(token), expires, token.description, local=token.local)
 
     def _authorizer(self, token: Token) -> Authorizer:
         policies = policies_in(self._datacenter, token, self._datacenter, self._store().acl.policies_of(token))

@@ -12,7 +12,7 @@ from pyconsul.acl.identities import node_policy, service_policy
 from pyconsul.errors import ApplyError
 from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
 from pyconsul.state.journal import Journal
-from pyconsul.state.table import Marks, Table
+from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
 V = TypeVar("V")
@@ -32,9 +32,9 @@ _EXPIRY_STEP_NS = 60 * 10**9
 class AclTables:
     """Policy and role names are case-insensitive."""
 
-    def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
+    def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
-        self._marks = marks
+        self._index_table = index_table
         self.policies: Table[str, Policy] = Table(journal, Policy, _id, name=_name)
         self.roles: Table[str, Role] = Table(journal, Role, _id, name=_name, policy=lambda role: role.policies)
         self.tokens: Table[str, Token] = Table(
@@ -61,16 +61,16 @@ class AclTables:
 
     def index(self, table: str) -> int:
         """The index of the last change of a table; at least 1."""
-        return self._marks.get(table) or 1
+        return self._index_table.get(table) or 1
 
     @property
     def bootstrap_index(self) -> int:
         """The index of the last ACL bootstrap, by configuration or request; 0 if there was none yet."""
-        return self._marks.get(BOOTSTRAP)
+        return self._index_table.get(BOOTSTRAP)
 
     def has_bootstrapped(self, secret: str) -> bool:
         """Whether ACLs were ever bootstrapped with this secret."""
-        return self._marks.get(_bootstrap_key(secret)) > 0
+        return self._index_table.get(_bootstrap_key(secret)) > 0
 
     def token(self, accessor: str) -> Token | None:
         """Looks up a token by accessor ID. The table's primary key is the secret ID."""
@@ -129,8 +129,8 @@ class AclTables:
         if self.bootstrap_index != reset_index:
             raise ApplyError(f"ACL bootstrap no longer allowed (reset index: {self.bootstrap_index})")
         made = self.set(index, token)
-        self._marks.set(BOOTSTRAP, index)
-        self._marks.set(_bootstrap_key(token.secret), index)
+        self._index_table.set(BOOTSTRAP, index)
+        self._index_table.set(_bootstrap_key(token.secret), index)
         return made
 
     def _check_name(self, table: Table[str, Any], record: Policy | Role) -> None:
@@ -147,7 +147,7 @@ class AclTables:
             raise ApplyError("Invalid Token: AccessorID is already in use")
 
     def _bump_index(self, index: int, name: str) -> None:
-        self._marks.set(name, index)
+        self._index_table.set(name, index)
         self._watches.touch("table", ACL)  # first, so that the queries woken next see the new permissions
         self._watches.touch("table", name)
 

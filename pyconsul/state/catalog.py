@@ -16,7 +16,7 @@ import msgspec
 
 from pyconsul.model.catalog import Check, Coordinate, Node, Service
 from pyconsul.state.journal import Journal
-from pyconsul.state.table import Marks, Table
+from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
 NODES, SERVICES, CHECKS, COORDINATES = "nodes", "services", "checks", "coordinates"
@@ -56,7 +56,7 @@ def _canonical_address(host: str) -> str:
     return host.lower()
 
 
-def same(old: Row, new: Row) -> bool:
+def is_same(old: Row, new: Row) -> bool:
     """Whether two records are equal except for their indexes, and for the case of the node's name."""
     return old.node.lower() == new.node.lower() and old == msgspec.structs.replace(
         new, node=old.node, create_index=old.create_index, modify_index=old.modify_index
@@ -66,9 +66,9 @@ def same(old: Row, new: Row) -> bool:
 class Catalog:
     """The keys of the tables are in lower case: node, (node, service ID), (node, check ID)."""
 
-    def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
+    def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
-        self._marks = marks
+        self._index_table = index_table
         self.node_table: Table[str, Node] = Table(
             journal,
             Node,
@@ -202,19 +202,19 @@ class Catalog:
 
     @property
     def nodes_index(self) -> int:
-        return self._marks.get(NODES) or 1
+        return self._index_table.get(NODES) or 1
 
     @property
     def services_index(self) -> int:
-        return self._marks.get(SERVICES) or 1
+        return self._index_table.get(SERVICES) or 1
 
     @property
     def checks_index(self) -> int:
-        return self._marks.get(CHECKS) or 1
+        return self._index_table.get(CHECKS) or 1
 
     @property
     def coordinates_index(self) -> int:
-        return self._marks.get(COORDINATES) or 1
+        return self._index_table.get(COORDINATES) or 1
 
     @property
     def node_services_index(self) -> int:
@@ -224,73 +224,73 @@ class Catalog:
     @property
     def missing_node_index(self) -> int:
         """The index of reads about a missing node: that of the last node deregistration."""
-        return self._marks.get(_NODE_EXTINCTION) or 1
+        return self._index_table.get(_NODE_EXTINCTION) or 1
 
     def service_index(self, name: str) -> int:
         """The index of reads about a service, its checks and nodes. Without instances: ``extinction_index``."""
-        return self._marks.get(_SERVICE + name.lower()) or self.lost_index
+        return self._index_table.get(_SERVICE + name.lower()) or self.extinction_index
 
     def connect_index(self, name: str) -> int:
         """The same for reads about a service's Connect instances."""
-        return self._marks.get(_CONNECT + name.lower()) or self.lost_index
+        return self._index_table.get(_CONNECT + name.lower()) or self.extinction_index
 
     @property
-    def lost_index(self) -> int:
+    def extinction_index(self) -> int:
         """The index at which any service last lost its last instance; if that never happened, the catalog's last
         change.
         """
-        return self._marks.get(_EXTINCTION) or max(self.nodes_index, self.services_index, self.checks_index)
+        return self._index_table.get(_EXTINCTION) or max(self.nodes_index, self.services_index, self.checks_index)
 
     # For registration.py: bumping indexes and touching watches
 
-    def moved(self, table: str, index: int, node: str) -> None:
+    def row_changed(self, table: str, index: int, node: str) -> None:
         """A row of this table changed. ``node``: the node that it belongs to."""
-        self._marks.set(table, index)
+        self._index_table.set(table, index)
         self._watches.touch("table", table)
         self._watches.touch("node", node.lower())
 
-    def node_lost(self, node: str, index: int) -> None:
-        self._marks.set(_NODE_EXTINCTION, index)
-        self.moved(NODES, index, node)
+    def node_removed(self, node: str, index: int) -> None:
+        self._index_table.set(_NODE_EXTINCTION, index)
+        self.row_changed(NODES, index, node)
 
-    def check_moved(self, check: Check, index: int) -> None:
-        self.moved(CHECKS, index, check.node)
+    def check_changed(self, check: Check, index: int) -> None:
+        self.row_changed(CHECKS, index, check.node)
         self._watches.touch("checks", check.service_name.lower())
 
-    def coordinates_moved(self, index: int) -> None:
-        self._marks.set(COORDINATES, index)
+    def coordinates_changed(self, index: int) -> None:
+        self._index_table.set(COORDINATES, index)
         self._watches.touch("table", COORDINATES)
 
-    def service_moved(self, service: Service, index: int) -> None:
+    def service_changed(self, service: Service, index: int) -> None:
         """This instance changed: bumps the index of all reads that return it."""
         name = service.service.lower()
-        self._marks.set(_SERVICE + name, index)
+        self._index_table.set(_SERVICE + name, index)
         self._watches.touch("service", name)
         connect = connect_name(service)
         if connect is not None:
-            self._marks.set(_CONNECT + connect, index)
+            self._index_table.set(_CONNECT + connect, index)
             self._watches.touch("connect", connect)
 
-    def node_services_moved(self, node: str, index: int) -> None:
+    def node_services_changed(self, node: str, index: int) -> None:
         """Something changed for all instances on the node: bumps the index of all reads that return them."""
         for service in {(each.service, connect_name(each)): each for each in self.services_of_node(node)}.values():
-            self.service_moved(service, index)
+            self.service_changed(service, index)
 
-    def service_lost(self, service: Service, index: int) -> None:
+    def service_removed(self, service: Service, index: int) -> None:
         """The instance was removed or renamed: bumps the index of all reads that returned it.
 
         If it was the last instance of its service, ``extinction_index`` changes too.
         """
-        self.service_moved(service, index)
+        self.service_changed(service, index)
         name = service.service.lower()
         connect = connect_name(service)
         extinct = not self.service_table.has("name", name)
         if extinct:
-            self._marks.drop(_SERVICE + name)
+            self._index_table.drop(_SERVICE + name)
         if connect is not None and not self.service_table.has("connect", connect):
-            self._marks.drop(_CONNECT + connect)
+            self._index_table.drop(_CONNECT + connect)
             extinct = True
         if extinct:
-            self._marks.set(_EXTINCTION, index)
+            self._index_table.set(_EXTINCTION, index)
             for kind, column in (("service", "name"), ("connect", "connect")):
                 self._watches.touch_absent(kind, partial(self.service_table.has, column))

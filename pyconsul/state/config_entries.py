@@ -6,7 +6,7 @@ import msgspec
 
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.state.journal import Journal
-from pyconsul.state.table import Marks, Table
+from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
 CONFIG = "config"
@@ -15,9 +15,9 @@ CONFIG = "config"
 class ConfigEntries:
     """Names are case-insensitive, like service names. A delete bumps ``index`` too, to wake blocking queries."""
 
-    def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
+    def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
-        self._marks = marks
+        self._index_table = index_table
         self.table: Table[tuple[str, str], ConfigEntry] = Table(
             journal, ConfigEntry, lambda entry: (entry.kind, entry.name.lower())
         )
@@ -25,7 +25,7 @@ class ConfigEntries:
     @property
     def index(self) -> int:
         """The index of the last change; at least 1."""
-        return self._marks.get(CONFIG) or 1
+        return self._index_table.get(CONFIG) or 1
 
     def get(self, kind: str, name: str) -> ConfigEntry | None:
         return self.table.get((kind, name.lower()))
@@ -57,7 +57,7 @@ class ConfigEntries:
         return True
 
     def _bump_index(self, index: int) -> None:
-        self._marks.set(CONFIG, index)
+        self._index_table.set(CONFIG, index)
         self._watches.touch("table", CONFIG)
 
 

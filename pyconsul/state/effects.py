@@ -25,7 +25,7 @@ class SessionEnded(msgspec.Struct, frozen=True):
     keys: list[bytes]
 
 
-class TombstonesLeft(msgspec.Struct, frozen=True):
+class TombstonesCreated(msgspec.Struct, frozen=True):
     """A delete at ``index`` created tombstones. ``TombstoneReap`` removes them when they are old enough."""
 
     index: int
@@ -37,10 +37,10 @@ class StateReplaced(msgspec.Struct, frozen=True):
     before: Any
 
 
-class StateGivenUp(msgspec.Struct, frozen=True):
+class RestoreAborted(msgspec.Struct, frozen=True):
     """A snapshot restore was aborted. ``store``: the partial state, which can be freed."""
 
     store: Any
 
 
-Effect = Union[SessionCreated, SessionEnded, TombstonesLeft, StateReplaced, StateGivenUp]  # noqa: UP007
+Effect = Union[SessionCreated, SessionEnded, TombstonesCreated, StateReplaced, RestoreAborted]  # noqa: UP007

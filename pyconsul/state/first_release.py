@@ -16,7 +16,7 @@ from pyconsul.state.catalog import Row
 from pyconsul.state.registration import Registration
 
 
-class FirstRegistration(Registration):
+class FirstReleaseRegistration(Registration):
     """Node names were case-sensitive: registering in another case renamed the node, which lost its services."""
 
     @staticmethod
@@ -28,7 +28,7 @@ class FirstRegistration(Registration):
         return old.node == new.node and Registration._is_same(old, new)
 
 
-class FirstRunner(txn.Runner):
+class FirstReleaseRunner(txn.Runner):
     """Transactions had no ``get-or-empty`` and no limit on ``get-tree``. Deleting a check without an ID was a no-op."""
 
     def precheck(self, ops: Sequence[TxnOp]) -> list[OpError]:

@@ -14,7 +14,7 @@ import msgspec
 
 from pyconsul.model.history import Change, HistoryRow
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.history_pages import PAGE_BYTES, Page, Tree, change_of, pack, unpack, weight
+from pyconsul.state.history_pages import PAGE_BYTES, DeletedTree, Page, change_of, estimated_size, pack, unpack
 from pyconsul.state.sorted_map import Slice
 
 QUICK_MS = 60_000
@@ -41,7 +41,7 @@ HEAD, PAGE, CLOSED, OPEN = 0, 1, 2, 3
 """Kinds of rows in snapshots."""
 
 
-class Removed:
+class TreeDelete:
     """A large recursive delete."""
 
     __slots__ = ("entries", "prefix")
@@ -51,11 +51,11 @@ class Removed:
         self.entries = entries
 
 
-Note = tuple[KVEntry | None, KVEntry | None] | Removed
+Note = tuple[KVEntry | None, KVEntry | None] | TreeDelete
 """One write of a command: a key's entry before and after, or a large recursive delete."""
 
 
-class Forgotten(NamedTuple):
+class Purge(NamedTuple):
     """A pending purge of the changes of a key or prefix, up to an index."""
 
     key: bytes
@@ -91,15 +91,15 @@ class History:
         self.since_at = 0
         self.now = 0
         self.notes: list[Note] = []
-        self.pages: list[Page | Tree] = []
+        self.pages: list[Page | DeletedTree] = []
         self.closed: list[Change] = []
         self.open: dict[bytes, Change] = {}
         """The changes that may still be coalesced, by key, in the order in which they were opened."""
         self.in_memory: list[Page] = []
         """Pages that have not been spilled to disk yet."""
-        self.forgotten: list[Forgotten] = []
+        self.forgotten: list[Purge] = []
         """Pending purges: pages may still hold these changes, but reads must not return them."""
-        self._trees: list[Tree] = []
+        self._trees: list[DeletedTree] = []
         self._closed_bytes = 0
         self._open_bytes = 0
 
@@ -124,7 +124,7 @@ class History:
         if is_small(entries):
             self.notes += [(entry, None) for block in entries.blocks for entry in block.values()]
         else:
-            self.notes.append(Removed(prefix, entries))
+            self.notes.append(TreeDelete(prefix, entries))
 
     def take(self, index: int, at: int, by: bytes) -> None:
         """Records the ``notes`` of the command at this index. ``at`` 0: use the previous command's time."""
@@ -134,7 +134,7 @@ class History:
             at = self.now
         opened = self.open
         for note in self.notes:
-            if type(note) is Removed:
+            if type(note) is TreeDelete:
                 self._record_tree(note, index, at, by)
                 continue
             old, new = note  # type: ignore[misc]
@@ -165,14 +165,14 @@ class History:
         if last is not None:
             self._close(last)
         self.open[key] = change
-        self._open_bytes += weight(change)
+        self._open_bytes += estimated_size(change)
         if len(self.open) > OPEN_MAX or self._open_bytes > OPEN_BYTES_MAX:
             self._make_room()
 
     def _remove_open(self, change: Change) -> int:
         """Removes an open change. Returns its estimated size."""
         del self.open[change.key]
-        size = weight(change)
+        size = estimated_size(change)
         self._open_bytes -= size
         return size
 
@@ -210,11 +210,11 @@ class History:
         self.pages.append(page)
         self.in_memory.append(page)
 
-    def _record_tree(self, removed: Removed, index: int, at: int, by: bytes) -> None:
+    def _record_tree(self, removed: TreeDelete, index: int, at: int, by: bytes) -> None:
         for change in [each for each in self.open.values() if each.key.startswith(removed.prefix)]:
             self._close(change)
         self._seal()
-        tree = Tree(removed.entries, index, at, by)
+        tree = DeletedTree(removed.entries, index, at, by)
         self.pages.append(tree)
         self._trees.append(tree)
 
@@ -243,7 +243,7 @@ class History:
         last = self.forgotten[-1].up_to
         for at, page in enumerate(self.pages):
             if isinstance(page, Page) and page.cleaned < last:
-                clean = cleaned(page, self.forgotten)
+                clean = purged(page, self.forgotten)
                 clean.cleaned = last
                 if clean is not page:
                     self.pages[at] = clean
@@ -256,11 +256,11 @@ class History:
 
     def forget(self, key: bytes, recurse: bool, index: int) -> None:
         """Hides the history of a key or prefix at once. ``tidy`` purges it from the pages later."""
-        last = Forgotten(key, recurse, index)
+        last = Purge(key, recurse, index)
         for change in [each for each in self.open.values() if last.has(each)]:
             self._remove_open(change)
         self.closed = [each for each in self.closed if not last.has(each)]
-        self._closed_bytes = sum(map(weight, self.closed))
+        self._closed_bytes = sum(map(estimated_size, self.closed))
         if self.pages:
             self.forgotten.append(last)
 
@@ -285,12 +285,12 @@ class History:
 
     # Snapshots
 
-    def freeze(self) -> Frozen:
+    def freeze(self) -> HistoryView:
         if not self.on:
-            return Frozen([], [], [])
+            return HistoryView([], [], [])
         head = HistoryRow(HEAD, self.since, self.since_at, _encode(self.now))
         lists = [*_rows(CLOSED, self.closed), *_rows(OPEN, list(self.open.values()))]
-        return Frozen([head, *lists], list(self.pages), list(self.forgotten))
+        return HistoryView([head, *lists], list(self.pages), list(self.forgotten))
 
     def load(self, rows: Sequence[HistoryRow]) -> None:
         self.clear()
@@ -306,16 +306,16 @@ class History:
                 changes = _decode_changes(row.data)
                 if row.kind == CLOSED:
                     self.closed += changes
-                    self._closed_bytes += sum(map(weight, changes))
+                    self._closed_bytes += sum(map(estimated_size, changes))
                 else:
                     self.open.update((each.key, each) for each in changes)
-                    self._open_bytes += sum(map(weight, changes))
+                    self._open_bytes += sum(map(estimated_size, changes))
 
 
-class Frozen:
+class HistoryView:
     """A point-in-time view of the history's rows, for a snapshot. Pages are read lazily."""
 
-    def __init__(self, rows: list[HistoryRow], pages: list[Page | Tree], forgotten: list[Forgotten]) -> None:
+    def __init__(self, rows: list[HistoryRow], pages: list[Page | DeletedTree], forgotten: list[Purge]) -> None:
         self._rows = rows
         self._pages = pages
         self._forgotten = forgotten
@@ -327,8 +327,8 @@ class Frozen:
     def __iter__(self) -> Iterator[HistoryRow]:
         yield from self._rows
         for each in self._pages:
-            for page in each.all_pages() if isinstance(each, Tree) else (each,):
-                yield HistoryRow(PAGE, page.index, page.at, cleaned(page, self._forgotten).read())
+            for page in each.all_pages() if isinstance(each, DeletedTree) else (each,):
+                yield HistoryRow(PAGE, page.index, page.at, purged(page, self._forgotten).read())
 
 
 def is_small(entries: Slice[KVEntry]) -> bool:
@@ -337,7 +337,7 @@ def is_small(entries: Slice[KVEntry]) -> bool:
     )
 
 
-def cleaned(page: Page, forgotten: Sequence[Forgotten]) -> Page:
+def purged(page: Page, forgotten: Sequence[Purge]) -> Page:
     """The page without its purged changes; the same object if it has none."""
     later = [each for each in forgotten if each.up_to > page.cleaned]
     if not later:

@@ -26,7 +26,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Change]).decode
 
 
-def weight(change: Change) -> int:
+def estimated_size(change: Change) -> int:
     """The change's approximate uncompressed size, in bytes."""
     was = change.was
     return OVERHEAD_BYTES if was is None else OVERHEAD_BYTES + len(was)
@@ -83,7 +83,7 @@ class Page:
         return unpack(self.read(), name)
 
 
-class Tree:
+class DeletedTree:
     """A large recursive delete. Its ``pages`` are built incrementally; until then, the keys stay in memory."""
 
     def __init__(self, entries: Slice[KVEntry], index: int, at: int, by: bytes) -> None:
@@ -124,7 +124,7 @@ class Tree:
         changes, size = [], 0
         for change in self._changes(begin):
             changes.append(change)
-            size += weight(change)
+            size += estimated_size(change)
             if size >= PAGE_BYTES or len(changes) == PAGE_CHANGES:
                 break
         return Page(pack(changes), self.index, self.at), len(changes)

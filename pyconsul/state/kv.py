@@ -13,7 +13,7 @@ from itertools import chain
 from operator import attrgetter
 
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.effects import Effect, TombstonesLeft
+from pyconsul.state.effects import Effect, TombstonesCreated
 from pyconsul.state.history import History
 from pyconsul.state.journal import Journal
 from pyconsul.state.sorted_map import Slice, SortedMap, prefix_end
@@ -64,7 +64,7 @@ class KVTable:
 
     def keys(self, prefix: bytes, separator: bytes = b"") -> Names:
         """The result of ``truncate_keys`` as one list. Only for prefixes with few keys."""
-        return list(chain.from_iterable(cut_names(self.under(prefix).lists(), prefix, separator)))
+        return list(chain.from_iterable(truncate_keys(self.under(prefix).lists(), prefix, separator)))
 
     def held_by(self, session_id: str) -> Iterator[bytes]:
         """The keys that a session holds, sorted."""
@@ -248,8 +248,8 @@ class KVTable:
     def _add_tombstone(self, index: int, name: bytes) -> None:
         self.tombstones.add(name, index)
         last = self._effects[-1] if self._effects else None
-        if not (isinstance(last, TombstonesLeft) and last.index == index):
-            self._effects.append(TombstonesLeft(index))
+        if not (isinstance(last, TombstonesCreated) and last.index == index):
+            self._effects.append(TombstonesCreated(index))
 
     def _hold(self, entry: KVEntry) -> None:
         keys = self._held.setdefault(entry.session.lower(), set())
@@ -329,7 +329,7 @@ class KVTable:
             yield
 
 
-def cut_names(lists: Iterable[Sequence[bytes]], prefix: bytes, separator: bytes) -> Iterator[Names]:
+def truncate_keys(lists: Iterable[Sequence[bytes]], prefix: bytes, separator: bytes) -> Iterator[Names]:
     """Truncates sorted keys, which all have the prefix, after the next ``separator``, and removes duplicates.
 
     The keys come in batches. Each yields one list of new results, which may be empty.

@@ -26,7 +26,7 @@ def node_meta_error(meta: Mapping[str, str]) -> str | None:
     return _error(meta, lambda key: False)
 
 
-def wanted_meta_error(meta: Mapping[str, str]) -> str | None:
+def meta_filter_error(meta: Mapping[str, str]) -> str | None:
     """The same for a metadata filter, which may use Consul's reserved keys."""
     return _error(meta, lambda key: True)
 

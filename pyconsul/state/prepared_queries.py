@@ -7,8 +7,8 @@ import msgspec
 from pyconsul.errors import ApplyError
 from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.state.journal import Journal
-from pyconsul.state.table import Marks, Table
-from pyconsul.state.templates import rendered
+from pyconsul.state.query_templates import render_template
+from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
 PREPARED_QUERIES = "prepared-queries"
@@ -17,9 +17,9 @@ PREPARED_QUERIES = "prepared-queries"
 class PreparedQueries:
     """Names are case-insensitive. ``index``: that of the last change of any query."""
 
-    def __init__(self, journal: Journal, watches: Watches, marks: Marks) -> None:
+    def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
-        self._marks = marks
+        self._index_table = index_table
         self.table: Table[str, PreparedQuery] = Table(
             journal,
             PreparedQuery,
@@ -31,7 +31,7 @@ class PreparedQueries:
 
     @property
     def index(self) -> int:
-        return self._marks.get(PREPARED_QUERIES) or 1
+        return self._index_table.get(PREPARED_QUERIES) or 1
 
     def list(self) -> list[PreparedQuery]:
         """All queries, sorted by ID."""
@@ -52,11 +52,11 @@ class PreparedQueries:
             return found
         name = text.lower()
         for query in self.table.find("name", name) if name else ():
-            return rendered(query, text) if query.is_template else query
+            return render_template(query, text) if query.is_template else query
         prefixes = [prefix for prefix in self.table.values_in("template") if name.startswith(prefix)]
         if not prefixes:
             return None
-        return rendered(self.table.find("template", max(prefixes, key=len))[0], text)
+        return render_template(self.table.find("template", max(prefixes, key=len))[0], text)
 
     # Writes
 
@@ -88,5 +88,5 @@ class PreparedQueries:
             self.delete(index, query.id)
 
     def _bump_index(self, index: int) -> None:
-        self._marks.set(PREPARED_QUERIES, index)
+        self._index_table.set(PREPARED_QUERIES, index)
         self._watches.touch("table", PREPARED_QUERIES)

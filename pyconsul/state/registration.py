@@ -14,7 +14,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Check, Coordinate, Node, Service
 from pyconsul.model.session import Session
-from pyconsul.state.catalog import NODES, SERVICES, Catalog, connect_name, same
+from pyconsul.state.catalog import NODES, SERVICES, Catalog, connect_name, is_same
 from pyconsul.state.metadata import service_meta_error
 from pyconsul.state.sessions import SessionTable, checks_of
 
@@ -32,7 +32,7 @@ class Registration:
         self._catalog = catalog
         self._sessions = sessions
 
-    _is_same = staticmethod(same)
+    _is_same = staticmethod(is_same)
 
     @staticmethod
     def _is_renamed(old: Node, new: Node) -> bool:
@@ -108,8 +108,8 @@ class Registration:
         if old is not None and self._is_same(old, node):
             return
         catalog.node_table.put(msgspec.structs.replace(node, create_index=create_index, modify_index=index))
-        catalog.moved(NODES, index, node.node)
-        catalog.node_services_moved(node.node, index)
+        catalog.row_changed(NODES, index, node.node)
+        catalog.node_services_changed(node.node, index)
 
     def _ensure_name_is_free(self, node: Node, address: str, allow_without_id: bool) -> None:
         """Raises ApplyError if another node ID uses this name and its serfHealth check is not critical."""
@@ -135,9 +135,9 @@ class Registration:
         for check in catalog.checks_of_node(name):
             self.delete_check(index, name, check.check_id)
         if catalog.coordinate_table.delete(name.lower()) is not None:
-            catalog.coordinates_moved(index)
+            catalog.coordinates_changed(index)
         catalog.node_table.delete(name.lower())
-        catalog.node_lost(name, index)
+        catalog.node_removed(name, index)
         self._sessions.end_of_node(index, name)
         return True
 
@@ -156,13 +156,13 @@ class Registration:
             raise ApplyError(MISSING_NODE)
         create_index = index if old is None else old.create_index
         catalog.service_table.put(msgspec.structs.replace(service, create_index=create_index, modify_index=index))
-        catalog.moved(SERVICES, index, service.node)
+        catalog.row_changed(SERVICES, index, service.node)
         if old is not None and (old.service.lower(), connect_name(old)) != (
             service.service.lower(),
             connect_name(service),
         ):
-            catalog.service_lost(old, index)
-        catalog.service_moved(service, index)
+            catalog.service_removed(old, index)
+        catalog.service_changed(service, index)
 
     def delete_service(self, index: int, node: str, service_id: str) -> bool:
         """Removes an instance with its checks. Returns False if it does not exist."""
@@ -174,8 +174,8 @@ class Registration:
             for check in catalog.check_table.find("instance", (node.lower(), service_id.lower())):
                 self.delete_check(index, node, check.check_id)
         catalog.service_table.delete((node.lower(), service_id.lower()))
-        catalog.moved(SERVICES, index, node)
-        catalog.service_lost(service, index)
+        catalog.row_changed(SERVICES, index, node)
+        catalog.service_removed(service, index)
         return True
 
     # Checks
@@ -207,9 +207,9 @@ class Registration:
             return
         create_index = index if old is None else old.create_index
         catalog.check_table.put(msgspec.structs.replace(check, create_index=create_index, modify_index=index))
-        catalog.check_moved(check, index)
+        catalog.check_changed(check, index)
         if old is not None:
-            catalog.check_moved(old, index)
+            catalog.check_changed(old, index)
         if old is not None and old.service_id.lower() != check.service_id.lower():
             self._bump_services_of_check(index, old)
         self._bump_services_of_check(index, check)
@@ -221,21 +221,21 @@ class Registration:
         if check is None:
             return False
         catalog.check_table.delete((node.lower(), check_id.lower()))
-        catalog.check_moved(check, index)
+        catalog.check_changed(check, index)
         self._bump_services_of_check(index, check)
         if catalog.has_services(node):
-            catalog.moved(SERVICES, index, node)
+            catalog.row_changed(SERVICES, index, node)
         self._sessions.end_of_check(index, node, check_id)
         return True
 
     def _bump_services_of_check(self, index: int, check: Check) -> None:
         """Updates the indexes after a change of a check, which concerns one service or the whole node."""
         if not check.service_id:
-            self._catalog.node_services_moved(check.node, index)
+            self._catalog.node_services_changed(check.node, index)
             return
         service = self._catalog.service(check.node, check.service_id)
         if service is not None:
-            self._catalog.service_moved(service, index)
+            self._catalog.service_changed(service, index)
 
     # Sessions and coordinates
 
@@ -256,4 +256,4 @@ class Registration:
         for coordinate in coordinates:
             if self._catalog.node(coordinate.node) is not None:
                 self._catalog.coordinate_table.put(coordinate)
-        self._catalog.coordinates_moved(index)
+        self._catalog.coordinates_changed(index)

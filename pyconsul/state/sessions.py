@@ -16,7 +16,7 @@ from pyconsul.state.effects import Effect, SessionCreated, SessionEnded
 from pyconsul.state.journal import Journal
 from pyconsul.state.kv import KVTable
 from pyconsul.state.prepared_queries import PreparedQueries
-from pyconsul.state.table import Marks, Table
+from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
 _INDEX_KEY = "sessions"
@@ -47,13 +47,13 @@ class SessionTable:
         self,
         journal: Journal,
         watches: Watches,
-        marks: Marks,
+        index_table: IndexTable,
         effects: Effects,
         kv: KVTable,
         queries: PreparedQueries,
     ) -> None:
         self._watches = watches
-        self._marks = marks
+        self._index_table = index_table
         self._effects = effects
         self._kv = kv
         self._queries = queries
@@ -89,7 +89,7 @@ class SessionTable:
 
     @property
     def index(self) -> int:
-        return self._marks.get(_INDEX_KEY) or 1
+        return self._index_table.get(_INDEX_KEY) or 1
 
     # Writes
 
@@ -122,7 +122,7 @@ class SessionTable:
             self.end(index, session)
 
     def _bump_index(self, index: int, session: Session) -> None:
-        self._marks.set(_INDEX_KEY, index)
+        self._index_table.set(_INDEX_KEY, index)
         self._watches.touch("sessions")
         self._watches.touch("session", session.id)
         self._watches.touch("node_sessions", session.node.lower())

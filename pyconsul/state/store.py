@@ -15,12 +15,12 @@ from pyconsul.formats import FIRST, SECOND
 from pyconsul.model.txn import TxnOp, TxnResult
 from pyconsul.state import txn
 from pyconsul.state.acl import AclTables
-from pyconsul.state.authority import AuthorityTable
 from pyconsul.state.autopilot import AutopilotTable
+from pyconsul.state.ca import CATable
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.config_entries import ConfigEntries
-from pyconsul.state.effects import Effect, StateGivenUp, StateReplaced
-from pyconsul.state.first_release import FirstRegistration, FirstRunner
+from pyconsul.state.effects import Effect, RestoreAborted, StateReplaced
+from pyconsul.state.first_release import FirstReleaseRegistration, FirstReleaseRunner
 from pyconsul.state.foreign import ForeignRecords
 from pyconsul.state.history import History
 from pyconsul.state.journal import Journal
@@ -29,12 +29,12 @@ from pyconsul.state.locks import Locks
 from pyconsul.state.prepared_queries import PreparedQueries
 from pyconsul.state.registration import Registration
 from pyconsul.state.sessions import SessionTable
-from pyconsul.state.table import Marks, Part
+from pyconsul.state.table import IndexTable, Part
 from pyconsul.state.watch import Watches
 
 T = TypeVar("T")
 
-KEYS, TOMBSTONES, SESSIONS, NODES, SERVICES, CHECKS, COORDINATES, MARKS, AUTOPILOT = 2, 3, 4, 5, 6, 7, 8, 9, 10
+KEYS, TOMBSTONES, SESSIONS, NODES, SERVICES, CHECKS, COORDINATES, INDEX_TABLE, AUTOPILOT = 2, 3, 4, 5, 6, 7, 8, 9, 10
 AUTHORITY, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIGN, PREPARED_QUERIES = (
     16, 17, 18, 19, 20, 21, 22, 23, 24
 )  # fmt: skip
@@ -74,31 +74,31 @@ class Store:
         self.journal = Journal()
         self.effects: list[Effect] = []
         self.watches = Watches()
-        self.marks = Marks(self.journal)
+        self.index_table = IndexTable(self.journal)
         self.history = History()
         self.kv = KVTable(self.journal, self.watches, self.effects, self.history)
-        self.prepared_queries = PreparedQueries(self.journal, self.watches, self.marks)
+        self.prepared_queries = PreparedQueries(self.journal, self.watches, self.index_table)
         self.sessions = SessionTable(
-            self.journal, self.watches, self.marks, self.effects, self.kv, self.prepared_queries
+            self.journal, self.watches, self.index_table, self.effects, self.kv, self.prepared_queries
         )
-        self.catalog = Catalog(self.journal, self.watches, self.marks)
+        self.catalog = Catalog(self.journal, self.watches, self.index_table)
         self.locks = Locks(self.kv, self.sessions)
         self.registration = Registration(self.catalog, self.sessions)
         self.autopilot = AutopilotTable(self.watches)
-        self.authority = AuthorityTable(self.watches)
-        self.config_entries = ConfigEntries(self.journal, self.watches, self.marks)
-        self.acl = AclTables(self.journal, self.watches, self.marks)
+        self.authority = CATable(self.watches)
+        self.config_entries = ConfigEntries(self.journal, self.watches, self.index_table)
+        self.acl = AclTables(self.journal, self.watches, self.index_table)
         self.applied_index = 0
         self.shift = 0
         self.format = SECOND
         self.epoch = object()
         self.viewer: object = None
-        self.restoring: Restoring | None = None
+        self.restoring: PendingRestore | None = None
         self.successor: Store | None = None
         self._reads = self._txn = txn.Runner(self.kv, self.locks, self.catalog, self.registration)
         self.foreign = ForeignRecords()
         self.parts: dict[int, Part] = {
-            MARKS: self.marks,
+            INDEX_TABLE: self.index_table,
             AUTOPILOT: self.autopilot,
             AUTHORITY: self.authority,
             CONFIG_ENTRIES: self.config_entries.table,
@@ -124,8 +124,10 @@ class Store:
         """Switches the log and the state to this data format."""
         self.format = number
         is_first = number == FIRST
-        self.registration = (FirstRegistration if is_first else Registration)(self.catalog, self.sessions)
-        self._txn = (FirstRunner if is_first else txn.Runner)(self.kv, self.locks, self.catalog, self.registration)
+        self.registration = (FirstReleaseRegistration if is_first else Registration)(self.catalog, self.sessions)
+        self._txn = (FirstReleaseRunner if is_first else txn.Runner)(
+            self.kv, self.locks, self.catalog, self.registration
+        )
 
     def atomically(self, change: Callable[[], T]) -> T:
         """Runs a change. If it fails, everything is undone."""
@@ -176,19 +178,19 @@ class Store:
             part.load(contents.rows[kind])
         self.kv.stored_index = contents.kv_index
         self.applied_index = contents.index
-        self.shift = self.marks.get(SHIFT)
+        self.shift = self.index_table.get(SHIFT)
         self.use_format(contents.format)
         self.epoch = object()
         self.effects.clear()
         self.watches.fire_all()
 
-    def give_up_restoring(self) -> None:
+    def abort_restore(self) -> None:
         if self.restoring is not None:
-            self.effects.append(StateGivenUp(self.restoring.store))
+            self.effects.append(RestoreAborted(self.restoring.store))
             self.restoring = None
 
 
-class Restoring:
+class PendingRestore:
     """A new state, built chunk by chunk while the old one is in use. ``pieces``: the chunks applied so far."""
 
     def __init__(self, id_: str) -> None:
@@ -201,7 +203,7 @@ class Restoring:
         store = self.store
         store.applied_index = before.applied_index
         store.shift = max(before.shift, index + 1 - before.applied_index)
-        store.marks.set(SHIFT, store.shift)
+        store.index_table.set(SHIFT, store.shift)
         store.use_format(before.format)
         store.kv.stored_index = key_index
         if before.history.on:  # the old history's indexes would be ambiguous

@@ -154,40 +154,40 @@ class Table(Generic[K, V]):
             self._rows[key] = new
 
 
-class Marks:
+class IndexTable:
     """The index table: named Raft indexes, such as "nodes" for the last change of any node. Journaled like rows."""
 
     row_type = tuple[str, int]
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._marks: dict[str, int] = {}
+        self._index_table: dict[str, int] = {}
 
     def get(self, name: str) -> int:
         """Returns 0 if it was never set."""
-        return self._marks.get(name, 0)
+        return self._index_table.get(name, 0)
 
     def set(self, name: str, index: int) -> None:
         if self._journal.record:
-            self._journal.add(self._undo, name, self._marks.get(name))
-        self._marks[name] = index
+            self._journal.add(self._undo, name, self._index_table.get(name))
+        self._index_table[name] = index
 
     def drop(self, name: str) -> None:
-        old = self._marks.pop(name, None)
+        old = self._index_table.pop(name, None)
         if old is not None and self._journal.record:
             self._journal.add(self._undo, name, old)
 
     def freeze(self) -> list[tuple[str, int]]:
-        return sorted(self._marks.items())
+        return sorted(self._index_table.items())
 
     def load(self, rows: Iterable[tuple[str, int]]) -> None:
-        self._marks = dict(rows)
+        self._index_table = dict(rows)
 
     def extend(self, rows: Iterable[tuple[str, int]]) -> None:
-        self._marks.update(rows)
+        self._index_table.update(rows)
 
     def _undo(self, name: str, old: int | None) -> None:
         if old is None:
-            self._marks.pop(name, None)
+            self._index_table.pop(name, None)
         else:
-            self._marks[name] = old
+            self._index_table[name] = old

@@ -2,7 +2,7 @@
 
 ``Files`` calls the real file system and raises plain ``OSError``. Tests and the simulator use one in memory instead.
 ``Guard`` turns an ``OSError`` into one of our exceptions, and remembers if the disk can no longer be trusted
-(docs/design/storage.md, "When the disk refuses").
+(docs/design/storage.md, "Disk errors").
 """
 
 from __future__ import annotations

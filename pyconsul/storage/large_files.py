@@ -13,7 +13,7 @@ SYNC_BYTES = 1 << 20
 FREED_BYTES = 8 << 20
 
 
-class GentleWriter:
+class SyncingWriter:
     """Writes to a file, with a sync after each MiB."""
 
     def __init__(self, file: IO[bytes]) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.codec.json_text import parse_json
-from pyconsul.codec.text import text_of
+from pyconsul.codec.text import decode_text
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.raft.config import checked
 from pyconsul.raft.messages import Configuration, Server
@@ -79,7 +79,7 @@ class PeersFile:
             except FileNotFoundError:
                 return None
         try:
-            found = parse_json(text_of(data))
+            found = parse_json(decode_text(data))
         except ConfigError as error:
             raise ConfigError(f"{self.path}: {error}") from error
         try:

@@ -127,7 +127,7 @@ class RaftStorage:
         self.recovered = Recovered(self.recovered.hard_state, [], self.recovered.snapshot, self.recovered.torn_bytes)
         yield from self._wal.compact_in_steps(index)
 
-    def void_log(self) -> None:
+    def discard_log(self) -> None:
         """Discards the whole log in favour of the newest snapshot, so that no old entry is replicated any more.
 
         Also clears ``HardState.forgotten``. Raises StorageError.

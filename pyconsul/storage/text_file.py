@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pyconsul.codec.text import text_of
+from pyconsul.codec.text import decode_text
 from pyconsul.errors import ConfigError, StorageError
 from pyconsul.storage.files import Files, Guard, read_part, replace_file
 
@@ -32,7 +32,7 @@ class TextFile:
         if len(data) > TEXT_BYTES_MAX:
             raise StorageError(f"{self._path} is longer than {TEXT_BYTES_MAX} bytes: it is not a file of this program")
         try:
-            return text_of(data).strip()
+            return decode_text(data).strip()
         except ConfigError as error:
             raise StorageError(f"cannot read {self._path}: {error}") from error
 

@@ -44,7 +44,7 @@ def go_error(operation: str, path: str, error: OSError) -> str:
     return f"{operation} {path}: {errno_text(error)}"
 
 
-def ending(code: int, command: str = "") -> str:
+def exit_text(code: int, command: str = "") -> str:
     """``exit status 3``, ``signal: killed``; empty for success. ``code`` is subprocess's return code.
 
     ``command``: the command line. Shells report a script with Windows line ends as not found.

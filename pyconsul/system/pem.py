@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from pyconsul.codec.text import text_of
+from pyconsul.codec.text import decode_text
 from pyconsul.errors import ConfigError
 from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_data
@@ -28,7 +28,7 @@ _DER_START = re.compile(rb"0(?:\x82..|\x81.|[\0-\x7f])(?:0|\x02\x01([\0\1\3]))",
 """The start of a DER file. The group is the version number that keys have; 3 means PKCS #12."""
 _KEY_MISMATCH = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
 
-WITHOUT_PASSPHRASE = "nobody can type it in when it is needed, so take it off: openssl pkey -in {} -out NEW_FILE"
+REMOVE_PASSPHRASE = "nobody can type it in when it is needed, so take it off: openssl pkey -in {} -out NEW_FILE"
 
 
 class Block(NamedTuple):
@@ -46,7 +46,7 @@ class Block(NamedTuple):
         return self.label.endswith("PRIVATE KEY")
 
     @property
-    def is_locked(self) -> bool:
+    def is_encrypted(self) -> bool:
         """Whether it is a key that needs a passphrase."""
         return self.is_key and (self.label.startswith("ENCRYPTED") or "ENCRYPTED" in self.text.partition("-----\n")[2])
 
@@ -58,7 +58,7 @@ def blocks(data: bytes) -> list[Block]:
     if begin >= 0:
         return blocks_in(data[begin:].decode("latin-1"))
     try:
-        return blocks_in(text_of(data))
+        return blocks_in(decode_text(data))
     except ConfigError:
         return []
 
@@ -85,7 +85,7 @@ def read_blocks(path: str) -> list[Block]:
         raise ConfigError(go_error("open", path, error)) from error
 
 
-def trust(context: ssl.SSLContext, path: str) -> None:
+def load_ca_file(context: ssl.SSLContext, path: str) -> None:
     """Adds the CA certificates of a file to the trust store. A damaged one among others is skipped.
 
     Raises ConfigError if none can be read, and OSError.
@@ -100,7 +100,7 @@ def trust(context: ssl.SSLContext, path: str) -> None:
         raise ConfigError(f"Couldn't parse PEM in: {path}{_binary_hint('certificate', path)}")
 
 
-def checking(ca_pem: str = "") -> ssl.SSLContext:
+def verifying_context(ca_pem: str = "") -> ssl.SSLContext:
     """A client context for third-party servers that verifies certificate and host name. Reads files: some milliseconds.
 
     ``ca_pem``: the CA's certificate; empty: the system's trust store. Raises ConfigError if it is not PEM. Private CAs
@@ -125,8 +125,8 @@ def use_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) -> N
         raise ConfigError(_missing_text("certificate", cert_file, any(block.is_key for block in chain)))
     if not keys:
         raise ConfigError(_missing_text("key", key_file, any(block.is_certificate for block in key)))
-    if keys[0].is_locked:
-        remedy = WITHOUT_PASSPHRASE.format(key_file)
+    if keys[0].is_encrypted:
+        remedy = REMOVE_PASSPHRASE.format(key_file)
         raise ConfigError(f"tls: failed to parse private key: {key_file} has a passphrase; {remedy}")
     errors = []
     for at, leaf in enumerate(certificates):  # the leaf should be the first

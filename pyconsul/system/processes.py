@@ -19,7 +19,7 @@ class StartError(Exception):
 
 
 @contextlib.asynccontextmanager
-async def running(
+async def child_process(
     args: Sequence[str], output: asyncio.Protocol, given: bytes = b"", environ: Mapping[str, str] | None = None
 ) -> AsyncIterator[asyncio.subprocess.Process]:
     """Starts a program, with stdout and stderr going to ``output``. If the block raises, its process group is killed.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.codec.text import text_of
+from pyconsul.codec.text import decode_text
 from pyconsul.errors import ConfigError
 
 TYPE_CHECKING = False
@@ -23,10 +23,10 @@ def read_data(path: str | PathLike[str], limit: int = -1) -> bytes:
 def read_text(path: str | PathLike[str], limit: int = -1, mend: Callable[[str], str] | None = None) -> str:
     """The text of a file. Raises OSError, and ConfigError with file, line and column of bytes that are not text.
 
-    ``mend``: see ``text_of``.
+    ``mend``: see ``decode_text``.
     """
     data = read_data(path, limit)
     try:
-        return text_of(data, mend)
+        return decode_text(data, mend)
     except ConfigError as error:
         raise ConfigError(f"failed to parse {path}: {error}") from error

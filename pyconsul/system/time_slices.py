@@ -1,7 +1,7 @@
 """Time slices: limits how long requests of clients and gossip of members may keep the event loop busy.
 
 After 5 ms of such work, the rest waits for the next iteration of the loop. In between, the loop handles Raft messages,
-timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-work-in-turns.md).
+timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-time-slices.md).
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from pyconsul.system.clock import Clock
 
 T = TypeVar("T")
 
-TURN_SECONDS = 0.005
+SLICE_SECONDS = 0.005
 
-PART_ROWS = 256
+BATCH_ROWS = 256
 """How many records are scanned or serialized in one step."""
 
 Work = Callable[[], None]
 
 
-def part_by_part(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
+def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
     """Calls ``work`` with all rows, in batches. Yields b"" (no output yet) before each batch, if there are several."""
-    for begin in range(0, len(rows), PART_ROWS):
-        if len(rows) > PART_ROWS:
+    for begin in range(0, len(rows), BATCH_ROWS):
+        if len(rows) > BATCH_ROWS:
             yield b""
-        work(rows[begin : begin + PART_ROWS])
+        work(rows[begin : begin + BATCH_ROWS])
 
 
-class Turns:
+class TimeSlices:
     """A queue of time-sliced work. One per HTTP server, per connection of a client agent, and per kind of gossip work.
 
     Before starting work, check ``is_over``. If it returns True, pass the work to ``later``. ``parent``: several queues
@@ -41,7 +41,7 @@ class Turns:
 
     __slots__ = ("_began", "_deadline", "_now", "_parent", "_paused", "_waiting", "began_s")
 
-    def __init__(self, clock: Clock, parent: Turns | None = None) -> None:
+    def __init__(self, clock: Clock, parent: TimeSlices | None = None) -> None:
         self._now = clock.monotonic
         self._parent = parent
         self.began_s = 0.0
@@ -98,7 +98,7 @@ class Turns:
     def _begin(self) -> None:
         self._began = True
         self.began_s = self._now()
-        self._deadline = self.began_s + TURN_SECONDS
+        self._deadline = self.began_s + SLICE_SECONDS
         asyncio.get_running_loop().call_soon(self._next)
 
     def _next(self) -> None:

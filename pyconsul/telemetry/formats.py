@@ -24,7 +24,7 @@ def as_objects(interval: Interval, naming: Naming) -> dict[str, Any]:
     def visible(rows: Sequence[tuple[Metric, Labels, Any]]) -> Iterator[tuple[dict[str, Any], Any]]:
         named = [(naming.name_with_host(metric), labels, metric, value) for metric, labels, value in rows]
         for name, labels, metric, value in sorted(named, key=lambda row: row[:2]):
-            if naming.shows(metric) and not metric.of_process:
+            if naming.allows(metric) and not metric.of_process:
                 yield {"Name": name, "Labels": dict(zip(metric.labels, labels, strict=True))}, value
 
     start = datetime.fromtimestamp(interval.start // INTERVAL_SECONDS * INTERVAL_SECONDS, UTC)
@@ -56,7 +56,7 @@ def as_prometheus(metrics: Metrics) -> str:
     """Totals since the start, gauges, and quantiles of the last minute."""
     naming, idle_max = metrics.naming, metrics.retention_seconds / INTERVAL_SECONDS
     gauges = {**_gauges_of(metrics.last), **metrics.gauges}
-    series: dict[Metric, list[str]] = {metric: [] for metric in ALL if naming.shows(metric)}
+    series: dict[Metric, list[str]] = {metric: [] for metric in ALL if naming.allows(metric)}
 
     def line(metric: Metric, labels: Labels, value: float, ending: str = "", quantile: float | None = None) -> None:
         pairs = [f'{name}="{text.translate(_ESCAPED)}"' for name, text in zip(metric.labels, labels, strict=True)]
@@ -111,13 +111,13 @@ def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
         return ".".join([naming.name_with_host(metric), *labels]).replace(":", "_").replace(" ", "_")
 
     for metric, labels, value in interval.gauges:
-        if naming.shows(metric) and not metric.of_process:
+        if naming.allows(metric) and not metric.of_process:
             yield f"{name(metric, labels)}:{value:.6f}|g"
     for metric, labels, number in interval.counts:
-        if naming.shows(metric):
+        if naming.allows(metric):
             yield f"{name(metric, labels)}:{number:.6f}|c"
     for metric, labels, summary in interval.samples:
-        if naming.shows(metric):
+        if naming.allows(metric):
             yield from (f"{name(metric, labels)}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
 
 
@@ -130,13 +130,13 @@ def as_dogstatsd(interval: Interval, naming: Naming, tags: Sequence[str]) -> Ite
         return f"{naming.name(metric).replace(':', '_')}:{value:.6f}|{kind}{mark}{','.join([*tags, *pairs])}"
 
     for metric, labels, value in interval.gauges:
-        if naming.shows(metric) and not metric.of_process:
+        if naming.allows(metric) and not metric.of_process:
             yield line(metric, labels, value, "g")
     for metric, labels, number in interval.counts:
-        if naming.shows(metric):
+        if naming.allows(metric):
             yield line(metric, labels, number, "c")
     for metric, labels, summary in interval.samples:
-        if naming.shows(metric):
+        if naming.allows(metric):
             yield from (line(metric, labels, value, f"ms{rate}") for value, rate in _sampled_values(summary))
 
 

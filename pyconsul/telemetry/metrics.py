@@ -19,11 +19,11 @@ from pyconsul.telemetry.naming import Naming
 INTERVAL_SECONDS = 10
 RECENT_INTERVALS = 6
 """Quantiles are those of the last minute."""
-KEPT_MAX = 128
+RETAINED_MAX = 128
 """The most values that a sample retains per interval, for its quantiles."""
-SINGLE_MAX = 1000
+UNSAMPLED_MAX = 1000
 """``SampledTimer`` times every event up to this many per interval."""
-SHARED = 64
+SAMPLE_EVERY = 64
 """After that, it times one event in this many, weighted accordingly."""
 
 Labels = tuple[str, ...]
@@ -43,7 +43,7 @@ class Count:
         """The number of intervals since the last event."""
 
 
-Weighed = tuple[float, int]
+WeightedValue = tuple[float, int]
 """A value, and the number of events that had it."""
 
 
@@ -55,7 +55,7 @@ class Summary(msgspec.Struct, frozen=True):
     min: float
     max: float
     deviation: float
-    kept: list[Weighed]
+    kept: list[WeightedValue]
 
     @property
     def mean(self) -> float:
@@ -85,7 +85,7 @@ class Sample:
         self.sum = 0.0
         """Both since the start, up to the last interval."""
         self.idle = 0
-        self.recent: deque[list[Weighed]] = deque(maxlen=RECENT_INTERVALS)
+        self.recent: deque[list[WeightedValue]] = deque(maxlen=RECENT_INTERVALS)
         self._begin()
 
     def _begin(self) -> None:
@@ -93,7 +93,7 @@ class Sample:
         """Events of the current interval."""
         self._sum = self._squares = 0.0
         self._min, self._max = math.inf, -math.inf
-        self._retained: list[Weighed] = []
+        self._retained: list[WeightedValue] = []
         self._step = self._skip = 1
 
     def add(self, value: float, times: int = 1) -> None:
@@ -109,10 +109,10 @@ class Sample:
         if not self._skip:
             self._retain((value, times))
 
-    def _retain(self, value: Weighed) -> None:
+    def _retain(self, value: WeightedValue) -> None:
         """Retains one in ``_step`` values. At the limit, drops every second one and doubles the step."""
         self._retained.append(value)
-        if len(self._retained) == KEPT_MAX:
+        if len(self._retained) == RETAINED_MAX:
             del self._retained[::2]
             self._step *= 2
         self._skip = self._step
@@ -144,7 +144,7 @@ class Sample:
         return [_quantile(values, share * total) for share in shares]
 
 
-def _quantile(values: list[Weighed], rank: float) -> float:
+def _quantile(values: list[WeightedValue], rank: float) -> float:
     seen = 0
     for value, times in values:
         seen += times
@@ -153,7 +153,7 @@ def _quantile(values: list[Weighed], rank: float) -> float:
     return math.nan
 
 
-class ShortTimes:
+class SampledTimer:
     """A timer for events so short that timing each would cost too much. Under load, it times only a sample of them."""
 
     __slots__ = ("_now", "_pending", "_sample")
@@ -166,7 +166,7 @@ class ShortTimes:
     def due(self) -> bool:
         """Counts an event. Returns whether its time has to be added."""
         self._pending += 1
-        return self._sample.times < SINGLE_MAX or self._pending >= SHARED
+        return self._sample.times < UNSAMPLED_MAX or self._pending >= SAMPLE_EVERY
 
     def add(self, began: float) -> None:
         """Records the time since ``began``, a value of ``now`` in seconds."""

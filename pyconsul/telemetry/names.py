@@ -146,8 +146,8 @@ DNS_REVERSE = _sample("dns.ptr_query", "Time to answer a DNS question for an add
 ACL_RESOLVE = _sample(
     "acl.ResolveToken", "Time to find out what a token may do, in milliseconds; at client agents: to ask a server."
 )
-ACL_KNOWN = _counter("acl.token.cache_hit", "How often a client agent knew what a token may do.")
-ACL_ASKED = _counter("acl.token.cache_miss", "How often a client agent did not know what a token may do.")
+ACL_CACHE_HIT = _counter("acl.token.cache_hit", "How often a client agent knew what a token may do.")
+ACL_CACHE_MISS = _counter("acl.token.cache_miss", "How often a client agent did not know what a token may do.")
 CLIENT_RPC = _counter(
     "client.rpc", "Requests that need a server: sent by this client agent, or made to this server over HTTP."
 )

@@ -27,7 +27,7 @@ class Naming:
     def name_with_host(self, metric: Metric) -> str:
         return self._prefix + (self._host if metric.kind == GAUGE else "") + metric.name
 
-    def shows(self, metric: Metric) -> bool:
+    def allows(self, metric: Metric) -> bool:
         if metric.of_process:
             return True
         name = self.name(metric)

@@ -12,7 +12,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.config.build import read
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sections import HttpConfig, Limits
-from pyconsul.config.setting import passed_on
+from pyconsul.config.setting import matching_fields
 from pyconsul.net.http.settings import ServerSettings
 
 Settings = RuntimeConfig | HttpSettings
@@ -31,13 +31,14 @@ def config_of(settings: Settings | None) -> RuntimeConfig:
     if settings is None:
         return config
     http = {
-        name: tuple(each) if isinstance(each, list) else each for name, each in passed_on(HttpConfig, settings).items()
+        name: tuple(each) if isinstance(each, list) else each
+        for name, each in matching_fields(HttpConfig, settings).items()
     }
     return replace(
         config,
-        **passed_on(RuntimeConfig, settings),
+        **matching_fields(RuntimeConfig, settings),
         http=replace(config.http, **http),
-        limits=replace(config.limits, **passed_on(Limits, settings)),
+        limits=replace(config.limits, **matching_fields(Limits, settings)),
         ui=replace(config.ui, enabled=settings.ui_enabled),
         connect=replace(config.connect, enabled=settings.connect_enabled),
         acl=replace(
@@ -60,4 +61,4 @@ def apply_settings(app: App, settings: Settings) -> None:
         app.api.other_body_max = settings.other_body_max
     App.configure(app, config_of(settings))
     if isinstance(settings, HttpSettings):
-        app.settings = ServerSettings(**passed_on(ServerSettings, settings))
+        app.settings = ServerSettings(**matching_fields(ServerSettings, settings))

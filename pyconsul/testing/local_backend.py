@@ -24,8 +24,8 @@ from pyconsul.api.limits import HttpSettings
 from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ApplyError, CallerError, NoLeaderError, PyconsulError
 from pyconsul.formats import FORMAT
-from pyconsul.local.certificates import ServiceCertificates
 from pyconsul.local.events import EventBuffer
+from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.acl import Token
@@ -45,15 +45,16 @@ from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.session import Session
 from pyconsul.net.http.server import HttpServer
 from pyconsul.net.loop import loop_factory
-from pyconsul.server.authority import CertificateAuthority
-from pyconsul.server.backend import KeyringAnswer, MemberInfo, RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.server.backend import KeyringResponse, MemberInfo, RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.leaderless import Leaderless
-from pyconsul.server.leadership.access_work import AccessWork
+from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.server.leadership.lock_delays import LockDelays
 from pyconsul.server.leadership.session_timers import SessionTimers
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.effects import SessionCreated, SessionEnded
 from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.fsm.commands import (
     AclBootstrap,
     AutopilotConfigSet,
@@ -63,7 +64,6 @@ from pyconsul.state.fsm.commands import (
     Register,
     SessionDestroy,
 )
-from pyconsul.state.fsm.signature import signed
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, SystemClock, random_uuid, system_random
 from pyconsul.testing.config import Settings, agent_config, apply_settings, config_of
@@ -156,7 +156,7 @@ class LocalConsensus:
         refused = command.refusal(lambda key: self.lock_delays.delayed(key, now_s))
         if refused is not None:
             return refused
-        data = signed(b"", by, int(self._clock.wall() * 1000))
+        data = with_header(b"", by, int(self._clock.wall() * 1000))
         result = self.machine.apply(self.machine.applied_index + 1, command, data)
         for effect in self.machine.drain_effects():
             if isinstance(effect, SessionCreated):
@@ -280,7 +280,7 @@ class LocalAgent:
         self._lamport_time += 1
         self._loop.call_soon(self.deliver, name, payload, self._lamport_time)
 
-    async def keyring(self, operation: str, key: str, relay_factor: int, local_only: bool) -> list[KeyringAnswer]:
+    async def keyring(self, operation: str, key: str, relay_factor: int, local_only: bool) -> list[KeyringResponse]:
         """Nothing is encrypted here."""
         if operation == "list":
             why = "Keyring is empty (encryption not enabled)"
@@ -288,7 +288,7 @@ class LocalAgent:
             why = "No keyring to modify (encryption not enabled)"
         failed = "1/1 nodes reported failure"
         return [
-            KeyringAnswer(wan, self.datacenter, {}, {}, 1, {self.members(wan)[0].name: why}, failed)
+            KeyringResponse(wan, self.datacenter, {}, {}, 1, {self.members(wan)[0].name: why}, failed)
             for wan in ((False,) if local_only else (True, False))
         ]
 
@@ -363,7 +363,7 @@ class LocalBackend:
             LocalState(node_name, random), lambda: self.consensus, lambda: node, clock or SystemClock(), random,
             logging.getLogger("agent"),
         )  # fmt: skip
-        self.certificates = ServiceCertificates(
+        self.certificates = LeafCertificateCache(
             lambda: self.authority, clock or SystemClock(), random, logging.getLogger("agent")
         )
         registered = self.consensus.apply(
@@ -390,7 +390,7 @@ class LocalBackend:
 async def tokens_of(backend: LocalBackend, management_secret: str, *, default: bool = False) -> TokenResolver:
     """Initializes ACLs as a new leader does. ``default``: whether the default policy is to allow."""
     clock = SystemClock()
-    await AccessWork(backend.consensus, clock, logging.getLogger("agent.acl"), management_secret).begin()
+    await AclDuties(backend.consensus, clock, logging.getLogger("agent.acl"), management_secret).begin()
     return TokenResolver(lambda: backend.consensus.store, clock, backend.datacenter, default=default)
 
 

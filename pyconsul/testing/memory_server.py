@@ -16,9 +16,9 @@ from functools import cached_property
 from typing import Any, NamedTuple, TypeVar
 
 from pyconsul.api.app import App
+from pyconsul.api.blocking import in_task
 from pyconsul.api.context import Api
-from pyconsul.api.own_requests import response_of
-from pyconsul.api.waiting import in_task
+from pyconsul.api.in_process import response_of
 from pyconsul.client.blocking import Client
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, text_response
@@ -49,6 +49,9 @@ class MovableClock(SystemClock):
 
 class FaultyApp(App):
     """Records requests, and injects latency and failures."""
+
+    turns = App.time_slices
+    """The name that earlier releases had for it."""
 
     def __init__(self, api: Api) -> None:
         super().__init__(api)

@@ -30,7 +30,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from pyconsul.gossip.member import ALIVE
-from pyconsul.logs.loop_watch import MESSAGE as BLOCKED
+from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.model.catalog import SERF_CHECK_ID
 from pyconsul.system.clock import SystemClock, system_random
 

@@ -8,10 +8,10 @@ from collections.abc import Callable
 import msgpack
 
 from pyconsul.codec.expression import EXPRESSION_MAX
-from pyconsul.gossip.dialect import pack
 from pyconsul.gossip.lzw import CLEAR, compress
 from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.messages import STATE_ALIVE, Alive, NodeState, PushPull, PushPullHeader
+from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.packet import COMPRESS_HEAD, add_compression, make_compound
 from pyconsul.gossip.serf_messages import Query, SerfState, encode_tags
 from pyconsul.net.frames import frame

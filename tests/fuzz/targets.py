@@ -14,7 +14,7 @@ from typing import Any, cast
 import msgspec
 
 from pyconsul.acl.authorizer import Authorizer
-from pyconsul.acl.doubts import doubts_in
+from pyconsul.acl.policy_lint import lint_policy
 from pyconsul.acl.rules import parse_document, rules_in
 from pyconsul.api.query import Query
 from pyconsul.codec import json
@@ -22,8 +22,8 @@ from pyconsul.codec.fields import Reader
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.utf8 import to_text
-from pyconsul.dns.directory import OwnDirectory
-from pyconsul.dns.responder import QuestionTimes, Responder
+from pyconsul.dns.backend import LocalDnsBackend
+from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.wire import read_records
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.core import GossipCore
@@ -49,15 +49,15 @@ from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.wire.client import CallingConnection
+from pyconsul.rpc.wire.client import ClientConnection
 from pyconsul.server.archives import Archives
 from pyconsul.server.rpc_methods import APPLY
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.state_stream import read_snapshot
+from pyconsul.state.query_templates import render_template
 from pyconsul.state.store import Store
-from pyconsul.state.templates import rendered
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
@@ -183,7 +183,7 @@ def consul_answer(data: bytes, turn: Turn) -> None:
     """What a server of another datacenter says when it was called."""
 
     async def serve() -> None:
-        connection = CallingConnection(lambda: None)
+        connection = ClientConnection(lambda: None)
         await _received(connection, data, turn, lambda: connection.call(1, b"", lambda result: None))
 
     asyncio.run(serve())
@@ -263,7 +263,7 @@ def snapshot(data: bytes, turn: Turn) -> None:
 def archive(data: bytes, turn: Turn) -> None:
     """The state in Consul's format, from whoever restores it."""
 
-    class Counted(Turns):
+    class Counted(TimeSlices):
         async def next(self) -> None:
             turn()
 
@@ -285,7 +285,7 @@ def rules(data: bytes, turn: Turn) -> None:
     """The text of a policy; a long one is read in a thread."""
     document, mistake = parse_document(to_text(data))
     Authorizer(rules_in(document), default=False).allows("key:read", "a")
-    doubts_in(document, mistake)
+    lint_policy(document, mistake)
 
 
 def json_body(data: bytes, turn: Turn) -> None:
@@ -311,15 +311,15 @@ def filter_(data: bytes, turn: Turn) -> None:
 def template(data: bytes, turn: Turn) -> None:
     """The body of a template for prepared queries, which is used for a long name."""
     query = msgspec.convert(Reader(PREPARED_QUERY)(json.decode(data)), PreparedQuery)
-    rendered(query, query.name + "x" * 4000)
+    render_template(query, query.name + "x" * 4000)
 
 
 def dns_question(data: bytes, turn: Turn) -> None:
     """A datagram for the DNS port."""
 
     async def ask() -> None:
-        directory = OwnDirectory(LocalBackend().consensus, "dc1", SystemClock(), seeded_random(1))
-        times = QuestionTimes(Metrics(), "", SystemClock().monotonic)
+        directory = LocalDnsBackend(LocalBackend().consensus, "dc1", SystemClock(), seeded_random(1))
+        times = DnsMetrics(Metrics(), "", SystemClock().monotonic)
         turn()
         responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
         responder.respond(data, False, lambda answer: None)

@@ -20,7 +20,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from pyconsul.logs.loop_watch import MESSAGE
+from pyconsul.logs.loop_watchdog import MESSAGE
 from pyconsul.testing.processes import CLOCK, HTTP_PORT, AgentProcess, Cluster
 
 LISTED = 80_000

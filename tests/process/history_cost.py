@@ -26,8 +26,8 @@ from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.signature import signed
-from pyconsul.state.past import Past
+from pyconsul.state.fsm.audit_header import with_header
+from pyconsul.state.history_reader import HistoryReader
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock, random_uuid, system_random
 
@@ -94,7 +94,7 @@ def day() -> None:
 
     def do(command: c.AnyCommand, who: str = "") -> None:
         by = msgspec.msgpack.encode(Author("6a12f3aa-0000-0000-0000-000000000000", who, "10.0.0.1", "kv"))
-        machine.apply_bytes(next(numbers), signed(c.encode(command), by, 1_700_000_000_000 + second * 1000))
+        machine.apply_bytes(next(numbers), with_header(c.encode(command), by, 1_700_000_000_000 + second * 1000))
 
     do(c.HistoryKeep(True, 0, 1_700_000_000_000))
     do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
@@ -116,7 +116,7 @@ def day() -> None:
             do(c.KVSet(b"config/%d" % draw.randrange(EDITED), text), "anna")
             edits += 1
     history = machine.store.history
-    known = partial(Past, machine.store, recurse=True, may_see=lambda key: True)
+    known = partial(HistoryReader, machine.store, recurse=True, may_see=lambda key: True)
     found, _ = known(b"config/").changes(100_000)
     others = len(known(b"").changes(100_000)[0]) - len(found)
     print(

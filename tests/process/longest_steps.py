@@ -30,7 +30,7 @@ import dns.message
 
 from pyconsul import Server
 from pyconsul.acl.rules import parse_rules
-from pyconsul.agent.garbage import spare_the_loop
+from pyconsul.agent.gc_tuning import tune_gc
 from pyconsul.model.acl import Policy, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
@@ -302,7 +302,7 @@ async def too_long(is_wanted: Callable[[str], bool]) -> list[str]:
 
 
 async def main(parts: Sequence[str]) -> int:
-    spare_the_loop(SystemClock())
+    tune_gc(SystemClock())
     found = await too_long(lambda name: all(part in name for part in parts))
     for _ in range(ATTEMPTS - 1):
         found = await too_long(found.__contains__) if found else []

@@ -13,7 +13,7 @@ from tests.support.acl_cluster import FLAGS, MANAGEMENT, asked, new_token
 from tests.support.permissions_table import IDS, SITE, TABLE, TOKENS, complaint, with_ids
 
 RIGHTS = {
-    f"{method.decode()} {route.template}": endpoint.right
+    f"{method.decode()} {route.template}": endpoint.permission
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
 }

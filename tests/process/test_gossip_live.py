@@ -18,7 +18,7 @@ from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.keyring import Keyring, format_key
 from pyconsul.gossip.member import Member
-from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check, reconnect_timeout_by_tag, scarecrow
+from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check, reconnect_timeout_by_tag, sentinel_member
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import Timings
@@ -197,7 +197,7 @@ async def test_agents_of_consul_without_servers_are_joined(pools: Pools) -> None
 
     check, seldom = lan_merge_check("n1", "", "dc1"), msgspec.structs.replace(FAST, push_pull_interval=3600.0)
     ours = {"role": "consul", "dc": "dc1", "build": BUILD_TAG}
-    server = await pools.start(1, tags=ours, merge_check=check, scarecrow=scarecrow(), timings=seldom)
+    server = await pools.start(1, tags=ours, merge_check=check, sentinel=sentinel_member(), timings=seldom)
     theirs = {"role": "node", "dc": "dc1", "build": "1.16.1:x"}
     agent = await pools.start(2, tags=theirs, merge_check=partitions, timings=seldom)
     assert await server.join([where(agent)]) == (1, [])

@@ -23,16 +23,16 @@ from pyconsul.client.http.settings import Settings
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.testing.memory_server import server
 from pyconsul.testing.processes import wait_for
-from pyconsul_cli.docker_network.helper import Helper, Options
+from pyconsul_cli.docker_network.daemon import Daemon, Options
+from pyconsul_cli.docker_network.data_plane import DataPlane
+from pyconsul_cli.docker_network.dns_probe import Sandbox, find_dns_problems
 from pyconsul_cli.docker_network.host_resolver import HostResolver
 from pyconsul_cli.docker_network.links import LinkError
 from pyconsul_cli.docker_network.name_server import ADDRESS
 from pyconsul_cli.docker_network.name_servers import NameServers
 from pyconsul_cli.docker_network.overlay.records import HOSTS_VNI
 from pyconsul_cli.docker_network.overlay.view import View
-from pyconsul_cli.docker_network.paths import Paths
 from pyconsul_cli.docker_network.segments import Segments
-from pyconsul_cli.docker_network.trials import Place, find_problems_with_names
 from tests.support import netns
 from tests.support.paths import ROOT
 
@@ -49,9 +49,9 @@ def show_tunnel() -> str:
     return f"{shown.stdout.split(':')[0]} {'encrypted' if 'link-netns pyconsul.encrypted' in shown.stdout else 'plain'}"
 
 
-def new_paths(address: str = "127.0.0.1") -> Paths:
+def new_paths(address: str = "127.0.0.1") -> DataPlane:
     segments = Segments(address, ADDRESS)
-    return Paths(segments, new_names(segments), SystemClock())
+    return DataPlane(segments, new_names(segments), SystemClock())
 
 
 def new_names(segments: Segments, resolver: HostResolver | None = None) -> NameServers:
@@ -115,10 +115,10 @@ async def containers_of_all_networks_ask_the_resolver_of_the_host() -> None:
         resolver.sendto(answer.to_wire(), asker)
         assert "10.9.9.9" in await asked
     with container_process() as process:
-        places = [Place(process, {"bridge": "bridge"}, False), Place(process, {"lan": "macvlan"}, False)]
-        assert await asyncio.to_thread(find_problems_with_names, places, "28.0.0") == []
+        places = [Sandbox(process, {"bridge": "bridge"}, False), Sandbox(process, {"lan": "macvlan"}, False)]
+        assert await asyncio.to_thread(find_dns_problems, places, "28.0.0") == []
         subprocess.run(["iptables", "-I", "FORWARD", "-p", "udp", "--dport", "53", "-j", "DROP"], check=True)
-        firewall, outside = await asyncio.to_thread(find_problems_with_names, places, "28.0.0")
+        firewall, outside = await asyncio.to_thread(find_dns_problems, places, "28.0.0")
         assert "Containers in bridge wait" in firewall and "Containers in lan wait" in outside
         subprocess.run(["iptables", "-D", "FORWARD", "1"], check=True)
     await names.stop()
@@ -238,7 +238,7 @@ async def the_engine_waits_for_a_leader() -> None:
         pool = IPv4Network("10.77.0.0/16")
         options = Options(Settings(consul.address), "none.sock", folder / "plugin.sock", folder, pool, False)
         with consul.no_leader():
-            helper = asyncio.create_task(Helper(options).run())
+            helper = asyncio.create_task(Daemon(options).run())
             asked = "the store is asked"
             await asyncio.to_thread(wait_for, asked, lambda: any("/v1/kv/" in one.path for one in consul.asked))
             with pytest.raises(BlockingIOError):

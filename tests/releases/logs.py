@@ -24,7 +24,7 @@ import msgspec
 
 from pyconsul.formats import FORMAT, RELEASES
 from pyconsul.model.acl import WEAK, AuthMethod, BindingRule, Policy, Role, Rule, Token
-from pyconsul.model.authority import Authority, Root
+from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.history import Author
@@ -33,7 +33,7 @@ from pyconsul.model.session import ServiceCheckRef, Session
 from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Configuration, Entry, HardState, Server, SnapshotMeta
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.signature import signed
+from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 
@@ -67,7 +67,7 @@ class Walk:
         ]  # fmt: skip
         for number in range(ENTRIES):
             author = msgspec.msgpack.encode(Author(self._id("d"), self._choose(["", "deploy"]), "10.0.0.9"))
-            yield signed(c.encode(self._choose(makers)()), self._choose([author, b""]), BEGIN_MS + number)
+            yield with_header(c.encode(self._choose(makers)()), self._choose([author, b""]), BEGIN_MS + number)
 
     def _spelled(self, *names: str) -> str:
         name = self._choose(names)
@@ -186,7 +186,7 @@ class Walk:
         return self._choose([
             c.ConfigEntrySet(ConfigEntry("service-defaults", name, {"Protocol": "http"}), self._choose([-1, 0])),
             c.ConfigEntryDelete("service-defaults", name, self._choose([-1, self._index()])),
-            c.AuthoritySet(Authority("id", {"LeafCertTTL": "72h"}, [root]), self._index()),
+            c.AuthoritySet(CaState("id", {"LeafCertTTL": "72h"}, [root]), self._index()),
             c.PreparedQuerySet(query, self._choose([True, False])), c.PreparedQueryDelete(self._id("c")),
         ])  # fmt: skip
 

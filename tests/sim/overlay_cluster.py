@@ -19,7 +19,7 @@ from pyconsul.model.kv import KVEntry
 from pyconsul.system.clock import Random, seeded_random
 from pyconsul_cli.docker_network.overlay.changes import Container
 from pyconsul_cli.docker_network.overlay.changes import subnet6 as choose_subnet6
-from pyconsul_cli.docker_network.overlay.keeper import EngineError, Keeper, LocalNetwork
+from pyconsul_cli.docker_network.overlay.controller import Controller, EngineError, LocalNetwork
 from pyconsul_cli.docker_network.overlay.records import Network
 from pyconsul_cli.docker_network.overlay.view import HOSTS, View
 
@@ -138,7 +138,7 @@ class Host:
 
     def start_helper(self) -> None:
         self.store = HelperStore(self.runtime, self.name)
-        self.keeper = Keeper(self.name, POOL, self.store, _EngineApi(self, self.store), self.hear)
+        self.keeper = Controller(self.name, POOL, self.store, _EngineApi(self, self.store), self.hear)
         self.register()
 
     def register(self) -> None:
@@ -187,9 +187,9 @@ class Host:
         try:
             if subnet6:
                 await self._alive(self.keeper.set_ipv6(vni, subnet6, subnet6.replace("/64", "1")))
-            made = await self._alive(self.keeper.made_network(vni, {"made": self.name}))
+            made = await self._alive(self.keeper.new_network(vni, {"made": self.name}))
         except PyconsulError:
-            await self._alive(self.keeper.network_given_up(vni))
+            await self._alive(self.keeper.release_network(vni))
             raise
         self.networks.append(EngineNetwork(replace(made, name=name)))
         self.notice()
@@ -205,7 +205,7 @@ class Host:
         if network.users or network.deleting:
             raise EngineError("has active endpoints")
         network.deleting = True
-        for tell in (self.keeper.network_given_up, self.keeper.network_removed)[: 1 + network.is_known]:
+        for tell in (self.keeper.release_network, self.keeper.network_removed)[: 1 + network.is_known]:
             try:
                 await self._alive(tell(network.shared.vni))
             except RetryError:
@@ -258,13 +258,13 @@ class Host:
     def notice(self) -> None:
         """An event of the engine, which may be lost."""
         if self.runtime.random.random() < 0.7:
-            self.runtime.start(self.compare())
+            self.runtime.start(self.reconcile())
 
-    async def compare(self) -> None:
+    async def reconcile(self) -> None:
         if not self.comparing:
             self.comparing = True
             try:
-                await self.keeper.compare()
+                await self.keeper.reconcile()
             finally:
                 self.comparing = False
 

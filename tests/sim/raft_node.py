@@ -239,7 +239,7 @@ class Node:
         missed = int((self.cluster.now - self.paused_at) / TICK) + 1
         self.paused_at = None
         if self.core.role is Role.LEADER:
-            self.core.stood_still(missed)
+            self.core.paused_for(missed)
         self.core.tick()
         self._schedule_tick()
         mail, self.mail = self.mail, []

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.server_agent import Agent
+from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.gossip.member import Node
 from pyconsul.gossip.messages import Dead, Suspect
 from pyconsul.gossip.pool.pool import GossipPool
@@ -64,7 +64,7 @@ def failed_members_are_not_tried_again(patch: Patch) -> None:
 
 
 def _gossip_to_the_living(self: Swim) -> None:
-    for node in self.some(self.timings.gossip_nodes, lambda node: not node.gone):
+    for node in self.random_nodes(self.timings.gossip_nodes, lambda node: not node.gone):
         messages = self.fetch()
         if messages:
             self.send(node.address, node.port, messages)
@@ -90,7 +90,7 @@ def a_failure_is_told_twice(patch: Patch) -> None:
 
 @bug
 def servers_do_not_hear_of_members(patch: Patch) -> None:
-    patch.setattr(Agent, "_members_event", lambda self, event: None)
+    patch.setattr(ServerAgent, "_members_event", lambda self, event: None)
 
 
 @bug

@@ -140,7 +140,7 @@ def the_lease_begins_with_the_answer(patch: Patch) -> None:
 
 @bug
 def the_lease_forgets_a_standstill(patch: Patch) -> None:
-    patch.setattr(Raft, "stood_still", lambda self, ticks: None)
+    patch.setattr(Raft, "paused_for", lambda self, ticks: None)
 
 
 @bug
@@ -232,7 +232,7 @@ def the_entry_before_is_not_compared(patch: Patch) -> None:
 @bug
 def conflicting_entries_are_kept(patch: Patch) -> None:
     patch.setattr(
-        Log, "new_part", lambda self, entries: max(0, min(len(entries), self.last_index - entries[0].index + 1))
+        Log, "find_conflict", lambda self, entries: max(0, min(len(entries), self.last_index - entries[0].index + 1))
     )
 
 

@@ -21,7 +21,7 @@ from pyconsul.raft.progress import Progress
 from pyconsul.server import consensus, rpc_methods
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.consensus_calls import ConsensusCalls
+from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.leadership import expiry, lock_delays, session_timers
 from pyconsul.server.replication import disk_writer, ticks
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
@@ -164,7 +164,7 @@ def the_lease_is_not_checked_after_a_pause(patch: Patch) -> None:
 
 @bug
 def late_ticks_are_counted_once(patch: Patch) -> None:
-    patch.setattr(Raft, "stood_still", lambda self, ticks: None)
+    patch.setattr(Raft, "paused_for", lambda self, ticks: None)
 
 
 @bug
@@ -181,11 +181,11 @@ def renewals_are_promised_too_easily(patch: Patch) -> None:
         self._invalidating.discard(session_id)
         return renew(self, session_id)
 
-    def hasty(self: ConsensusCalls, session_id: bytes, reply: Any) -> None:
+    def hasty(self: ConsensusHandlers, session_id: bytes, reply: Any) -> None:
         reply(None, rpc_methods.encode_result(self._expiry.renew(session_id.decode())))
 
     patch.setattr(expiry.Expiry, "renew", late)
-    patch.setattr(ConsensusCalls, "_on_renew", hasty)
+    patch.setattr(ConsensusHandlers, "_on_renew", hasty)
     patch.setattr(Consensus, "submit_here", Consensus.submit)
 
 
@@ -373,12 +373,12 @@ def an_installed_snapshot_leaves_the_state_as_it_was(patch: Patch) -> None:
 
 @bug
 def a_lost_log_is_not_noticed(patch: Patch) -> None:
-    parted = Progress.parted
+    parted = Progress.rejected
 
     def trusting(self: Progress, hint: int, read_round: int) -> bool:
         return parted(self, max(hint, self.match + 1), read_round)
 
-    patch.setattr(Progress, "parted", trusting)
+    patch.setattr(Progress, "rejected", trusting)
 
 
 SHOWN_BY = {

@@ -11,8 +11,8 @@ from functools import partial
 import msgspec
 import pytest
 
-from pyconsul.agent.server_agent import Agent
-from pyconsul.gossip import known_members, queries, user_events
+from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.gossip import queries, snapshot, user_events
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
@@ -209,7 +209,7 @@ def test_the_numbers_of_probes_wrap_around() -> None:
 
 def test_events_and_queries_go_round_their_buffers_and_pass_32_bits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each event also adds a line to the file of known members."""
-    monkeypatch.setattr(known_members, "SIZE_MIN", 4096)
+    monkeypatch.setattr(snapshot, "SIZE_MIN", 4096)
     cluster = Ageing()
     nodes = list(cluster.nodes.values())
     fired, answered, heard = [], [], {each.name: [] for each in nodes}
@@ -218,7 +218,7 @@ def test_events_and_queries_go_round_their_buffers_and_pass_32_bits(monkeypatch:
         if event.name == "numbered":
             heard[agent.node_name].append(int(event.payload))
         else:
-            Agent._lan_event(agent, event)
+            ServerAgent._lan_event(agent, event)
 
     monkeypatch.setattr(SimAgent, "_lan_event", hear)
 

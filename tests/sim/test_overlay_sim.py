@@ -47,7 +47,7 @@ class Run:
             case 10 if runtime.random.random() < 0.3:
                 host.kill_machine()
             case _:
-                runtime.start(host.compare())
+                runtime.start(host.reconcile())
 
     def check_addresses(self) -> None:
         """At any moment: a running container's address is its own, and its network is there."""
@@ -125,11 +125,11 @@ class Run:
         self.runtime.faults = 0.0
         self.runtime.run(check)
         for host in self.hosts * 2:
-            host.keeper.time_passes()
+            host.keeper.age_allocations()
         for _ in range(ROUNDS_MAX):
             before = self.runtime.index, [list(host.networks) for host in self.hosts]
             for host in self.hosts:
-                self.runtime.start(host.compare())
+                self.runtime.start(host.reconcile())
             self.runtime.run(check)
             if before == (self.runtime.index, [list(host.networks) for host in self.hosts]):
                 return
@@ -202,10 +202,10 @@ def test_a_network_that_is_being_made_is_left_alone() -> None:
 
     async def create() -> None:
         network = await host.keeper.add_network(1)
-        await host.keeper.compare()
+        await host.keeper.reconcile()
         assert network.vni in runtime.view().networks
         host.kill_helper()  # now nobody makes it any more
-        await host.keeper.compare()
+        await host.keeper.reconcile()
         assert network.vni not in runtime.view().networks
 
     runtime.start(create())
@@ -222,11 +222,11 @@ def test_an_address_that_is_asked_for_again_is_new() -> None:
         await host.create("prod", "")
         network = host.networks[0]
         address = await host.start(network, "web")
-        host.keeper.time_passes()
+        host.keeper.age_allocations()
         await host.stop(network, "web")
         assert await host.keeper.add_endpoint(network.shared.vni, address) == address
-        host.keeper.time_passes()
-        await host.keeper.compare()
+        host.keeper.age_allocations()
+        await host.keeper.reconcile()
         assert address in runtime.view().endpoints[network.shared.vni].by_address
 
     runtime.start(restart())

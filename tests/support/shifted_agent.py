@@ -16,11 +16,11 @@ from types import SimpleNamespace
 
 from pyconsul.agent import telemetry
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.local import certificates, services
+from pyconsul.local import leaf_certificates, services
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding import primary_tokens
-from pyconsul.server import authority, identity_providers
-from pyconsul.server.leadership import access_work, history_work
+from pyconsul.server import ca, identity_providers
+from pyconsul.server.leadership import acl_duties, history_retention
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.secondary import primary
 from pyconsul.system.clock import SystemClock
@@ -60,18 +60,18 @@ async def dial_near_the_end_of_32_bits(self, dial=RpcClient._dial):
 replace(SystemClock, "monotonic", staticmethod(lambda: time.monotonic() + max(0.0, shift[0])))
 replace(SystemClock, "wall", staticmethod(lambda: time.time() + shift[0]))
 replace(identity_providers, "time", SystemClock)
-replace(primary_tokens, "ASK_SECONDS", 60.0)  # on a busy machine, the down policy would answer
-replace(certificates, "RETRY_SECONDS", 2.0)  # the least time between two renewals
+replace(primary_tokens, "TIMEOUT_SECONDS", 60.0)  # on a busy machine, the down policy would answer
+replace(leaf_certificates, "RETRY_SECONDS", 2.0)  # the least time between two renewals
 replace(RpcClient, "_dial", dial_near_the_end_of_32_bits)
 for each in (RaftLoop, GossipPool):
     keep_machine_time(each)
 for module, pause in (
-    (access_work, "REAP_SECONDS"),
-    (history_work, "CHECK_SECONDS"),
-    (authority, "CHECK_SECONDS"),
-    (authority, "DUE_SECONDS"),
+    (acl_duties, "REAP_SECONDS"),
+    (history_retention, "CHECK_SECONDS"),
+    (ca, "CHECK_SECONDS"),
+    (ca, "DUE_SECONDS"),
     (primary, "BLOCKING_SECONDS"),
-    (certificates, "POLL_SECONDS"),
+    (leaf_certificates, "POLL_SECONDS"),
     (services, "REAP_SECONDS"),
     (telemetry, "INTERVAL_SECONDS"),
     (formats, "INTERVAL_SECONDS"),

@@ -24,6 +24,6 @@ def test_the_table_of_packages_has_the_order_that_is_enforced() -> None:
 
 def test_the_functions_that_a_request_passes_are_there() -> None:
     passed = re.findall(r"^\| `([\w.]+)` \| `([\w/]+)\.py` \|", PAGE, re.MULTILINE)
-    assert ("Endpoint.enter", "api/endpoint") in passed
+    assert ("Endpoint.dispatch", "api/endpoint") in passed
     for name, file in passed:
         assert callable(attrgetter(name)(import_module(f"pyconsul.{file.replace('/', '.')}"))), name

@@ -13,20 +13,20 @@ from typing import BinaryIO
 from pyconsul.agent.embedded import Server
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
-from pyconsul_cli.backups.places import Folder, chosen
-from pyconsul_cli.backups.plan import ours
+from pyconsul_cli.backups.schedule import snapshot_names
+from pyconsul_cli.backups.storage import Folder, storage_from_flags
 from pyconsul_cli.command import CommandError, Context, failing
 from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.progress import Progress
-from pyconsul_cli.scratch import scratch_file
 from pyconsul_cli.snapshot_file import Contents, Size, read
+from pyconsul_cli.temporary_file import temporary_file
 
 LOOPBACK = "127.0.0.1"
 
 
 def run(context: Context) -> int:
     """Raises CommandError."""
-    with tempfile.TemporaryDirectory(prefix="pyconsul-drill-") as folder, scratch_file() as file:
+    with tempfile.TemporaryDirectory(prefix="pyconsul-drill-") as folder, temporary_file() as file:
         name = _fetch(context, file)
         file.seek(0)
         with failing(f"Error reading {name}"):
@@ -57,8 +57,8 @@ def _fetch(context: Context, file: BinaryIO) -> str:
             raise CommandError(f"Too many arguments (expected 1, got {len(context.args)})")
         Folder(os.path.dirname(path)).read(os.path.basename(path), file)
         return path
-    storage = chosen(context)
-    names = ours(storage.names())
+    storage = storage_from_flags(context)
+    names = snapshot_names(storage.names())
     if not names:
         raise CommandError(f"There is no snapshot in {storage.name}")
     storage.read(names[-1], file)
@@ -75,7 +75,7 @@ def _restored(folder: Path, file: BinaryIO, progress: Progress) -> Contents:
     with (
         Server(folder, bind=LOOPBACK, server_port=server_port, serf_port=serf_port, config=config),
         Client(Settings(address)) as client,
-        scratch_file() as resaved,
+        temporary_file() as resaved,
     ):
         upload(client, file, progress)
         download(client, resaved, progress)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import DURATION, STRING, Flag
-from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, NO_MERGE_FLAG, SHOWING, json_body
+from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, NO_MERGE_FLAG, OUTPUT_FLAGS, json_body
 from pyconsul_cli.acl_text import AUTH_METHODS
 from pyconsul_cli.command import Command, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
@@ -85,11 +85,11 @@ def _fields_from_flags(context: Context) -> dict[str, Any]:
         found["MaxTokenTTL"] = flags.integer("max-token-ttl")
     config: dict[str, Any] = {}
     if text := flags.string("config"):
-        from pyconsul.codec.json_text import parse_json, the_object
+        from pyconsul.codec.json_text import parse_json, require_object
 
         text = read_text(context, text, "Error loading configuration file: Failed to read file")
         with failing("Error parsing JSON for auth method config"):
-            config = the_object(parse_json(text))
+            config = require_object(parse_json(text))
     for field, flag in _KUBERNETES.items():
         if value := flags.string(flag):
             config[field] = read_text(context, value, f"Error loading -{flag}: Failed to read file").strip()
@@ -117,21 +117,21 @@ COMMANDS = {
     "acl auth-method create": Command(
         create,
         sets="CSN",
-        flags=(Flag("type", STRING, "jwt or kubernetes."), _NAME, *_CONTENT, *SHOWING),
+        flags=(Flag("type", STRING, "jwt or kubernetes."), _NAME, *_CONTENT, *OUTPUT_FLAGS),
         about="Creates a way to log in, or replaces the one with this name.",
         examples=("acl auth-method create -type jwt -name ci -max-token-ttl 1h -config @ci.json",),
     ),
     "acl auth-method read": Command(
         read,
         sets="CSN",
-        flags=(_NAME, *SHOWING),
+        flags=(_NAME, *OUTPUT_FLAGS),
         about="Shows an auth method.",
         examples=("acl auth-method read -name ci",),
     ),
     "acl auth-method update": Command(
         update,
         sets="CSN",
-        flags=(_NAME, *_CONTENT, NO_MERGE_FLAG, *SHOWING),
+        flags=(_NAME, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes an auth method. What no flag gives stays as it is.",
         examples=("acl auth-method update -name ci -max-token-ttl 30m",),
     ),
@@ -145,7 +145,7 @@ COMMANDS = {
     "acl auth-method list": Command(
         list_all,
         sets="CSN",
-        flags=SHOWING,
+        flags=OUTPUT_FLAGS,
         about="Lists all auth methods.",
         examples=("acl auth-method list",),
     ),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, Flag
-from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, NO_MERGE_FLAG, SHOWING, json_body, whole_id
+from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, NO_MERGE_FLAG, OUTPUT_FLAGS, full_id, json_body
 from pyconsul_cli.acl_text import BINDING_RULES
 from pyconsul_cli.command import Command, CommandError, Context, failing
 
@@ -65,7 +65,7 @@ def list_all(context: Context) -> int:
 def _id(context: Context, client: Client, missing: str) -> str:
     if not context.flags.string("id"):
         raise CommandError(missing)
-    return whole_id(client, context.flags.string("id"), LIST, "binding rule")
+    return full_id(client, context.flags.string("id"), LIST, "binding rule")
 
 
 def _existing(client: Client, id_: str) -> dict[str, Any]:
@@ -93,21 +93,21 @@ COMMANDS = {
     "acl binding-rule create": Command(
         create,
         sets="CSN",
-        flags=(_METHOD, *_CONTENT, *SHOWING),
+        flags=(_METHOD, *_CONTENT, *OUTPUT_FLAGS),
         about="Says what those get who log in with an auth method.",
         examples=("acl binding-rule create -method ci -bind-name '${value.team}-web'",),
     ),
     "acl binding-rule read": Command(
         read,
         sets="CSN",
-        flags=(ID_FLAG, *SHOWING),
+        flags=(ID_FLAG, *OUTPUT_FLAGS),
         about="Shows a binding rule.",
         examples=("acl binding-rule read -id f2f7a9b8",),
     ),
     "acl binding-rule update": Command(
         update,
         sets="CSN",
-        flags=(ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *SHOWING),
+        flags=(ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes a binding rule. What no flag gives stays as it is.",
         examples=("acl binding-rule update -id f2f7a9b8 -bind-type role -bind-name app",),
     ),
@@ -121,7 +121,7 @@ COMMANDS = {
     "acl binding-rule list": Command(
         list_all,
         sets="CSN",
-        flags=(_METHOD, *SHOWING),
+        flags=(_METHOD, *OUTPUT_FLAGS),
         about="Lists the binding rules, all or those of an auth method.",
         examples=("acl binding-rule list -method ci",),
     ),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, STRINGS, Flag
-from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, LISTS, NO_MERGE_FLAG, SHOWING, json_body, whole_id
+from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, LISTS, NO_MERGE_FLAG, OUTPUT_FLAGS, full_id, json_body
 from pyconsul_cli.acl_text import POLICIES
 from pyconsul_cli.command import Command, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
@@ -34,7 +34,7 @@ def read(context: Context) -> int:
     if not id_ and not name:
         raise CommandError("Must specify either the -id or -name parameters")
     if id_:
-        path, what = f"{PATH}/{whole_id(client, id_, LIST, 'policy')}", f"id:{id_}"
+        path, what = f"{PATH}/{full_id(client, id_, LIST, 'policy')}", f"id:{id_}"
     else:
         path, what = f"{PATH}/name/{name}", f"name:{name}"
     with failing(f'Error reading policy "{what}"'):
@@ -81,16 +81,16 @@ def _fields_from_flags(context: Context) -> dict[str, Any]:
     if datacenters := flags.strings("valid-datacenter"):
         found["Datacenters"] = datacenters
     if rules := flags.string("rules"):
-        from pyconsul.codec.hcl import mend_comments
+        from pyconsul.codec.hcl import repair_comments
 
-        found["Rules"] = read_text(context, rules, "Error loading rules: Failed to read file", mend_comments)
+        found["Rules"] = read_text(context, rules, "Error loading rules: Failed to read file", repair_comments)
     return found
 
 
 def _id(context: Context, client: Client) -> str:
     id_, name = context.flags.string("id"), context.flags.string("name")
     if id_:
-        return whole_id(client, id_, LIST, "policy")
+        return full_id(client, id_, LIST, "policy")
     if not name:
         raise CommandError("Must specify either the -id or -name parameters")
     with failing("Error determining policy ID"):
@@ -111,21 +111,21 @@ COMMANDS = {
     "acl policy create": Command(
         create,
         sets="CSN",
-        flags=(_NAME, *_CONTENT, *SHOWING),
+        flags=(_NAME, *_CONTENT, *OUTPUT_FLAGS),
         about="Creates a policy.",
         examples=('acl policy create -name app -rules \'key_prefix "app/" { policy = "write" }\'',),
     ),
     "acl policy read": Command(
         read,
         sets="CSN",
-        flags=(_NAME, ID_FLAG, *SHOWING),
+        flags=(_NAME, ID_FLAG, *OUTPUT_FLAGS),
         about="Shows a policy with its rules.",
         examples=("acl policy read -name app",),
     ),
     "acl policy update": Command(
         update,
         sets="CSN",
-        flags=(_NAME, ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *SHOWING),
+        flags=(_NAME, ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes a policy. What no flag gives stays as it is. With -id, -name is the new name.",
         examples=("acl policy update -name app -rules @app.hcl",),
     ),
@@ -139,7 +139,7 @@ COMMANDS = {
     "acl policy list": Command(
         list_all,
         sets="CSN",
-        flags=SHOWING,
+        flags=OUTPUT_FLAGS,
         about="Lists all policies.",
         examples=("acl policy list",),
     ),

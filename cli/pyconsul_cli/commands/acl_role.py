@@ -9,14 +9,14 @@ from pyconsul_cli.acl_flags import (
     IDENTITY_FLAGS,
     LISTS,
     NO_MERGE_FLAG,
+    OUTPUT_FLAGS,
     POLICY_FLAGS,
-    SHOWING,
     added,
+    full_id,
     json_body,
     links,
     node_identities,
     service_identities,
-    whole_id,
 )
 from pyconsul_cli.acl_text import ROLES
 from pyconsul_cli.command import Command, CommandError, Context, failing
@@ -53,7 +53,7 @@ def read(context: Context) -> int:
     id_, name = context.flags.string("id"), context.flags.string("name")
     if not id_ and not name:
         raise CommandError("Must specify either the -id or -name parameters")
-    path = f"{PATH}/{whole_id(client, id_, LIST, 'role')}" if id_ else f"{PATH}/name/{name}"
+    path = f"{PATH}/{full_id(client, id_, LIST, 'role')}" if id_ else f"{PATH}/name/{name}"
     with failing("Error reading role"):
         response = client.request("GET", path)
         if response.status == 404:
@@ -67,7 +67,7 @@ def update(context: Context) -> int:
     if not flags.string("id"):
         raise CommandError("Cannot update a role without specifying the -id parameter")
     client = context.client()
-    id_ = whole_id(client, flags.string("id"), LIST, "role")
+    id_ = full_id(client, flags.string("id"), LIST, "role")
     with failing(f'Error reading role "{id_}"'):
         old = client.get(f"{PATH}/{id_}").json_object()
     grants = _grants(context, client)
@@ -91,7 +91,7 @@ def delete(context: Context) -> int:
     if not id_ and not name:
         raise CommandError("Must specify the -id or -name parameters")
     if id_:
-        id_ = whole_id(client, id_, LIST, "role")
+        id_ = full_id(client, id_, LIST, "role")
     else:
         with failing("Error determining role ID"):
             response = client.request("GET", f"{PATH}/name/{name}")
@@ -124,21 +124,21 @@ COMMANDS = {
     "acl role create": Command(
         create,
         sets="CSN",
-        flags=(_NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, *SHOWING),
+        flags=(_NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, *OUTPUT_FLAGS),
         about="Creates a role, to which tokens can be linked.",
         examples=("acl role create -name app -policy-name app -service-identity web",),
     ),
     "acl role read": Command(
         read,
         sets="CSN",
-        flags=(_NAME, ID_FLAG, *SHOWING),
+        flags=(_NAME, ID_FLAG, *OUTPUT_FLAGS),
         about="Shows a role.",
         examples=("acl role read -name app",),
     ),
     "acl role update": Command(
         update,
         sets="CSN",
-        flags=(ID_FLAG, _NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, NO_MERGE_FLAG, *SHOWING),
+        flags=(ID_FLAG, _NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes a role: adds what the flags name, and renames it with -name.",
         examples=("acl role update -id 0f3d1a35 -policy-name operators",),
     ),
@@ -152,7 +152,7 @@ COMMANDS = {
     "acl role list": Command(
         list_all,
         sets="CSN",
-        flags=SHOWING,
+        flags=OUTPUT_FLAGS,
         about="Lists all roles.",
         examples=("acl role list",),
     ),

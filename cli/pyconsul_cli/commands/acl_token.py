@@ -6,15 +6,15 @@ from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
 from pyconsul_cli.acl_flags import (
     DESCRIPTION_FLAG,
     IDENTITY_FLAGS,
+    OUTPUT_FLAGS,
     POLICY_FLAGS,
     ROLE_FLAGS,
-    SHOWING,
     added,
+    full_id,
     json_body,
     links,
     node_identities,
     service_identities,
-    whole_id,
 )
 from pyconsul_cli.acl_text import TOKENS
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
@@ -126,7 +126,7 @@ def _accessor(context: Context, client: Client, use_accessor: str, missing: str)
         given = context.flags.string("id")
     if not given:
         raise CommandError(missing)
-    return whole_id(client, given, LIST, "token", "AccessorID")
+    return full_id(client, given, LIST, "token", "AccessorID")
 
 
 def _grants(context: Context, client: Client, prefix: str = "") -> dict[str, list[Any]]:
@@ -210,7 +210,7 @@ COMMANDS = {
             Flag("secret", STRING, "The secret, a UUID; random by default.", value_name="uuid"),
             Flag("local", BOOL, "Only for this datacenter."),
             Flag("expires-ttl", DURATION, "How long the token works, at least one minute."),
-            *SHOWING,
+            *OUTPUT_FLAGS,
         ),
         about="Creates a token. Requests that carry its secret have the rights of its policies, roles and identities.",
         examples=("acl token create -description app -policy-name app",),
@@ -222,7 +222,7 @@ COMMANDS = {
             *_ACCESSOR,
             Flag("self", BOOL, "The token that the command itself uses."),
             Flag("expanded", BOOL, "With all rules that give it rights."),
-            *SHOWING,
+            *OUTPUT_FLAGS,
         ),
         about="Shows a token.",
         examples=("acl token read -self",),
@@ -236,7 +236,7 @@ COMMANDS = {
             *_GRANTS,
             *_appending(_GRANTS),
             *(Flag(f"merge-{what}", BOOL, "An old way to append.") for what in _MERGE_FLAGS.values()),
-            *SHOWING,
+            *OUTPUT_FLAGS,
         ),
         about="Changes a token. Flags such as -policy-name replace all its policies, -append-policy-name adds one.",
         examples=("acl token update -accessor-id 6a1253d2 -append-policy-name operators",),
@@ -258,7 +258,7 @@ COMMANDS = {
     "acl token list": Command(
         list_all,
         sets="CSN",
-        flags=SHOWING,
+        flags=OUTPUT_FLAGS,
         about="Lists all tokens.",
         examples=("acl token list",),
     ),

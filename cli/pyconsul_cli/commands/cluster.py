@@ -13,8 +13,8 @@ from pyconsul.client.http.environment import resolve
 from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
 from pyconsul.system.oserrors import errno_text
+from pyconsul_cli.child_process import die_with_parent
 from pyconsul_cli.command import Command, CommandError, Context
-from pyconsul_cli.handlers import die_with_us
 from pyconsul_cli.own_program import own_program
 
 TYPE_CHECKING = False
@@ -108,7 +108,7 @@ class Node:
                     stdout=log,
                     stderr=log,
                     start_new_session=True,
-                    preexec_fn=die_with_us(),
+                    preexec_fn=die_with_parent(),
                     cwd=self.configuration or None,
                 )
         except OSError as error:
@@ -225,7 +225,7 @@ def _run_cluster(context: Context, nodes: list[Node], stop: StopSignal) -> int:
     deadline = time.monotonic() + context.flags.integer("timeout") / SECOND_NS
     _wait(context, nodes, "a leader", deadline, lambda: all(_leader(node) for node in nodes))
     _wait(context, nodes, "all members", deadline, lambda: all(_alive(node) >= len(nodes) for node in nodes))
-    _say_hello(context, nodes)
+    _print_summary(context, nodes)
     while True:
         for node in nodes:
             if node.ended:
@@ -284,7 +284,7 @@ def _wait(context: Context, nodes: list[Node], what: str, deadline: float, done:
         context.io.stdout.write(b"\r\x1b[K")
 
 
-def _say_hello(context: Context, nodes: list[Node]) -> None:
+def _print_summary(context: Context, nodes: list[Node]) -> None:
     from pyconsul_cli.main import main
 
     first = nodes[0]

@@ -81,16 +81,16 @@ def _cas(context: Context) -> list[tuple[str, str]]:
 def _entry(context: Context, file: str) -> tuple[dict[str, Any], str]:
     """The entry in a file of HCL or JSON, or on the standard input, and its kind and name. Raises CommandError."""
     from pyconsul.api.mesh.config_kinds import decode
-    from pyconsul.codec.hcl import mend_comments, parse_hcl
-    from pyconsul.codec.json_text import parse_json, the_object
+    from pyconsul.codec.hcl import parse_hcl, repair_comments
+    from pyconsul.codec.json_text import parse_json, require_object
     from pyconsul.config.schema import plain
     from pyconsul.model.config_fields import ONLY_NAMES
 
     text = read_text(
-        context, file if file == "-" else f"@{file}", "Failed to load data: Failed to read file", mend_comments
+        context, file if file == "-" else f"@{file}", "Failed to load data: Failed to read file", repair_comments
     )
     with failing("Failed to decode config entry input"):
-        given: Any = the_object(parse_json(text)) if text.lstrip().startswith("{") else plain(parse_hcl(text))
+        given: Any = require_object(parse_json(text)) if text.lstrip().startswith("{") else plain(parse_hcl(text))
         entry = {"Kind" if name.lower() == "kind" else name: value for name, value in given.items()}
         kind, fields = decode(entry, by_hand=True)
     return entry, f"{kind}/{fields.get('Name') or ONLY_NAMES.get(kind, '')}"

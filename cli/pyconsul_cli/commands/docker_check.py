@@ -12,7 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
     from pyconsul.docker.damage import Change, Damage
-    from pyconsul.docker.look import Look
+    from pyconsul.docker.scan import Scan
 
 DAMAGED = 2
 SECOND_NS = 1_000_000_000
@@ -32,7 +32,7 @@ def run(context: Context) -> int:
         context.out("\nTo cure this: pyconsul docker check -fix")
         return DAMAGED
     while damages:
-        if not context.flags.boolean("yes") and not context.agreed():
+        if not context.flags.boolean("yes") and not context.confirm():
             context.out("Nothing was changed")
             return DAMAGED
         repaired = _repair(client, root, damages)
@@ -55,14 +55,14 @@ def _find(context: Context, client: Client, root: str) -> list[Damage]:
     return find_damages(before, _scan(client, root))
 
 
-def _scan(client: Client, root: str) -> Look:
-    from pyconsul.docker.look import NETWORK_KEYS, Look, decode_entries
+def _scan(client: Client, root: str) -> Scan:
+    from pyconsul.docker.scan import NETWORK_KEYS, Scan, decode_entries
     from pyconsul.errors import DecodeError
 
     root += NETWORK_KEYS
     response = read_keys(client, root, [("recurse", "")])
     try:
-        return Look(root, [] if response is None else decode_entries(response.body))
+        return Scan(root, [] if response is None else decode_entries(response.body))
     except DecodeError as error:
         raise CommandError(f"Error querying Consul agent: {error}") from error
 

@@ -17,7 +17,7 @@ def run(context: Context) -> int:
     from pyconsul.errors import PyconsulError
 
     with needing_extra():
-        from pyconsul_cli.docker_network.helper import Helper, Options
+        from pyconsul_cli.docker_network.daemon import Daemon, Options
 
     context.no_arguments()
     if os.geteuid() != 0:
@@ -38,7 +38,7 @@ def run(context: Context) -> int:
     )
 
     async def serve() -> None:
-        await Helper(options).run()
+        await Daemon(options).run()
 
     _log_to_stderr(flags.string("log-level"))
     try:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from subprocess import CompletedProcess
 
     from pyconsul_cli.docker_network.installation import FileChange
-    from pyconsul_cli.docker_network.overlay.keeper import LocalNetwork
+    from pyconsul_cli.docker_network.overlay.controller import LocalNetwork
 
     _Undo = tuple[list[list[str]], list[list[str]]]
 
@@ -28,7 +28,7 @@ def install(context: Context) -> int:
     from pyconsul.errors import ConfigError
 
     with needing_extra():  # fail now if the plugin's dependencies are missing
-        import pyconsul_cli.docker_network.helper  # noqa: F401
+        import pyconsul_cli.docker_network.daemon  # noqa: F401
     from pyconsul_cli.docker_network.host_resolver import resolver_for_containers
     from pyconsul_cli.docker_network.installation import SERVICE, changes_to_install
 
@@ -147,11 +147,11 @@ def _leave(context: Context, engine: str, socket: Path, data_dir: Path) -> None:
     import asyncio
 
     try:
-        from pyconsul_cli.docker_network.farewell import leave
+        from pyconsul_cli.docker_network.cleanup import clean_up_host
     except ModuleNotFoundError as error:
         context.err(f"Missing: {error.name}. If there were shared networks, restart this host to be rid of them")
         return
-    asyncio.run(leave(engine, socket, data_dir))
+    asyncio.run(clean_up_host(engine, socket, data_dir))
 
 
 def _refuse_if_used(networks: list[LocalNetwork]) -> None:
@@ -184,7 +184,7 @@ def _apply(
         context.out("\n".join(_diff(change)))
     for arguments in [*before, *after]:
         context.out(f"run {' '.join([*systemctl, *arguments])}")
-    if not context.flags.boolean("yes") and not context.agreed():
+    if not context.flags.boolean("yes") and not context.confirm():
         context.out("Nothing was changed")
         return False
     must_run = undo is not None
@@ -217,11 +217,11 @@ def _apply(
 def _diff(change: FileChange) -> list[str]:
     from difflib import unified_diff
 
-    from pyconsul.codec.text import text_of
+    from pyconsul.codec.text import decode_text
 
     if change.after is None:
         return [f"remove {change.path}"]
-    before, after = (text_of(data or b"").splitlines() for data in (change.before, change.after))
+    before, after = (decode_text(data or b"").splitlines() for data in (change.before, change.after))
     lines = list(unified_diff(before, after, lineterm="", n=1))
     return [f"{'write' if change.before is None else 'change'} {change.path}", *(f"  {line}" for line in lines[3:])]
 

@@ -45,7 +45,7 @@ def _local_problems(context: Context) -> list[str]:
     import socket
     from pathlib import Path
 
-    from pyconsul_cli.docker_network.installation import DAEMON, SERVICE, names_are_asked_for
+    from pyconsul_cli.docker_network.installation import DAEMON, SERVICE, is_dns_configured
 
     problems = []
     with socket.socket(socket.AF_UNIX) as plugin:
@@ -53,7 +53,7 @@ def _local_problems(context: Context) -> list[str]:
             plugin.connect(context.flags.string("socket"))
         except OSError as error:
             problems.append(f"The plugin does not run on this host ({error.strerror}): systemctl start {SERVICE}")
-    if not names_are_asked_for(Path("/")):
+    if not is_dns_configured(Path("/")):
         problems.append(
             f"Containers of this host do not find those of others by name: /{DAEMON} does not say where to ask. "
             "Run pyconsul docker-network install"
@@ -67,13 +67,13 @@ def _dns_problems(context: Context) -> list[str]:
     import asyncio
 
     from pyconsul.errors import PyconsulError
-    from pyconsul_cli.docker_network.overlay.keeper import EngineAwayError
+    from pyconsul_cli.docker_network.overlay.controller import EngineUnreachableError
 
     with needing_extra():
-        from pyconsul_cli.docker_network.trials import find_problems_with_names, look_at_places
+        from pyconsul_cli.docker_network.dns_probe import find_dns_problems, list_sandboxes
     try:
-        return find_problems_with_names(*asyncio.run(look_at_places(context.flags.string("engine"))))
-    except EngineAwayError:
+        return find_dns_problems(*asyncio.run(list_sandboxes(context.flags.string("engine"))))
+    except EngineUnreachableError:
         return []  # no engine, no containers
     except PyconsulError as error:
         return [f"It cannot be tried whether containers find names: {error}"]
@@ -103,7 +103,7 @@ def forget(context: Context) -> int:
 
 
 def _read(client: Client) -> View:
-    from pyconsul.docker.look import decode_entries
+    from pyconsul.docker.scan import decode_entries
     from pyconsul.errors import DecodeError
     from pyconsul_cli.docker_network.overlay.view import PREFIX, View
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Client
     from pyconsul.client.http.settings import Settings
-    from pyconsul_cli.checkup import Datacenters, Seen
+    from pyconsul_cli.diagnostics import AgentProbe, Datacenters
 
 OPEN = 2
 TIMEOUT_S = 3.0
@@ -33,7 +33,7 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
-    from pyconsul_cli.checkup import find, secured
+    from pyconsul_cli.diagnostics import find, secured
     from pyconsul_cli.hints import leaderless
     from pyconsul_cli.terminal import one_line
 
@@ -59,7 +59,7 @@ def run(context: Context) -> int:
         agents = list(threads.map(lambda member: _probe(client.settings, member, told), alive))
     if failed := [member["Name"] for member in members if member["Status"] == FAILED]:
         notes.append(f"Not checked, as they have failed: {', '.join(failed)}.")
-    if unreachable := [agent.name for agent in agents if agent.told is None]:
+    if unreachable := [agent.name for agent in agents if agent.self_info is None]:
         notes.append(f"Not asked for their settings, as that works only there: {', '.join(unreachable)}.")
     own = str(told["DebugConfig"].get("Datacenter", ""))
     datacenters = _datacenters(client, own) if not why else {}
@@ -78,9 +78,9 @@ def run(context: Context) -> int:
     return OPEN if findings or why else 0
 
 
-def _gossip_keys(client: Client, told: Mapping[str, Any]) -> tuple[list[dict[str, Any]], list[str]]:
+def _gossip_keys(client: Client, self_info: Mapping[str, Any]) -> tuple[list[dict[str, Any]], list[str]]:
     """The keyrings by gossip pool, or a note that they are unavailable: all members must respond."""
-    if told["Stats"]["serf_lan"]["encrypted"] != "true":
+    if self_info["Stats"]["serf_lan"]["encrypted"] != "true":
         return [], []
     try:
         return client.get("/v1/operator/keyring").json_objects(), []
@@ -116,10 +116,10 @@ def _anonymous(client: Client) -> list[str]:
     return [str(each.get(name)) for kind, name in kinds.items() for each in token.get(kind) or ()]
 
 
-def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> Seen:
+def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> AgentProbe:
     """Probes one member. ``local_info``: ``/v1/agent/self`` of the agent that the command talks to."""
     from pyconsul.formats import RELEASE_TAG
-    from pyconsul_cli.checkup import Seen
+    from pyconsul_cli.diagnostics import AgentProbe
 
     name, address, tags = member["Name"], member["Addr"], member.get("Tags") or {}
     told = dict(local_info) if name == local_info["Member"]["Name"] else _self_info_of(settings, address)
@@ -131,7 +131,7 @@ def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[st
     if tags.get("role") == "consul":
         server = int(tags.get("port", SERVER_PORT))
         expiries[server] = _certificate_expiry(address, server, TLS_FOLLOWS)
-    return Seen(
+    return AgentProbe(
         name,
         tags.get(RELEASE_TAG, ""),
         told,
@@ -170,7 +170,7 @@ def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
 
 def _allowed(scheme: str, address: str, port: int) -> Sequence[str] | None:
     """What this port allows without a token; None if it cannot be reached."""
-    from pyconsul_cli.checkup import EVERYTHING
+    from pyconsul_cli.diagnostics import EVERYTHING
     from pyconsul_cli.output import to_json
 
     checks = [

@@ -40,7 +40,7 @@ def _confirm_delete_all(context: Context, client: Client) -> None:
     response = read_keys(client, "", [("keys", "")])
     with failing("Error querying Consul agent"):
         count = len(response.json_strings()) if response is not None else 0
-    if count and not context.agreed(f"This deletes all {count:,} keys."):
+    if count and not context.confirm(f"This deletes all {count:,} keys."):
         raise CommandError("Nothing was deleted.")
 
 

@@ -32,7 +32,7 @@ def read_keys(client: Client, key: str, query: Query = ()) -> Answer | None:
         return None if response.status == 404 else response.expect_ok()
 
 
-def read_former_keys(client: Client, key: str, query: Query, at: str) -> Answer | None:
+def read_keys_at(client: Client, key: str, query: Query, at: str) -> Answer | None:
     """Like ``read_keys``, at a point in the KV history."""
     with failing("Error querying Consul agent"):
         response = client.request("GET", f"/v1/history/{key}", [*query, ("at", at)])
@@ -58,7 +58,7 @@ def run(context: Context) -> int:
         return _print_keys(context, client, key, as_json)
     with failing("Error querying Consul agent"):
         query = [("recurse", "")] if recurse else []
-        response = read_former_keys(client, key, query, at) if at else read_keys(client, key, query)
+        response = read_keys_at(client, key, query, at) if at else read_keys(client, key, query)
         if at and response is not None:
             context.warn(response)
         entries = response.json_objects() if response is not None else []

@@ -102,7 +102,7 @@ def _changes(context: Context, key: str, query: list[tuple[str, str]]) -> list[d
 
 def _forget(context: Context, key: str, query: list[tuple[str, str]]) -> int:
     what = one_line(f"all keys below {key}" if query and key else "all keys" if query else key)
-    if not context.flags.boolean("yes") and not context.agreed(f"This forgets all former values of {what}."):
+    if not context.flags.boolean("yes") and not context.confirm(f"This forgets all former values of {what}."):
         raise CommandError("Nothing was forgotten.")
     with _failing(f"Error! Did not forget {what}", key):
         context.client().delete(f"/v1/history/{key}", query)
@@ -188,7 +188,7 @@ def undo(context: Context) -> int:
         return 0
     if not context.flags.boolean("yes"):
         count = f"{len(changes):,} {'key' if len(changes) == 1 else 'keys'}"
-        if not context.agreed(f"\nBring {count} back to index {plan['To']}?"):
+        if not context.confirm(f"\nBring {count} back to index {plan['To']}?"):
             context.out("Nothing was changed")
             return 1
     query = [each for each in query if each[0] != "to"]

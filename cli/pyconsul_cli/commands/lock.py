@@ -14,9 +14,9 @@ from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError
 from pyconsul.client.requests import Requests
 from pyconsul.client.threads import ThreadTransport
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
-from pyconsul.system.oserrors import ending
+from pyconsul.system.oserrors import exit_text
+from pyconsul_cli.child_process import StartError, children, die_with_parent, start, terminate
 from pyconsul_cli.command import Command, CommandError, Context, failing
-from pyconsul_cli.handlers import StartError, children, die_with_us, end, start
 from pyconsul_cli.signals import on_end_signals
 
 TYPE_CHECKING = False
@@ -128,7 +128,7 @@ def _run_child(context: Context, events: Events) -> bool:
     stdin = context.io.stdin if context.flags.boolean("pass-stdin") else subprocess.DEVNULL
     others = children()
     try:
-        child = start(context.args[1:], context.flags.boolean("shell"), context.io, environ, stdin, die_with_us())
+        child = start(context.args[1:], context.flags.boolean("shell"), context.io, environ, stdin, die_with_parent())
     except StartError as error:
         context.err(f"Error starting handler: {error}")
         return True
@@ -138,9 +138,9 @@ def _run_child(context: Context, events: Events) -> bool:
         code = value
     else:
         _verbose(context, "Shutdown triggered, killing child" if event == "signal" else "Lock lost, killing child")
-        code = end(child, value, others, lambda text: _verbose(context, text))
+        code = terminate(child, value, others, lambda text: _verbose(context, text))
     if code:
-        context.err(f"Error running handler: {ending(code, ' '.join(context.args[1:]))}")
+        context.err(f"Error running handler: {exit_text(code, ' '.join(context.args[1:]))}")
     if event == "child":
         _verbose(context, "Child terminated, releasing lock")
     return code != 0

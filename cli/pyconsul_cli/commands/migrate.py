@@ -15,9 +15,9 @@ REMOTE = tuple(flag for flag in CLIENT_FLAGS if flag.name != "http-addr")
 def run(context: Context) -> int:
     import asyncio
 
-    from pyconsul_cli.migration.hand_over import hand_over
+    from pyconsul_cli.migration.by_snapshot import move
+    from pyconsul_cli.migration.cutover import cut_over
     from pyconsul_cli.migration.live import copy
-    from pyconsul_cli.migration.whole import move
 
     flags = context.flags
     context.no_arguments()
@@ -34,7 +34,7 @@ def run(context: Context) -> int:
     try:
         with failing("Error migrating"):
             if flags.boolean("agents"):
-                return hand_over(context, source, target)
+                return cut_over(context, source, target)
             return asyncio.run((move if flags.boolean("snapshot") else copy)(context, source, target))
     except KeyboardInterrupt:
         if flags.boolean("agents"):

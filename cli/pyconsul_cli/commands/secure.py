@@ -184,7 +184,7 @@ def _rotate(context: Context, folder: SecuredFolder) -> int:
                         f"Start its agent first. If it is gone for good, take it out of {folder.path}/cluster.json\n"
                         f"and, if pyconsul members still lists it, run: pyconsul force-leave {lost[0]}"
                     )
-            replace_keys(clients, key, lambda: folder.take_gossip_key(key))
+            replace_keys(clients, key, lambda: folder.set_gossip_key(key))
         except ClientError as error:
             raise CommandError(f"{error}\nNot all was done. The agents still work. Run this command again") from error
     context.out("All agents use a new gossip key, and no longer accept the old one.\n")

@@ -111,7 +111,7 @@ def _from_files(context: Context, flag: str) -> list[Mapping[str, Any]]:
 
 def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
     """Validates all definitions, so that nothing is registered if one is invalid. Raises CommandError."""
-    from pyconsul.agent.configured import given_service
+    from pyconsul.agent.definitions import given_service
     from pyconsul.api.agent.service_definitions import service_definitions
 
     for definition in definitions:

@@ -34,27 +34,27 @@ def _opened(path: str) -> BinaryIO:
 
 def download(client: Client, file: BinaryIO, progress: Progress) -> None:
     """Raises ClientError."""
-    from pyconsul.storage.large_files import GentleWriter
-    from pyconsul_cli.progress import shown_size
+    from pyconsul.storage.large_files import SyncingWriter
+    from pyconsul_cli.progress import format_size
 
     size = 0
-    write = GentleWriter(file).write
+    write = SyncingWriter(file).write
     for chunk in client.stream("GET", PATH):
         write(chunk)
         size += len(chunk)
-        progress(f"{shown_size(size)} saved")
+        progress(f"{format_size(size)} saved")
 
 
 def upload(client: Client, file: BinaryIO, progress: Progress) -> Answer:
     """Returns when all servers have the new state. Raises ClientError."""
     from pyconsul.client.http.http1 import FileBody
-    from pyconsul_cli.progress import shown_size
+    from pyconsul_cli.progress import format_size
 
     def on_sent(sent: int) -> None:
         if sent < len(body):
-            progress(f"{shown_size(sent)} of {shown_size(len(body))} sent")
+            progress(f"{format_size(sent)} of {format_size(len(body))} sent")
         else:
-            progress(f"{shown_size(sent)} sent; the servers read it and replace their state", at_once=True)
+            progress(f"{format_size(sent)} sent; the servers read it and replace their state", at_once=True)
 
     body = FileBody(file, on_sent)
     return client.put(PATH, body=body)
@@ -62,19 +62,19 @@ def upload(client: Client, file: BinaryIO, progress: Progress) -> Answer:
 
 def save(context: Context) -> int:
     """Writes to a temporary file, which is renamed once it is verified."""
+    from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
     from pyconsul_cli.snapshot_file import verify
-    from pyconsul_cli.unfinished import UNFINISHED, new_file
 
     path = _one_file(context)
     client = context.client()
     try:
-        with new_file(path) as file:
+        with atomic_file(path) as file:
             with failing("Error saving snapshot"), Progress(context.io.stderr) as progress:
                 download(client, file, progress)
             with failing("Error verifying snapshot file"):
                 meta = verify(file)
     except OSError as error:
-        text = go_error("open", path + UNFINISHED, error)
+        text = go_error("open", path + TEMPORARY_SUFFIX, error)
         raise CommandError(f"Error writing unverified snapshot file: {text}") from error
     context.out(f"Saved and verified snapshot to index {meta.index}")
     return 0

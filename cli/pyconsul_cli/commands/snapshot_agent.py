@@ -18,13 +18,13 @@ STORAGE_FLAGS = (
 def agent(context: Context) -> int:
     import asyncio
 
-    from pyconsul_cli.backups.keeper import Keeper
+    from pyconsul_cli.backups.snapshot_agent import SnapshotAgent
 
     context.no_arguments()
     interval_s = context.flags.integer("interval") / SECOND_NS
     if interval_s < 0 or context.flags.integer("retain") < 0:
         raise CommandError("-interval and -retain must not be negative")
-    snapshot_agent = Keeper(context, interval_s)
+    snapshot_agent = SnapshotAgent(context, interval_s)
     if interval_s:
         asyncio.run(snapshot_agent.run())
     else:

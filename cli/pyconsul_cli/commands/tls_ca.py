@@ -11,7 +11,7 @@ REPEAT = "Failed to parse args: {}"
 def run(context: Context) -> int:
     import os
 
-    from pyconsul_cli.certificates import create_authority, write_key, write_public
+    from pyconsul_cli.certificates import create_ca, write_key, write_public
 
     flags = context.flags
     domain = flags.string("domain")
@@ -26,7 +26,7 @@ def run(context: Context) -> int:
     if days <= 0:
         raise CommandError(f"-days must be positive, not {days}")
     name, cluster = flags.string("common-name"), flags.string("cluster-id")
-    made = create_authority(days, domain, name, cluster, constraints)
+    made = create_ca(days, domain, name, cluster, constraints)
     write_public(certificate_path, made.certificate_pem)
     context.out(f"==> Saved {certificate_path}")
     write_key(key_path, made.key_pem)

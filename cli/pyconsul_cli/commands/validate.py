@@ -16,7 +16,7 @@ def run(context: Context) -> int:
     if config_format not in ("", *FORMATS):
         # Consul's message lacks the closing quote, too.
         raise CommandError("-config-format must be either 'hcl' or 'json")
-    from pyconsul.agent.start_rules import check_all
+    from pyconsul.agent.validation import check_all
     from pyconsul.config.build import validate_files
 
     try:

@@ -9,9 +9,9 @@ from pyconsul.client.http.watch import NO_NEWS, Watch
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_bool
-from pyconsul.system.oserrors import ending
+from pyconsul.system.oserrors import exit_text
+from pyconsul_cli.child_process import StartError, children, start, terminate
 from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
-from pyconsul_cli.handlers import StartError, children, end, start
 from pyconsul_cli.output import to_json
 from pyconsul_cli.signals import on_end_signals
 
@@ -127,10 +127,10 @@ def _run_handler(context: Context, result: Any, index: int, signals: _Signals) -
         signals.release()
         child.communicate(to_bytes(to_json(result, indent=None) + "\n"))
     except _Interrupted as interrupted:
-        end(child, interrupted.args[0], others)
+        terminate(child, interrupted.args[0], others)
         raise
     if child.returncode:
-        raise CommandError(f"Error executing handler: {ending(child.returncode, ' '.join(context.args))}")
+        raise CommandError(f"Error executing handler: {exit_text(child.returncode, ' '.join(context.args))}")
 
 
 COMMANDS = {

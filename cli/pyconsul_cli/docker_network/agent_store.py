@@ -14,14 +14,14 @@ from pyconsul.client.http.errors import RequestError
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.transport import Call, Query
 from pyconsul.docker.damage import Change
-from pyconsul.docker.look import decode_entries
+from pyconsul.docker.scan import decode_entries
 from pyconsul.errors import CallerError, DecodeError, RetryError
 from pyconsul.system.clock import Clock
 from pyconsul_cli.docker_network.overlay.view import HOSTS, PREFIX, View
 
 TIMEOUT_S = 3.0
 """Per request."""
-PATIENCE_S = 5.0
+RETRY_DEADLINE_S = 5.0
 """No retry starts later than this, because users of ``docker`` are waiting."""
 RETRY_S = 0.2
 WAIT_S = 300
@@ -32,7 +32,7 @@ class AgentStore:
     """Raises RetryError when the agent is unreachable or has no leader, CallerError when it denies a request.
 
     ACL filtering hides keys silently, which must not look as if all networks and hosts were gone. So a result without
-    this host's own key raises RetryError, and ``hold_host`` must be called first.
+    this host's own key raises RetryError, and ``acquire_host`` must be called first.
     """
 
     def __init__(self, settings: Settings, clock: Clock) -> None:
@@ -47,7 +47,7 @@ class AgentStore:
 
     async def read(self) -> View:
         """A consistent read. Retries for a while, to outlast an election."""
-        deadline = self._clock.monotonic() + PATIENCE_S
+        deadline = self._clock.monotonic() + RETRY_DEADLINE_S
         while True:
             try:
                 return (await self._read([("consistent", "")], TIMEOUT_S))[0]
@@ -72,7 +72,7 @@ class AgentStore:
     async def commit(self, transaction: Sequence[Change]) -> bool:
         """Retries for a while. If an attempt's outcome is unknown, a conflict on the next one is checked by a read."""
         body = msgspec.json.encode([change.operation() for change in transaction])
-        deadline = self._clock.monotonic() + PATIENCE_S
+        deadline = self._clock.monotonic() + RETRY_DEADLINE_S
         is_first = True
         while True:
             try:
@@ -106,7 +106,7 @@ class AgentStore:
             raise _error(response)
         return response.status == 200
 
-    async def held_host(self) -> tuple[bytes, str]:
+    async def read_host(self) -> tuple[bytes, str]:
         """This host's stored record, and the session that holds its key."""
         response = await self._request("GET", f"/v1/kv/{HOSTS}{self._host}")
         if response.status not in (200, 404):
@@ -114,7 +114,7 @@ class AgentStore:
         entry = decode_entries(response.body)[0] if response.status == 200 else None
         return (entry.value, entry.session) if entry else (b"", "")
 
-    async def hold_host(self, host: bytes, session: str) -> bool:
+    async def acquire_host(self, host: bytes, session: str) -> bool:
         """False if another session holds this host's key."""
         return bool(await self._json("PUT", f"/v1/kv/{HOSTS}{self._host}", host, [("acquire", session)]))
 

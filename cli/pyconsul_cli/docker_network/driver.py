@@ -11,21 +11,21 @@ from ipaddress import IPv4Interface, ip_network
 from typing import Any
 
 from pyconsul.system.clock import Random
+from pyconsul_cli.docker_network.data_plane import DataPlane
 from pyconsul_cli.docker_network.engine import JOIN
-from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.known_networks import KnownNetworks
 from pyconsul_cli.docker_network.name_server import ADDRESS
 from pyconsul_cli.docker_network.overlay.changes import Refused, subnet6
-from pyconsul_cli.docker_network.overlay.keeper import Keeper
+from pyconsul_cli.docker_network.overlay.controller import Controller
 from pyconsul_cli.docker_network.overlay.pools import RANDOM_BITS
 from pyconsul_cli.docker_network.overlay.records import Network
-from pyconsul_cli.docker_network.paths import Paths
 from pyconsul_cli.docker_network.segments import mac_of
 
 SPACE = "pyconsul"
 ENCRYPTED = "encrypted"
 Body = dict[str, Any]
 
-UNCHANGING: dict[str, Body] = {
+CONSTANT_RESPONSES: dict[str, Body] = {
     "Plugin.Activate": {"Implements": ["NetworkDriver", "IpamDriver"]},
     "NetworkDriver.GetCapabilities": {"Scope": "local", "ConnectivityScope": "global"},
     "IpamDriver.GetCapabilities": {},
@@ -41,7 +41,7 @@ UNCHANGING: dict[str, Body] = {
 class Driver:
     """Raises PyconsulError with a message for the user of ``docker``."""
 
-    def __init__(self, controller: Keeper, known: KnownNetworks, data_plane: Paths, random: Random) -> None:
+    def __init__(self, controller: Controller, known: KnownNetworks, data_plane: DataPlane, random: Random) -> None:
         self._random = random
         self._controller = controller
         self._known = known
@@ -75,7 +75,7 @@ class Driver:
 
     async def _release_pool(self, body: Body) -> Body:
         if not _is_ipv6(body):
-            await self._controller.network_given_up(int(body["PoolID"]))
+            await self._controller.release_network(int(body["PoolID"]))
         return {}
 
     async def _request_address(self, body: Body) -> Body:
@@ -117,7 +117,7 @@ class Driver:
         vni = await self._controller.find_network(pools[0]["Pool"])
         for pool in pools6:
             await self._controller.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
-        network = await self._controller.made_network(vni, options)
+        network = await self._controller.new_network(vni, options)
         await self._data_plane.make(vni, _is_encrypted(network))
         await asyncio.to_thread(self._known.add, body["NetworkID"], network)
         return {}

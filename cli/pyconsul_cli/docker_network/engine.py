@@ -12,9 +12,9 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from pyconsul_cli.docker_network.engine_api import EngineApi
-from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.known_networks import KnownNetworks
 from pyconsul_cli.docker_network.overlay.changes import Container
-from pyconsul_cli.docker_network.overlay.keeper import EngineAwayError, LocalNetwork
+from pyconsul_cli.docker_network.overlay.controller import EngineUnreachableError, LocalNetwork
 from pyconsul_cli.docker_network.overlay.records import Network
 from pyconsul_cli.docker_network.overlay.view import View
 
@@ -32,8 +32,8 @@ class DockerEngine(EngineApi):
         """A cache, by endpoint ID and name, since a container can be renamed."""
 
     async def networks(self, view: View) -> list[LocalNetwork]:
-        listed = await self.ask("GET", f"/networks?filters={_filters({'driver': [DRIVER]})}")
-        details = [await self.ask("GET", f"/networks/{network['Id']}", missing=True) for network in listed]
+        listed = await self.request("GET", f"/networks?filters={_filters({'driver': [DRIVER]})}")
+        details = [await self.request("GET", f"/networks/{network['Id']}", missing=True) for network in listed]
         found = []
         containers: dict[tuple[str, str], Container] = {}
         for inspected in filter(None, details):
@@ -75,7 +75,7 @@ class DockerEngine(EngineApi):
 
         None while it is being connected: the engine lists its endpoint under another ID then.
         """
-        inspected = await self.ask("GET", f"/containers/{container}/json", missing=True)
+        inspected = await self.request("GET", f"/containers/{container}/json", missing=True)
         if not inspected:
             return None
         endpoint = inspected["NetworkSettings"]["Networks"].get(network) or {}
@@ -100,16 +100,16 @@ class DockerEngine(EngineApi):
             "Options": network.options,
             "IPAM": {"Driver": DRIVER, "Config": config, "Options": {JOIN: str(network.vni)}},
         }
-        await self.ask("POST", "/networks/create", wanted)
+        await self.request("POST", "/networks/create", wanted)
 
     async def remove(self, vni: int) -> None:
         for network in self._known.ids(vni):
-            await self.ask("DELETE", f"/networks/{network}", missing=True)
+            await self.request("DELETE", f"/networks/{network}", missing=True)
 
     def events(self) -> AsyncIterator[None]:
         """Yields once when subscribed, then for each event that may change what ``networks`` returns.
 
-        Ends, or raises EngineAwayError, when the engine stops.
+        Ends, or raises EngineUnreachableError, when the engine stops.
         """
         return self.follow(f"/events?filters={_filters(EVENTS)}")
 
@@ -119,7 +119,7 @@ async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwo
     engine = DockerEngine(engine_socket, KnownNetworks(data_dir))
     try:
         return await engine.networks(View(()))
-    except EngineAwayError:
+    except EngineUnreachableError:
         return []
     finally:
         await engine.close()

@@ -10,14 +10,14 @@ from typing import Any
 import aiohttp
 
 from pyconsul.local.docker_api import Versions, versions
-from pyconsul_cli.docker_network.overlay.keeper import EngineAwayError, EngineError
+from pyconsul_cli.docker_network.overlay.controller import EngineError, EngineUnreachableError
 
 BASE = "http://docker"
 TIMEOUT_S = 30.0
 
 
 class EngineApi:
-    """Must be created in the event loop. Raises EngineError, or EngineAwayError if the engine is unreachable."""
+    """Must be created in the event loop. Raises EngineError or its subclass EngineUnreachableError."""
 
     def __init__(self, socket_path: str) -> None:
         self._session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path))
@@ -32,7 +32,7 @@ class EngineApi:
             self._versions = await versions(self._session, BASE)
         return self._versions
 
-    async def ask(self, method: str, path: str, body: object = None, missing: bool = False) -> Any:
+    async def request(self, method: str, path: str, body: object = None, missing: bool = False) -> Any:
         """``missing``: return None for 404 instead of raising."""
         try:
             async with (
@@ -64,9 +64,9 @@ class EngineApi:
     async def _url(self, path: str) -> str:
         return f"{BASE}{(await self.versions()).prefix}{path}"
 
-    def _unreachable(self, error: Exception) -> EngineAwayError:
+    def _unreachable(self, error: Exception) -> EngineUnreachableError:
         self._versions = None  # it may come back as another version
-        return EngineAwayError(f"the engine cannot be reached: {error}")
+        return EngineUnreachableError(f"the engine cannot be reached: {error}")
 
 
 def _message(text: str) -> str:

@@ -117,4 +117,4 @@ def _answers(sock: socket.socket) -> bool:
         answer = sock.recv(wire.MESSAGE_MAX)
     except OSError:
         return False
-    return len(answer) >= wire.HEAD_BYTES and answer[3] & 0xF != wire.REFUSED
+    return len(answer) >= wire.HEADER_BYTES and answer[3] & 0xF != wire.REFUSED

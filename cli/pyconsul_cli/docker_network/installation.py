@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pyconsul.codec.json_text import parse_json
-from pyconsul.codec.text import text_of
+from pyconsul.codec.text import decode_text
 from pyconsul.codec.unit_file import command_line
 from pyconsul.errors import ConfigError
 from pyconsul_cli.docker_network.host_resolver import name_servers
@@ -84,7 +84,7 @@ def _replace(path: Path, data: bytes | None) -> None:
         path.write_bytes(data)
 
 
-def names_are_asked_for(root: Path) -> bool:
+def is_dns_configured(root: Path) -> bool:
     """Whether daemon.json lists the plugin's name server."""
     return ADDRESS in _servers(_parse(root / DAEMON, _read(root / DAEMON)))
 
@@ -186,7 +186,7 @@ def _servers(config: dict[str, Any]) -> list[str]:
 
 def _parse(path: Path, data: bytes | None) -> dict[str, Any]:
     try:
-        config = parse_json(text_of(data or b"").strip() or "{}") or {}
+        config = parse_json(decode_text(data or b"").strip() or "{}") or {}
     except ConfigError as error:
         raise ConfigError(f"{path} must be mended first: {error}") from error
     if isinstance(config, dict) and isinstance(_servers(config), list):

@@ -24,7 +24,7 @@ def index(netlink: Any, name: str) -> int:
     return int(found[0])
 
 
-def number_of(name: str | None, netlink: Any) -> int:
+def nsid_of(name: str | None, netlink: Any) -> int:
     """The ID (nsid) that the namespace ``name`` has in that of ``netlink``. None: the host's namespace."""
     with Path("/run/netns", name).open() if name else Path("/proc/thread-self/ns/net").open() as file:
         return int(netlink.get_netnsid(fd=file.fileno())["nsid"])
@@ -52,7 +52,7 @@ def namespace(name: str | None) -> Iterator[None]:
 
 
 @contextmanager
-def inside(name: str | None) -> Iterator[Any]:
+def netlink_in(name: str | None) -> Iterator[Any]:
     """A netlink socket in a namespace. (pyroute2's NetNS forks a process and ends it by a signal, which would reach our
     own event loop, too.)
     """

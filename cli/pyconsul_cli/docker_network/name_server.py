@@ -47,8 +47,8 @@ class NameServer:
         """Calls ``send`` once, possibly later. Raises DecodeError for a message that is not a question."""
         try:
             question = wire.read_question(message)
-        except wire.Unanswerable as error:
-            send(wire.write_code(error.question, error.code))
+        except wire.RcodeError as error:
+            send(wire.write_rcode(error.question, error.code))
             return
         addresses = self._find(client, question.name)
         if addresses is not None:
@@ -56,10 +56,10 @@ class NameServer:
         elif self._resolver is not None and self._may_recurse(client):
             self._tasks.start(self._forward(self._resolver, message, question, over_tcp, send))
         else:
-            send(wire.write_code(question, wire.REFUSED))
+            send(wire.write_rcode(question, wire.REFUSED))
 
     def _authoritative_answer(self, question: wire.Question, addresses: list[str]) -> bytes:
-        writer = wire.Writer(question, compress=True)
+        writer = wire.MessageWriter(question, compress=True)
         records = filter(None, (wire.address_record("", TTL_S, address) for address in addresses))
         wanted = [record for record in records if question.type in (record.type, wire.ANY)]
         writer.add(self._random.sample(wanted, min(len(wanted), ANSWERS_MAX)))
@@ -69,7 +69,7 @@ class NameServer:
         self, resolver: HostResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send
     ) -> None:
         answer = await resolver.ask(message, over_tcp)
-        send(answer or wire.write_code(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
+        send(answer or wire.write_rcode(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
 
     async def stop(self) -> None:
         await self._tasks.stop()

@@ -7,13 +7,13 @@ import socket
 from collections.abc import Callable
 
 from pyconsul.config.interfaces import host_interfaces
-from pyconsul.dns.server import DnsPort
+from pyconsul.dns.server import DnsListener
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul_cli.docker_network.host_resolver import HostResolver
 from pyconsul_cli.docker_network.links import LinkError
 from pyconsul_cli.docker_network.name_server import PORT, NameServer
-from pyconsul_cli.docker_network.overlay.names import find_addresses, may_ask_outside
+from pyconsul_cli.docker_network.overlay.names import find_addresses, may_resolve_external
 from pyconsul_cli.docker_network.overlay.records import HOSTS_VNI
 from pyconsul_cli.docker_network.overlay.view import View
 from pyconsul_cli.docker_network.segments import Segments
@@ -40,7 +40,7 @@ class NameServers:
         self._resolver = resolver
         self._clock = clock
         self._random = random
-        self._ports: dict[int | None, DnsPort] = {}
+        self._ports: dict[int | None, DnsListener] = {}
 
     async def start(self) -> None:
         """Serves the host and the existing networks. Needs neither the agent nor the engine."""
@@ -54,7 +54,7 @@ class NameServers:
         """None: for the host, and its containers outside overlay networks. Raises LinkError."""
         if vni in self._ports:
             return
-        port = self._ports[vni] = DnsPort(self._server(vni), self._clock, logger, CONNECTIONS_MAX)
+        port = self._ports[vni] = DnsListener(self._server(vni), self._clock, logger, CONNECTIONS_MAX)
         try:
             await port.serve_udp(await self._segments.listen(vni, PORT))
             await port.serve_tcp(sock=await self._segments.listen(vni, PORT, socket.SOCK_STREAM))
@@ -70,7 +70,7 @@ class NameServers:
             return find_addresses(self._view(), vni, client, name)
 
         def may_recurse(client: str) -> bool:
-            return may_ask_outside(self._view(), vni, client)
+            return may_resolve_external(self._view(), vni, client)
 
         return NameServer(find, self._random, self._resolver, may_recurse)
 

@@ -12,7 +12,7 @@ from aiohttp import web
 
 from pyconsul.errors import PyconsulError, RetryError, StorageError
 from pyconsul.system.log import pairs
-from pyconsul_cli.docker_network.driver import UNCHANGING, Driver
+from pyconsul_cli.docker_network.driver import CONSTANT_RESPONSES, Driver
 
 TIMEOUT_S = 9.0
 """After this, the user of ``docker`` gets an error. The engine's own timeout is much longer."""
@@ -52,7 +52,7 @@ class Plugin:
         body = json.loads(await request.read() or b"null")
         if name == "Plugin.Activate":
             self._activated()
-        status, answer = 200, UNCHANGING.get(name)
+        status, answer = 200, CONSTANT_RESPONSES.get(name)
         if answer is None:
             try:
                 async with asyncio.timeout(TIMEOUT_S):

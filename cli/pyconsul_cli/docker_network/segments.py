@@ -19,7 +19,7 @@ from pyroute2 import IPRoute, netns
 from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul_cli.docker_network.announcements import announcement
-from pyconsul_cli.docker_network.links import LinkError, failing, index, inside, mtu_of, namespace, number_of
+from pyconsul_cli.docker_network.links import LinkError, failing, index, mtu_of, namespace, netlink_in, nsid_of
 from pyconsul_cli.docker_network.overlay.records import HOSTS_VNI
 from pyconsul_cli.docker_network.wireguard import NAMESPACE, Wireguard
 
@@ -136,12 +136,12 @@ class Segments:
                 self._remove(vni)  # it holds nothing but the host's former address
             if name not in netns.listnetns():
                 netns.create(name)
-            with inside(name) as within, inside(outside) as host:
+            with netlink_in(name) as within, netlink_in(outside) as host:
                 mtu = mtu_of(host, self.address) - OVERHEAD
                 bridge = self._make_bridge(vni, within, mtu)
                 for tunnel in within.link_lookup(ifname=TUNNEL):
                     # Encryption was switched on or off, or the host's address has changed.
-                    if _underlay_of(within, tunnel) != (number_of(outside, within), self.address):
+                    if _underlay_of(within, tunnel) != (nsid_of(outside, within), self.address):
                         within.link("del", index=tunnel)
                 if not within.link_lookup(ifname=TUNNEL):
                     settings = {"vxlan_id": vni, "vxlan_port": PORT, "vxlan_local": self.address}
@@ -165,21 +165,21 @@ class Segments:
 
     def _has_moved(self, name: str) -> bool:
         """Whether a segment's tunnel uses a former address of this host."""
-        with inside(name) as within:
+        with netlink_in(name) as within:
             return any(_underlay_of(within, tunnel)[1] != self.address for tunnel in within.link_lookup(ifname=TUNNEL))
 
     def _is_encrypted(self, name: str) -> bool:
         if not self._wireguard.exists():
             return False
-        with inside(name) as within:
-            return _underlay_of(within, index(within, TUNNEL))[0] == number_of(NAMESPACE, within)
+        with netlink_in(name) as within:
+            return _underlay_of(within, index(within, TUNNEL))[0] == nsid_of(NAMESPACE, within)
 
     def _set_peers(self, peers: set[str]) -> None:
         with failing("packets cannot be sent to all hosts"):
             for name in _names():
                 if self._has_moved(name):
                     self._make(int(name.removeprefix(NAME)), peers, self._is_encrypted(name))
-                with inside(name) as within:
+                with netlink_in(name) as within:
                     if within.link_lookup(ifname=TUNNEL):  # else it was never finished
                         _set_peers(within, peers)
 
@@ -190,7 +190,7 @@ class Segments:
         name = f"{NAME}{vni}"
         with failing(f"the segment {vni} cannot be removed"):
             if name in netns.listnetns():
-                with inside(name) as within:  # the kernel would delete it later, and block the VNI meanwhile
+                with netlink_in(name) as within:  # the kernel would delete it later, and block the VNI meanwhile
                     for tunnel in within.link_lookup(ifname=TUNNEL):
                         within.link("del", index=tunnel)
                 netns.remove(name)
@@ -202,7 +202,7 @@ class Segments:
 
     def _connect(self, vni: int, link: str, mac: str, addresses: Iterable[str]) -> None:
         name = f"{NAME}{vni}"
-        with failing(f"a container cannot be connected to the segment {vni}"), inside(name) as within:
+        with failing(f"a container cannot be connected to the segment {vni}"), netlink_in(name) as within:
             bridge = index(within, BRIDGE)
             mtu = within.get_links(bridge)[0].get_attr("IFLA_MTU")
             if not within.link_lookup(ifname=link):
@@ -217,13 +217,13 @@ class Segments:
         name = f"{NAME}{vni}"
         if name not in netns.listnetns():
             return
-        with failing(f"a container cannot be disconnected from the segment {vni}"), inside(name) as within:
+        with failing(f"a container cannot be disconnected from the segment {vni}"), netlink_in(name) as within:
             for found in within.link_lookup(ifname=link):
                 within.link("del", index=found)
 
     def _routes(self, container: str) -> set[int]:
         try:
-            with failing("the routes of a container cannot be read"), inside(container) as within:
+            with failing("the routes of a container cannot be read"), netlink_in(container) as within:
                 routes = within.get_routes(family=socket.AF_INET)
         except LinkError as error:
             if isinstance(error.__cause__, FileNotFoundError):
@@ -244,7 +244,7 @@ class Segments:
         """Creates or repairs the namespace HOST_DNS."""
         if HOST_DNS not in netns.listnetns():
             netns.create(HOST_DNS)
-        with inside(HOST_DNS) as within, IPRoute() as host:
+        with netlink_in(HOST_DNS) as within, IPRoute() as host:
             if not host.link_lookup(ifname=HOST_DNS_LINK):
                 other = {"ifname": HOST_DNS_LINK, "net_ns_fd": HOST_DNS, "address": HOST_DNS_MAC}
                 host.link("add", ifname=HOST_DNS_LINK, kind="veth", address=HOST_DNS_MAC, peer=other)

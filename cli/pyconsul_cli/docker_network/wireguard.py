@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pyroute2 import IPRoute, netns
 from pyroute2.netlink.exceptions import NetlinkError
 
-from pyconsul_cli.docker_network.links import LinkError, index, inside, mtu_of, namespace
+from pyconsul_cli.docker_network.links import LinkError, index, mtu_of, namespace, netlink_in
 
 NAMESPACE = "pyconsul.encrypted"
 LINK = "pyconsul-wg"
@@ -46,7 +46,7 @@ class Wireguard:
                 if not self.exists():
                     netns.create(NAMESPACE)
                 host.link("set", index=index(host, LINK), net_ns_fd=NAMESPACE)
-        with inside(NAMESPACE) as within:
+        with netlink_in(NAMESPACE) as within:
             link = index(within, LINK)
             within.addr("replace", index=link, address=self._address, prefixlen=32)
             within.link("set", index=link, mtu=mtu, state="up")
@@ -55,7 +55,7 @@ class Wireguard:
     def _has_device(self) -> bool:
         if not self.exists():
             return False
-        with inside(NAMESPACE) as within:
+        with netlink_in(NAMESPACE) as within:
             return bool(within.link_lookup(ifname=LINK))
 
     def key(self) -> str:

@@ -9,7 +9,7 @@ from select import select
 
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
-from pyconsul_cli.migration.copying import Copying, Plan
+from pyconsul_cli.migration.replicator import KeyReplicator, Plan
 from pyconsul_cli.migration.side import Side
 from pyconsul_cli.progress import Progress
 
@@ -24,10 +24,10 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
     try:
         with Progress(context.io.stderr, LOG_EVERY_S) as progress:
             progress(f"Reading the keys of {source.url} and {target.url}", at_once=True)
-            copying = Copying(source, target, progress)
+            copying = KeyReplicator(source, target, progress)
             plan = await copying.compare()
             _print_plan(context, plan, source.url, target.url, len(await source.sessions()))
-            if plan.others and not context.flags.boolean("overwrite") and not context.agreed():
+            if plan.others and not context.flags.boolean("overwrite") and not context.confirm():
                 raise CommandError("Nothing was changed. With -overwrite these keys are replaced without a question.")
             return await _follow_and_finish(context, copying, plan)
     finally:
@@ -52,19 +52,19 @@ def _print_plan(context: Context, plan: Plan, source_url: str, target_url: str, 
             f"The target has keys of its own: {len(changed):,} would be overwritten, "
             f"{len(plan.others) - len(changed):,} deleted:"
         )
-        _name(context, plan.others)
+        _print_keys(context, plan.others)
 
 
-def _name(context: Context, keys: list[str]) -> None:
+def _print_keys(context: Context, keys: list[str]) -> None:
     for key in keys[:NAMED_MAX]:
         context.lines([f"  {key}"])
     if len(keys) > NAMED_MAX:
         context.out(f"  and {len(keys) - NAMED_MAX:,} more")
 
 
-async def _follow_and_finish(context: Context, copying: Copying, plan: Plan) -> int:
+async def _follow_and_finish(context: Context, copying: KeyReplicator, plan: Plan) -> int:
     begun = time.monotonic()
-    changed = await copying.bring(plan.source, begun)
+    changed = await copying.apply(plan.source, begun)
     context.out(f"Copied {changed:,} changes in {time.monotonic() - begun:.1f} s.")
     index = plan.source.index
     while True:
@@ -81,7 +81,7 @@ async def _follow_and_finish(context: Context, copying: Copying, plan: Plan) -> 
             context.out("Now let the programs use the target.")
             return 0
         context.out(f"{len(left):,} keys differ: somebody still writes to one of the sides:")
-        _name(context, left.keys)
+        _print_keys(context, left.keys)
         if context.flags.boolean("once"):
             return 1
         index = 0

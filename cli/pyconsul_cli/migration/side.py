@@ -14,7 +14,7 @@ from pyconsul.client.aio import LoopTransport
 from pyconsul.client.http.errors import AnswerError, ClientError
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.requests import Requests, encode, objects
-from pyconsul_cli.migration.compare import MARK, TRANSACTION_BYTES_MAX, Changes, Pair, lasting
+from pyconsul_cli.migration.diff import MARKER, TRANSACTION_BYTES_MAX, Changes, Pair, keys_to_copy
 
 TIMEOUT_S = 300.0
 """The timeout for listing all keys."""
@@ -27,7 +27,7 @@ REPLACEMENT_CHARACTER = "\ufffd"
 
 
 @dataclass(slots=True)
-class Content:
+class Listing:
     """A cluster's keys below a prefix.
 
     ``index``: for the next blocking query. ``mark``: the marker key of a migration to this cluster. ``locked``: the
@@ -56,7 +56,7 @@ class Side:
     async def close(self) -> None:
         await self._transport.close()
 
-    async def demand(self, access: str) -> None:
+    async def require_access(self, access: str) -> None:
         """Raises ClientError unless the token has this access to all keys: ACL-filtered listings look complete."""
         checks = [
             {"Resource": "key", "Access": access, "Segment": self._prefix},
@@ -75,7 +75,7 @@ class Side:
         if rules:
             raise ClientError(f"the token for {self.url} lacks rights: {' '.join(rules)}")
 
-    async def read(self, after: int = 0) -> Content:
+    async def read(self, after: int = 0) -> Listing:
         """A consistent read of all keys; with ``after``, a blocking query on that index."""
         query = [("recurse", "")] if after else [("recurse", ""), ("consistent", "")]
         response = await self._requests.changed(f"/v1/kv/{self._prefix}", query, after, WAIT_S)
@@ -88,9 +88,9 @@ class Side:
         for pair in pairs:
             if REPLACEMENT_CHARACTER in pair.key:
                 raise ClientError(f"the name of key {pair.key!r} is no text: only a snapshot can move it (-snapshot)")
-        mark, temporary = self._prefix + MARK, await self._temporary_sessions(pairs)
-        return Content(
-            lasting(pairs, mark, temporary),
+        mark, temporary = self._prefix + MARKER, await self._temporary_sessions(pairs)
+        return Listing(
+            keys_to_copy(pairs, mark, temporary),
             response.index,
             next((pair for pair in pairs if pair.key == mark), None),
             sum(bool(pair.session) for pair in pairs),
@@ -110,7 +110,7 @@ class Side:
     async def write(self, changes: Changes, source: str) -> None:
         """Writes one of ``batches``. ``source``: the source's URL, for the marker."""
         # Rewriting an unchanged key keeps its index, so the marker changes each time.
-        mark = Pair(self._prefix + MARK, mark_value(source), time.time_ns())
+        mark = Pair(self._prefix + MARKER, marker_value(source), time.time_ns())
         steps = [_step("set", pair.key, pair) for pair in (*changes.written, mark)]
         body = msgspec.json.encode([*steps, *(_step("delete", key) for key in changes.deleted)])
         if len(body) > TRANSACTION_BYTES_MAX:
@@ -121,11 +121,11 @@ class Side:
             body = msgspec.json.encode(steps[1:])
         await self._requests.send("PUT", "/v1/txn", (), body, retry_s=ELECTION_S, again=True)
 
-    async def take_mark_away(self) -> None:
-        await self._requests.send("DELETE", f"/v1/kv/{self._prefix}{MARK}", again=True)
+    async def delete_marker(self) -> None:
+        await self._requests.send("DELETE", f"/v1/kv/{self._prefix}{MARKER}", again=True)
 
 
-def mark_value(source: str) -> bytes:
+def marker_value(source: str) -> bytes:
     return f"'pyconsul migrate' copies keys from {source} to here, and deletes this key at the end".encode()
 
 

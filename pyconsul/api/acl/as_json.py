@@ -30,14 +30,14 @@ def _as_dicts(table: FieldTable[R]) -> Callable[[R], dict[str, Any]]:
     return lambda record: as_dict(table.serialize(record))
 
 
-show_policy = _as_dicts(POLICY)
-show_listed_policy = _as_dicts(LISTED_POLICY)
-show_method = _as_dicts(AUTH_METHOD)
-show_listed_method = _as_dicts(LISTED_AUTH_METHOD)
-show_rule = _as_dicts(BINDING_RULE)
+serialize_policy = _as_dicts(POLICY)
+serialize_listed_policy = _as_dicts(LISTED_POLICY)
+serialize_auth_method = _as_dicts(AUTH_METHOD)
+serialize_listed_auth_method = _as_dicts(LISTED_AUTH_METHOD)
+serialize_binding_rule = _as_dicts(BINDING_RULE)
 
 
-def show_token(acl: AclTables, token: Token, *, secret: bool = True) -> dict[str, Any]:
+def serialize_token(acl: AclTables, token: Token, *, secret: bool = True) -> dict[str, Any]:
     found = as_dict(TOKEN.serialize(token))
     if not secret:
         found["SecretID"] = HIDDEN
@@ -46,17 +46,17 @@ def show_token(acl: AclTables, token: Token, *, secret: bool = True) -> dict[str
     return found
 
 
-def show_role(acl: AclTables, role: Role) -> dict[str, Any]:
+def serialize_role(acl: AclTables, role: Role) -> dict[str, Any]:
     found = as_dict(ROLE.serialize(role))
     _name_links(found, "Policies", acl.policies)
     return found
 
 
-def show_expanded(acl: AclTables, token: Token, config: AclConfig) -> dict[str, Any]:
+def serialize_expanded(acl: AclTables, token: Token, config: AclConfig) -> dict[str, Any]:
     """The fields that ``?expanded`` adds to a token: everything that gives it permissions."""
     return {
-        "ExpandedPolicies": [show_policy(policy) for policy in acl.policies_of(token)],
-        "ExpandedRoles": [show_role(acl, role) for role in map(acl.roles.get, token.roles) if role is not None],
+        "ExpandedPolicies": [serialize_policy(policy) for policy in acl.policies_of(token)],
+        "ExpandedRoles": [serialize_role(acl, role) for role in map(acl.roles.get, token.roles) if role is not None],
         "NamespaceDefaultPolicyIDs": None,
         "NamespaceDefaultRoleIDs": None,
         "AgentACLDefaultPolicy": config.policy_in_force,

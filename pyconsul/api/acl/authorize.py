@@ -44,7 +44,7 @@ class AuthorizeEndpoint(AclStatus):
 
 
 def authorize(call: Call) -> Response:
-    requests = call.given["questions"]
+    requests = call.fields["questions"]
     if len(requests) > REQUESTS_MAX:
         raise CallerError(f"Refusing to process more than {REQUESTS_MAX} authorizations at once")
     rules = call.access.authorizer
@@ -55,9 +55,9 @@ def authorize(call: Call) -> Response:
             raise CallerError(f"Invalid ACL resource requested: {quote(kind)}")
         if level.lower() not in _ACCESS[kind]:
             raise CallerError(f"Invalid access level for {kind} resource: {level}")
-        right = "key_prefix:write" if level.lower() == "write-prefix" else f"{kind}:{level.lower()}"
+        permission = "key_prefix:write" if level.lower() == "write-prefix" else f"{kind}:{level.lower()}"
         named = {"Segment": segment} if segment else {}
-        answers.append({"Resource": kind, **named, "Access": level, "Allow": rules.as_written(right, segment)})
+        answers.append({"Resource": kind, **named, "Access": level, "Allow": rules.as_written(permission, segment)})
     return json_response(answers)
 
 
@@ -68,7 +68,7 @@ ROUTES = (
             authorize,
             "What the token may do, as the web page asks",
             "",
-            answers=list_of(ANY_OBJECT),
+            response_schema=list_of(ANY_OBJECT),
             body=AuthorizeBody(Reader(_REQUEST, strict=False)),
             guard=by_handler,
         ),

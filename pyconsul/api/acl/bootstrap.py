@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
-from pyconsul.api.acl.as_json import show_token
-from pyconsul.api.acl.shared import ACLS_ARE_OFF, AclStatus, AclWrite, refused
+from pyconsul.api.acl.as_json import serialize_token
+from pyconsul.api.acl.shared import ACLS_ARE_OFF, AclStatus, AclWrite, server_error
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
@@ -31,9 +31,9 @@ async def bootstrap(call: Call) -> Response:
     config, store = call.api.config, call.api.consensus.store
     if keeps_own_data(config, store) and not store.acl.bootstrap_index:  # it may have relied on the primary's tokens
         raise CallerError(f"Permission denied: {not_in_force(config)}", 403)
-    secret = call.given.get("secret") or random_uuid()
+    secret = call.fields.get("secret") or random_uuid()
     if len(secret) != 36:
-        raise refused("uuid string is wrong length")
+        raise server_error("uuid string is wrong length")
     token = Token(
         random_uuid(),
         secret,
@@ -45,7 +45,7 @@ async def bootstrap(call: Call) -> Response:
         made = await call.api.backend.operators.bootstrap_access(token)
     except ApplyError as error:
         raise CallerError(f"Permission denied: {error}", 403) from error
-    return json_response({"ID": made.secret, **show_token(call.api.consensus.store.acl, made)})
+    return json_response({"ID": made.secret, **serialize_token(call.api.consensus.store.acl, made)})
 
 
 async def replication(call: Call) -> Response:
@@ -81,7 +81,7 @@ ROUTES = (
             "",
             "",
             ANY_OBJECT,
-            Body(Reader(_SECRET), refusal="Request decoding failed: ", optional=True),
+            Body(Reader(_SECRET), error_prefix="Request decoding failed: ", optional=True),
         ),
     ),
     Route(

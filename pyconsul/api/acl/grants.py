@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from pyconsul.api.acl.shared import refused
+from pyconsul.api.acl.shared import server_error
 from pyconsul.codec.quote import quote
 from pyconsul.model.acl import NodeIdentity, ServiceIdentity
 from pyconsul.state.table import Table
@@ -15,7 +15,9 @@ _name = re.compile(r"[a-z0-9]([a-z0-9_-]{0,254}[a-z0-9])?")
 _RULE = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
 
 
-def linked(table: Table[str, Any], kind: str, links: Iterable[Mapping[str, str]], unknown_id: str = "") -> list[str]:
+def resolve_links(
+    table: Table[str, Any], kind: str, links: Iterable[Mapping[str, str]], unknown_id: str = ""
+) -> list[str]:
     """Resolves links by ID or name to IDs, without duplicates. ``unknown_id``: another error text for an unknown ID."""
     found: dict[str, None] = {}
     for link in links:
@@ -23,10 +25,10 @@ def linked(table: Table[str, Any], kind: str, links: Iterable[Mapping[str, str]]
         if not id_:
             named = table.find("name", name.lower())
             if not named:
-                raise refused(f"No such ACL {kind} with name {quote(name)}")
+                raise server_error(f"No such ACL {kind} with name {quote(name)}")
             id_ = named[0].id
         elif id_ not in table:
-            raise refused(f"{unknown_id}{id_}" if unknown_id else f"No such ACL {kind} with ID {quote(id_)}")
+            raise server_error(f"{unknown_id}{id_}" if unknown_id else f"No such ACL {kind} with ID {quote(id_)}")
         found[id_] = None
     return list(found)
 
@@ -37,24 +39,24 @@ def identities(given: Mapping[str, Any], holder: str, *, local: bool = False) ->
     for item in given.get("services", ()):
         service = ServiceIdentity(item.get("name", ""), item.get("datacenters", []))
         if not service.name:
-            raise refused(f"Service identity is missing the service name field on this {holder}")
+            raise server_error(f"Service identity is missing the service name field on this {holder}")
         if local and service.datacenters:
-            raise refused(
+            raise server_error(
                 f"Service identity {quote(service.name)} cannot specify a list of datacenters on a local token"
             )
         if not _name.fullmatch(service.name):
-            raise refused(f"Service identity {quote(service.name)} {_RULE}")
+            raise server_error(f"Service identity {quote(service.name)} {_RULE}")
         if service not in services:
             services.append(service)
     nodes: list[NodeIdentity] = []
     for item in given.get("nodes", ()):
         node = NodeIdentity(item.get("name", ""), item.get("datacenter", ""))
         if not node.name:
-            raise refused(f"Node identity is missing the node name field on this {holder}")
+            raise server_error(f"Node identity is missing the node name field on this {holder}")
         if not node.datacenter:
-            raise refused(f"Node identity is missing the datacenter field on this {holder}")
+            raise server_error(f"Node identity is missing the datacenter field on this {holder}")
         if not _name.fullmatch(node.name):
-            raise refused(f"Node identity {_RULE}")
+            raise server_error(f"Node identity {_RULE}")
         if node not in nodes:
             nodes.append(node)
     return {"services": services, "nodes": nodes}

@@ -8,32 +8,37 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.binding import BIND_TYPES, Facts, bound_name, granted, selector
+from pyconsul.acl.binding import BIND_TYPES, IdentityAttributes, bound_name, evaluate_bindings, selector
 from pyconsul.acl.jwt_config import JwtConfig, invalid_method, read_jwt_config
 from pyconsul.acl.kubernetes import KubernetesConfig, read_kubernetes_config
-from pyconsul.api.acl.as_json import show_listed_method, show_method, show_rule, show_token
+from pyconsul.api.acl.as_json import (
+    serialize_auth_method,
+    serialize_binding_rule,
+    serialize_listed_auth_method,
+    serialize_token,
+)
 from pyconsul.api.acl.shared import (
-    ListRead,
+    AclListQuery,
+    AclQuery,
     LoginRead,
     LoginWrite,
-    RecordRead,
     body,
     check_id,
     check_uuid,
     delete,
-    refused,
     save,
+    server_error,
     tables,
 )
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Route, needs
+from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import AUTH_METHOD, BINDING_RULE, LOGIN, AuthMethod, BindingRule, Token
 from pyconsul.net.http.response import Answer, Response, json_response
-from pyconsul.server.issuers import check_issuer
+from pyconsul.server.auth_method_keys import check_issuer
 from pyconsul.server.logins import identify
 from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, TOKENS, AclTables
 from pyconsul.system.clock import random_uuid
@@ -45,21 +50,21 @@ _method_name = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
 async def login(call: Call) -> Response:
-    acl, name = await tables(call.api), call.given.get("auth_method", "")
+    acl, name = await tables(call.api), call.fields.get("auth_method", "")
     method = acl.auth_methods.get(name)
     if method is None:
         raise CallerError(f"ACL not found: auth method {quote(name)} not found", 403)
     now = call.api.clock.wall()
-    facts = await identify(method, call.given.get("bearer", ""), now)
+    facts = await identify(method, call.fields.get("bearer", ""), now)
     acl = await tables(call.api)
     try:
-        bindings = granted(acl.binding_rules.find("auth_method", name), facts, call.api.backend.datacenter)
+        bindings = evaluate_bindings(acl.binding_rules.find("auth_method", name), facts, call.api.backend.datacenter)
     except DecodeError as error:  # the method was changed after its rules
-        raise refused(f"the binding rules of {quote(name)} do not fit it: {error}") from error
+        raise server_error(f"the binding rules of {quote(name)} do not fit it: {error}") from error
     roles = [role.id for wanted in bindings.roles for role in acl.roles.find("name", wanted.lower())]
     if not (bindings.services or bindings.nodes or roles):
         raise CallerError("Permission denied", 403)
-    meta = call.given.get("meta")
+    meta = call.fields.get("meta")
     token = Token(
         random_uuid(),
         random_uuid(),
@@ -73,18 +78,18 @@ async def login(call: Call) -> Response:
         expires_ns=int(now * 1e9) + method.ttl_ns if method.ttl_ns else 0,
     )
     saved = await save(call.api, token)
-    return json_response(show_token(call.api.consensus.store.acl, saved))
+    return json_response(serialize_token(call.api.consensus.store.acl, saved))
 
 
 async def logout(call: Call) -> Answer:
     if not call.token:
         raise CallerError("Supplied token does not exist", 401)
-    accessor = call.who_asks().accessor_id
+    accessor = call.resolve_token().accessor_id
     token = (await tables(call.api)).token(accessor)
     if token is None or not token.auth_method:
         raise CallerError("Permission denied: token wasn't created via login", 403)
     if call.api.primary and not token.local:
-        return call.api.pass_on(call, call.api.primary)
+        return call.api.forward(call, call.api.primary)
     await delete(call.api, TOKENS, token.secret)
     return Response(200)
 
@@ -92,18 +97,20 @@ async def logout(call: Call) -> Answer:
 # Auth methods
 
 
-def list_methods(call: Call) -> ListRead:
-    return ListRead(AUTH_METHODS, lambda acl: acl.auth_methods.values(), lambda acl, method: show_listed_method(method))
+def list_methods(call: Call) -> AclListQuery:
+    return AclListQuery(
+        AUTH_METHODS, lambda acl: acl.auth_methods.values(), lambda acl, method: serialize_listed_auth_method(method)
+    )
 
 
-def read_method(call: Call) -> RecordRead:
+def read_method(call: Call) -> AclQuery:
     def find(acl: AclTables) -> dict[str, Any]:
         method = acl.auth_methods.get(call.argument_text)
         if method is None:
             raise CallerError("Requested auth method does not exist: ACL not found", 404)
-        return show_method(method)
+        return serialize_auth_method(method)
 
-    return RecordRead(AUTH_METHODS, find)
+    return AclQuery(AUTH_METHODS, find)
 
 
 async def write_method(call: Call) -> Response:
@@ -126,15 +133,17 @@ async def write_method(call: Call) -> Response:
         raise invalid_method("MaxTokenTTL should be > 0")
     old = (await tables(call.api)).auth_methods.get(method.name)
     if name and old is None:
-        raise refused(f"Cannot find auth method {quote(name)}")
+        raise server_error(f"Cannot find auth method {quote(name)}")
     if old is not None and old.kind != method.kind:
-        raise refused(f"Changing an auth method's Type from {quote(old.kind)} to {quote(method.kind)} is not permitted")
-    return json_response(show_method(await save(call.api, method)))
+        raise server_error(
+            f"Changing an auth method's Type from {quote(old.kind)} to {quote(method.kind)} is not permitted"
+        )
+    return json_response(serialize_auth_method(await save(call.api, method)))
 
 
 def _nonempty_fields(call: Call, *names: str) -> dict[str, Any]:
     """The fields of the body. Those in ``names`` count as missing if they are empty: some clients send all fields."""
-    return {name: value for name, value in call.given.items() if value != "" or name not in names}
+    return {name: value for name, value in call.fields.items() if value != "" or name not in names}
 
 
 def _config(method: AuthMethod) -> JwtConfig | KubernetesConfig:
@@ -146,13 +155,13 @@ def _config(method: AuthMethod) -> JwtConfig | KubernetesConfig:
     raise invalid_method("Type should be one of: [jwt kubernetes]")
 
 
-def _selectable_attributes(method: AuthMethod) -> Facts:
+def _selectable_attributes(method: AuthMethod) -> IdentityAttributes:
     """The identity attributes that binding rules can use, with empty values. Raises CallerError for an invalid
     config.
     """
     config = _config(method)
     if isinstance(config, JwtConfig):
-        return config.facts({})
+        return config.attributes({})
     return {"serviceaccount": {"namespace": "", "name": "", "uid": ""}}
 
 
@@ -166,24 +175,24 @@ async def delete_method(call: Call) -> Response:
 # Binding rules
 
 
-def list_rules(call: Call) -> ListRead:
+def list_rules(call: Call) -> AclListQuery:
     method = call.query.get("authmethod")
-    return ListRead(
+    return AclListQuery(
         BINDING_RULES,
         lambda acl: acl.binding_rules.find("auth_method", method) if method else acl.binding_rules.values(),
-        lambda acl, rule: show_rule(rule),
+        lambda acl, rule: serialize_binding_rule(rule),
     )
 
 
-def read_rule(call: Call) -> RecordRead:
+def read_rule(call: Call) -> AclQuery:
     def find(acl: AclTables) -> dict[str, Any]:
         check_id("binding rule", call.argument_text)
         rule = acl.binding_rules.get(call.argument_text)
         if rule is None:
             raise CallerError("Requested binding rule does not exist: ACL not found", 404)
-        return show_rule(rule)
+        return serialize_binding_rule(rule)
 
-    return RecordRead(BINDING_RULES, find)
+    return AclQuery(BINDING_RULES, find)
 
 
 async def write_rule(call: Call) -> Response:
@@ -196,17 +205,17 @@ async def write_rule(call: Call) -> Response:
     acl = await tables(call.api)
     old = acl.binding_rules.get(id_)
     if id_ and old is None:
-        raise refused(f"cannot find binding rule {id_}")
+        raise server_error(f"cannot find binding rule {id_}")
     rule = msgspec.structs.replace(
         BindingRule(id_ or random_uuid(), old.auth_method if old else ""), **{**given, "id": id_ or random_uuid()}
     )
     method = acl.auth_methods.get(rule.auth_method)
     if old is not None and old.auth_method != rule.auth_method:
-        raise refused("the AuthMethod field of a Binding Rule is immutable")
+        raise server_error("the AuthMethod field of a Binding Rule is immutable")
     if method is None:
-        raise refused(f"cannot find auth method with name {quote(rule.auth_method)}")
+        raise server_error(f"cannot find auth method with name {quote(rule.auth_method)}")
     _check_rule(rule, method)
-    return json_response(show_rule(await save(call.api, rule)))
+    return json_response(serialize_binding_rule(await save(call.api, rule)))
 
 
 def _check_rule(rule: BindingRule, method: AuthMethod) -> None:
@@ -214,15 +223,15 @@ def _check_rule(rule: BindingRule, method: AuthMethod) -> None:
     try:
         selector(rule.selector, facts)
     except DecodeError as error:
-        raise refused(f"invalid Binding Rule: Selector is invalid: {error}") from error
+        raise server_error(f"invalid Binding Rule: Selector is invalid: {error}") from error
     if rule.bind_type not in BIND_TYPES:
-        raise refused(f"Invalid Binding Rule: unknown BindType {quote(rule.bind_type)}")
+        raise server_error(f"Invalid Binding Rule: unknown BindType {quote(rule.bind_type)}")
     if not rule.bind_name:
-        raise refused("Invalid Binding Rule: no BindName is set")
+        raise server_error("Invalid Binding Rule: no BindName is set")
     try:
         bound_name(rule.bind_name, facts)
     except DecodeError as error:
-        raise refused(f"Invalid Binding Rule: invalid BindName: {error}") from error
+        raise server_error(f"Invalid Binding Rule: invalid BindName: {error}") from error
 
 
 async def delete_rule(call: Call) -> Response:
@@ -232,7 +241,7 @@ async def delete_rule(call: Call) -> Response:
 
 
 _METHOD, _RULE = body("AuthMethod", AUTH_METHOD), body("BindingRule", BINDING_RULE)
-_NO_NAME, _NO_ID = needs("Missing auth method name"), needs("Missing binding rule ID")
+_NO_NAME, _NO_ID = require_argument("Missing auth method name"), require_argument("Missing binding rule ID")
 
 ROUTES = (
     Route(

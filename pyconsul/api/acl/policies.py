@@ -6,25 +6,25 @@ import asyncio
 import re
 
 from pyconsul.acl.builtin import BUILT_IN
-from pyconsul.acl.doubts import doubts_in
+from pyconsul.acl.policy_lint import lint_policy
 from pyconsul.acl.rules import parse_document, rules_in
-from pyconsul.api.acl.as_json import show_listed_policy, show_policy
+from pyconsul.api.acl.as_json import serialize_listed_policy, serialize_policy
 from pyconsul.api.acl.shared import (
+    AclListQuery,
+    AclQuery,
     AclRead,
-    ListRead,
     PrimaryAclWrite,
-    RecordRead,
     body,
     check_id,
     check_uuid,
     delete,
-    refused,
     save,
+    server_error,
     tables,
 )
 from pyconsul.api.call import Call
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Route, needs
+from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.api.warning_head import warning_head
 from pyconsul.codec.percent import unescape
@@ -41,37 +41,37 @@ LONG_RULES = 16_384
 """Longer rules are parsed in a thread, so that they do not block the event loop."""
 
 
-def list_all(call: Call) -> ListRead:
-    return ListRead(
+def list_all(call: Call) -> AclListQuery:
+    return AclListQuery(
         POLICIES,
         lambda acl: sorted(acl.policies.values(), key=lambda policy: policy.name.lower()),
-        lambda acl, policy: show_listed_policy(policy),
+        lambda acl, policy: serialize_listed_policy(policy),
     )
 
 
-def read(call: Call) -> RecordRead:
+def read(call: Call) -> AclQuery:
     id_ = call.argument_text
 
     def find(acl: AclTables) -> dict[str, object]:
         check_id("policy", id_)
         return _serialize_or_404(acl.policies.get(id_))
 
-    return RecordRead(POLICIES, find)
+    return AclQuery(POLICIES, find)
 
 
-def read_named(call: Call) -> RecordRead:
+def read_named(call: Call) -> AclQuery:
     name = to_text(unescape(call.argument)).lower()  # Go's client escapes it twice
-    return RecordRead(POLICIES, lambda acl: _serialize_or_404(next(iter(acl.policies.find("name", name)), None)))
+    return AclQuery(POLICIES, lambda acl: _serialize_or_404(next(iter(acl.policies.find("name", name)), None)))
 
 
 def _serialize_or_404(policy: Policy | None) -> dict[str, object]:
     if policy is None:
         raise CallerError("Requested policy does not exist: ACL not found", 404)
-    return show_policy(policy)
+    return serialize_policy(policy)
 
 
 async def create(call: Call) -> Response:
-    if call.given.get("id"):
+    if call.fields.get("id"):
         raise CallerError("Cannot specify the ID when creating a new policy")
     policy, warnings = await _policy(call, random_uuid())
     _check_name(await tables(call.api), policy, "Policy with Name")
@@ -80,14 +80,14 @@ async def create(call: Call) -> Response:
 
 async def update(call: Call) -> Response:
     id_ = call.argument_text
-    if (call.given.get("id") or id_) != id_:
+    if (call.fields.get("id") or id_) != id_:
         raise CallerError("Policy ID in URL and payload do not match")
     if not id_:
         return await create(call)
     check_uuid(id_, "Policy ID invalid UUID")
     acl = await tables(call.api)
     if id_ not in acl.policies:
-        raise refused(f"cannot find policy {id_}")
+        raise server_error(f"cannot find policy {id_}")
     policy, warnings = await _policy(call, id_)
     _check_name(acl, policy, "policy with name")
     _check_built_in(policy)
@@ -95,7 +95,7 @@ async def update(call: Call) -> Response:
 
 
 async def _saved(api: Api, policy: Policy, warnings: list[str]) -> Response:
-    serialized = show_policy(await save(api, policy))
+    serialized = serialize_policy(await save(api, policy))
     return json_response(serialized, head=warning_head(f"ACL policy {quote(policy.name)}", warnings))
 
 
@@ -106,20 +106,20 @@ async def remove(call: Call) -> Response:
         raise CallerError("Cannot find policy to delete", 404)
     for built_in in BUILT_IN:
         if id_ == built_in.id:
-            raise refused(f"Delete operation not permitted on the builtin {built_in.name} policy")
+            raise server_error(f"Delete operation not permitted on the builtin {built_in.name} policy")
     return await delete(call.api, POLICIES, id_)
 
 
 async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:
     """The policy in the body, and lint warnings about its rules. Raises CallerError."""
-    given = call.given
+    given = call.fields
     name, text = given.get("name", ""), given.get("text", "")
     if not name:
-        raise refused("Invalid Policy: no Name is set")
+        raise server_error("Invalid Policy: no Name is set")
     if len(name) > 128:
-        raise refused("Invalid Policy: invalid Name. Length must be greater than 0 and less than 128")
+        raise server_error("Invalid Policy: invalid Name. Length must be greater than 0 and less than 128")
     if not _name.fullmatch(name):
-        raise refused(
+        raise server_error(
             "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed"
         )
     if len(text) <= LONG_RULES:
@@ -131,21 +131,21 @@ async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:
 
 def _read(text: str) -> tuple[list[Rule], list[str]]:
     document, syntax_error = parse_document(text)
-    return rules_in(document), doubts_in(document, syntax_error)
+    return rules_in(document), lint_policy(document, syntax_error)
 
 
 def _check_name(acl: AclTables, policy: Policy, what: str) -> None:
     if any(other.id != policy.id for other in acl.policies.find("name", policy.name.lower())):
-        raise refused(f"Invalid Policy: A {what} {quote(policy.name)} already exists")
+        raise server_error(f"Invalid Policy: A {what} {quote(policy.name)} already exists")
 
 
 def _check_built_in(policy: Policy) -> None:
     for built_in in BUILT_IN:
         if policy.id == built_in.id:
             if policy.datacenters:
-                raise refused(f"Changing the Datacenters of the {built_in.name} policy is not permitted")
+                raise server_error(f"Changing the Datacenters of the {built_in.name} policy is not permitted")
             if policy.text != built_in.text:
-                raise refused(f"Changing the Rules for the builtin {built_in.name} policy is not permitted")
+                raise server_error(f"Changing the Rules for the builtin {built_in.name} policy is not permitted")
 
 
 _BODY = body("Policy", POLICY)
@@ -156,13 +156,20 @@ ROUTES = (
     Route(
         "/v1/acl/policy/name/{name}",
         GET=AclRead(
-            read_named, "A policy, by its name", "acl:read", "", ANY_OBJECT, check=needs("Missing policy Name")
+            read_named,
+            "A policy, by its name",
+            "acl:read",
+            "",
+            ANY_OBJECT,
+            check=require_argument("Missing policy Name"),
         ),
     ),
     Route(
         "/v1/acl/policy/{id}",
-        GET=AclRead(read, "A policy", "acl:read", "", ANY_OBJECT, check=needs("Missing policy ID")),
+        GET=AclRead(read, "A policy", "acl:read", "", ANY_OBJECT, check=require_argument("Missing policy ID")),
         PUT=PrimaryAclWrite(update, "Replaces a policy", "acl:write", "", ANY_OBJECT, _BODY),
-        DELETE=PrimaryAclWrite(remove, "Deletes a policy", "acl:write", "", DONE, check=needs("Missing policy ID")),
+        DELETE=PrimaryAclWrite(
+            remove, "Deletes a policy", "acl:write", "", DONE, check=require_argument("Missing policy ID")
+        ),
     ),
 )

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import re
 
-from pyconsul.api.acl.as_json import show_role
-from pyconsul.api.acl.grants import identities, linked
+from pyconsul.api.acl.as_json import serialize_role
+from pyconsul.api.acl.grants import identities, resolve_links
 from pyconsul.api.acl.shared import (
+    AclListQuery,
+    AclQuery,
     AclRead,
-    ListRead,
     PrimaryAclWrite,
-    RecordRead,
     body,
     check_id,
     check_uuid,
     delete,
-    refused,
     save,
+    server_error,
     tables,
 )
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Route, needs
+from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
@@ -32,7 +32,7 @@ from pyconsul.system.clock import random_uuid
 _name = re.compile(r"[A-Za-z0-9_-]{1,256}")
 
 
-def list_all(call: Call) -> ListRead:
+def list_all(call: Call) -> AclListQuery:
     policy = call.query.get("policy")
 
     def find(acl: AclTables) -> list[Role]:
@@ -41,46 +41,46 @@ def list_all(call: Call) -> ListRead:
         roles = acl.roles.find("policy", policy) if policy else acl.roles.values()
         return sorted(roles, key=lambda role: role.name.lower())
 
-    return ListRead(ROLES, find, show_role)
+    return AclListQuery(ROLES, find, serialize_role)
 
 
-def read(call: Call) -> RecordRead:
+def read(call: Call) -> AclQuery:
     id_ = call.argument_text
 
     def find(acl: AclTables) -> dict[str, object]:
         check_id("role", id_)
         return _serialize_or_404(acl, acl.roles.get(id_))
 
-    return RecordRead(ROLES, find)
+    return AclQuery(ROLES, find)
 
 
-def read_named(call: Call) -> RecordRead:
+def read_named(call: Call) -> AclQuery:
     name = call.argument_text.lower()
-    return RecordRead(ROLES, lambda acl: _serialize_or_404(acl, next(iter(acl.roles.find("name", name)), None)))
+    return AclQuery(ROLES, lambda acl: _serialize_or_404(acl, next(iter(acl.roles.find("name", name)), None)))
 
 
 def _serialize_or_404(acl: AclTables, role: Role | None) -> dict[str, object]:
     if role is None:
         raise CallerError("Requested role does not exist: ACL not found", 404)
-    return show_role(acl, role)
+    return serialize_role(acl, role)
 
 
 async def write(call: Call) -> Response:
     """Creates a role, or replaces the one in the path."""
     id_ = call.argument_text
-    if (call.given.get("id") or id_) != id_:
+    if (call.fields.get("id") or id_) != id_:
         raise CallerError("Role ID in URL and payload do not match")
     if id_:
         check_uuid(id_, "Role ID invalid UUID")
     acl = await tables(call.api)
     if id_ and id_ not in acl.roles:
-        raise refused(f"cannot find role {id_}")
+        raise server_error(f"cannot find role {id_}")
     role = _role(acl, call, id_ or random_uuid())
     if any(other.id != role.id for other in acl.roles.find("name", role.name.lower())):
         what = "role with name" if id_ else "Role with Name"
-        raise refused(f"Invalid Role: A {what} {quote(role.name)} already exists")
+        raise server_error(f"Invalid Role: A {what} {quote(role.name)} already exists")
     saved = await save(call.api, role)
-    return json_response(show_role(call.api.consensus.store.acl, saved))
+    return json_response(serialize_role(call.api.consensus.store.acl, saved))
 
 
 async def remove(call: Call) -> Response:
@@ -92,14 +92,14 @@ async def remove(call: Call) -> Response:
 
 def _role(acl: AclTables, call: Call, id_: str) -> Role:
     """The role in the body. Raises CallerError."""
-    given = call.given
+    given = call.fields
     name = given.get("name", "")
     if not name:
-        raise refused("Invalid Role: no Name is set")
+        raise server_error("Invalid Role: no Name is set")
     if not _name.fullmatch(name):
-        raise refused("Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")
+        raise server_error("Invalid Role: invalid Name. Only alphanumeric characters, '-' and '_' are allowed")
     unknown = "Failed to apply role upsert request: No such policy with ID: "
-    policies = linked(acl.policies, "policy", given.get("policies", ()), unknown)
+    policies = resolve_links(acl.policies, "policy", given.get("policies", ()), unknown)
     return Role(id_, name, given.get("description", ""), policies, **identities(given, "role"))
 
 
@@ -110,12 +110,16 @@ ROUTES = (
     Route("/v1/acl/role", PUT=PrimaryAclWrite(write, "Creates a role", "acl:write", "", ANY_OBJECT, _BODY)),
     Route(
         "/v1/acl/role/name/{name}",
-        GET=AclRead(read_named, "A role, by its name", "acl:read", "", ANY_OBJECT, check=needs("Missing role Name")),
+        GET=AclRead(
+            read_named, "A role, by its name", "acl:read", "", ANY_OBJECT, check=require_argument("Missing role Name")
+        ),
     ),
     Route(
         "/v1/acl/role/{id}",
-        GET=AclRead(read, "A role", "acl:read", "", ANY_OBJECT, check=needs("Missing role ID")),
+        GET=AclRead(read, "A role", "acl:read", "", ANY_OBJECT, check=require_argument("Missing role ID")),
         PUT=PrimaryAclWrite(write, "Replaces a role", "acl:write", "", ANY_OBJECT, _BODY),
-        DELETE=PrimaryAclWrite(remove, "Deletes a role", "acl:write", "", DONE, check=needs("Missing role ID")),
+        DELETE=PrimaryAclWrite(
+            remove, "Deletes a role", "acl:write", "", DONE, check=require_argument("Missing role ID")
+        ),
     ),
 )

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, TypeVar, cast
 
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
+from pyconsul.api.chunked_json import chunked_response, encode_rows
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, Endpoint, OfPrimary, PrimaryWrite, Write
+from pyconsul.api.endpoint import BlockingRead, Endpoint, PrimaryEndpoint, PrimaryWrite, Write
 from pyconsul.api.errors import error_response
-from pyconsul.api.reading import FAILED_READ_HEAD, read_head
-from pyconsul.api.steps import answer_in_steps, shown
-from pyconsul.api.waiting import Wake, Watched
+from pyconsul.api.state_query import FAILED_READ_HEAD, read_head
 from pyconsul.codec import json
 from pyconsul.codec.fields import Field, Reader
 from pyconsul.codec.uuid import is_uuid
@@ -33,10 +33,10 @@ ACLS_ARE_OFF = "ACL support disabled"
 class _OnlyWithAcls(Endpoint):
     """Responds with 401 while ACLs are disabled."""
 
-    def enter(self, call: Call) -> Answer:
+    def dispatch(self, call: Call) -> Answer:
         if call.api.resolver is None:
             return text_response(401, ACLS_ARE_OFF)
-        return super().enter(call)
+        return super().dispatch(call)
 
 
 class AclRead(_OnlyWithAcls, BlockingRead):
@@ -51,32 +51,32 @@ class PrimaryAclWrite(_OnlyWithAcls, PrimaryWrite):
     pass
 
 
-class TokenRead(_OnlyWithAcls, OfPrimary, BlockingRead):
+class TokenRead(_OnlyWithAcls, PrimaryEndpoint, BlockingRead):
     def owner(self, call: Call) -> str:
         return call.api.primary_of_tokens
 
 
-class TokenWrite(_OnlyWithAcls, OfPrimary, Write):
+class TokenWrite(_OnlyWithAcls, PrimaryEndpoint, Write):
     """The primary datacenter owns all tokens except local ones."""
 
     def owner(self, call: Call) -> str:
         return call.api.primary_of_tokens
 
 
-class OfLogins(_OnlyWithAcls):
+class LoginEndpoint(_OnlyWithAcls):
     """Auth methods are per datacenter and create local tokens, so a secondary datacenter needs token replication."""
 
-    def enter(self, call: Call) -> Answer:
+    def dispatch(self, call: Call) -> Answer:
         if call.api.primary_of_tokens:
             return text_response(500, "Token replication is required for auth methods to function")
-        return super().enter(call)
+        return super().dispatch(call)
 
 
-class LoginRead(OfLogins, BlockingRead):
+class LoginRead(LoginEndpoint, BlockingRead):
     pass
 
 
-class LoginWrite(OfLogins, Write):
+class LoginWrite(LoginEndpoint, Write):
     pass
 
 
@@ -87,10 +87,10 @@ class AclStatus(_OnlyWithAcls, Endpoint):
 
 
 def body(kind: str, fields: Iterable[Field]) -> Body:
-    return Body(Reader(fields), refusal=f"{kind} decoding failed: ")
+    return Body(Reader(fields), error_prefix=f"{kind} decoding failed: ")
 
 
-class RecordRead:
+class AclQuery:
     """A query of one ACL table. ``find`` returns the serialized result, or raises CallerError."""
 
     def __init__(self, table: str, find: Callable[[AclTables], Any]) -> None:
@@ -100,10 +100,10 @@ class RecordRead:
     def index(self, store: Store) -> int:
         return store.acl.index(self._table)
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.table(self._table, wake)
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
         head = read_head(self.index(store), meta)
         try:
             return self._response(store.acl, head)
@@ -114,7 +114,7 @@ class RecordRead:
         return json_bytes(json.encode(self._find(acl)), head)
 
 
-class ListRead(RecordRead):
+class AclListQuery(AclQuery):
     """``find`` returns the records; ``serialize`` turns each into a JSON object."""
 
     def __init__(
@@ -124,10 +124,10 @@ class ListRead(RecordRead):
         self._serialize = serialize
 
     def _response(self, acl: AclTables, head: bytes) -> Response:
-        return answer_in_steps(shown(self._find(acl), partial(self._serialize, acl)), head)
+        return chunked_response(encode_rows(self._find(acl), partial(self._serialize, acl)), head)
 
 
-def refused(text: str) -> CallerError:
+def server_error(text: str) -> CallerError:
     """An error with status 500: Consul finds it in the RPC handler, not while it parses the request."""
     return CallerError(text, 500)
 
@@ -135,12 +135,12 @@ def refused(text: str) -> CallerError:
 def check_id(kind: str, text: str) -> None:
     """Raises CallerError, with the text of a failed lookup, unless ``text`` is as long as a UUID."""
     if len(text) != 36:
-        raise refused(f"failed acl {kind} lookup: index error: UUID must be 36 characters")
+        raise server_error(f"failed acl {kind} lookup: index error: UUID must be 36 characters")
 
 
 def check_uuid(text: str, error: str) -> None:
     if not is_uuid(text):
-        raise refused(error)
+        raise server_error(error)
 
 
 async def tables(api: Api) -> AclTables:

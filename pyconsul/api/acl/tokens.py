@@ -9,23 +9,23 @@ import msgspec
 
 from pyconsul.acl.builtin import RESERVED_PREFIX
 from pyconsul.acl.resolver import ANONYMOUS_ID
-from pyconsul.api.acl.as_json import show_expanded, show_token
-from pyconsul.api.acl.grants import identities, linked
+from pyconsul.api.acl.as_json import serialize_expanded, serialize_token
+from pyconsul.api.acl.grants import identities, resolve_links
 from pyconsul.api.acl.shared import (
-    ListRead,
-    RecordRead,
+    AclListQuery,
+    AclQuery,
     TokenRead,
     TokenWrite,
     body,
     check_uuid,
     delete,
-    refused,
     save,
+    server_error,
     tables,
 )
 from pyconsul.api.call import Call
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Route, needs
+from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec.duration import MINUTE, format_duration
 from pyconsul.codec.quote import quote
@@ -41,41 +41,41 @@ CLONE = "/clone"
 # Reading
 
 
-def list_all(call: Call) -> ListRead:
+def list_all(call: Call) -> AclListQuery:
     filters = [(name, call.query.get(name)) for name in ("policy", "role", "authmethod") if call.query.get(name)]
 
     def find(acl: AclTables) -> list[Token]:
         if len(filters) > 1:
-            raise refused("can only filter by one of policy, role, or methodName at a time")
+            raise server_error("can only filter by one of policy, role, or methodName at a time")
         found = acl.tokens.find(*filters[0]) if filters else acl.tokens.values()
         now_ns = _now_ns(call.api)
         return [token for token in found if not token.is_expired(now_ns)]
 
     def serialize(acl: AclTables, token: Token) -> dict[str, Any]:
-        return show_token(acl, token, secret=call.access.allows("acl:write"))
+        return serialize_token(acl, token, secret=call.access.allows("acl:write"))
 
-    return ListRead(TOKENS, find, serialize)
+    return AclListQuery(TOKENS, find, serialize)
 
 
-def read(call: Call) -> RecordRead:
+def read(call: Call) -> AclQuery:
     accessor = call.argument_text
 
     def find(acl: AclTables) -> dict[str, Any]:
         if len(accessor) != 36:
-            raise refused("failed acl token lookup: index error: UUID must be 36 characters")
+            raise server_error("failed acl token lookup: index error: UUID must be 36 characters")
         return _serialize(call, acl, acl.token(accessor), secret=call.access.allows("acl:write"))
 
-    return RecordRead(TOKENS, find)
+    return AclQuery(TOKENS, find)
 
 
-def read_self(call: Call) -> RecordRead:
+def read_self(call: Call) -> AclQuery:
     """The request's token, or the agent's default token; but not the anonymous one."""
-    secret = call.judged_token
-    return RecordRead(TOKENS, lambda acl: _serialize(call, acl, acl.tokens.get(secret), secret=True))
+    secret = call.effective_token
+    return AclQuery(TOKENS, lambda acl: _serialize(call, acl, acl.tokens.get(secret), secret=True))
 
 
 def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> dict[str, Any]:
-    serialized = show_token(acl, existing(token, _now_ns(call.api)), secret=secret)
+    serialized = serialize_token(acl, existing(token, _now_ns(call.api)), secret=secret)
     if token is not None and "expanded" in call.query:
         serialized |= expansions(call.api, acl, token)
     return serialized
@@ -84,7 +84,7 @@ def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool)
 def expansions(api: Api, acl: AclTables, token: Token) -> dict[str, Any]:
     """What ``expanded`` adds. An RPC call names no agent, so the server names itself."""
     agent = api.backend.node_name or api.config.node_name
-    return {**show_expanded(acl, token, api.config.acl), "ResolvedByAgent": agent}
+    return {**serialize_expanded(acl, token, api.config.acl), "ResolvedByAgent": agent}
 
 
 def existing(token: Token | None, now_ns: int) -> Token:
@@ -107,23 +107,23 @@ class TokenSet(TokenWrite):
     def owner(self, call: Call) -> str:
         if call.argument_text.endswith(CLONE):
             return super().owner(call)
-        if not call.given.get("local"):
+        if not call.fields.get("local"):
             return call.api.primary
         if call.api.primary_of_tokens:
-            raise refused("Local tokens are disabled")
+            raise server_error("Local tokens are disabled")
         return ""
 
 
 async def write(call: Call) -> Answer:
     """Creates a token, or updates or clones the one in the path."""
-    acl, given, now_ns = await tables(call.api), call.given, _now_ns(call.api)
+    acl, given, now_ns = await tables(call.api), call.fields, _now_ns(call.api)
     accessor = call.argument_text
     if not accessor:
         token = new_token(acl, given, now_ns)
     elif accessor.endswith(CLONE):
         old = existing(acl.token(accessor.removesuffix(CLONE)), now_ns)
         if call.api.primary and not old.local:
-            return call.api.pass_on(call, call.api.primary)
+            return call.api.forward(call, call.api.primary)
         token = msgspec.structs.replace(
             old,
             accessor=random_uuid(),
@@ -134,21 +134,21 @@ async def write(call: Call) -> Answer:
     else:
         token = _updated(acl, accessor, given, now_ns)
     saved = await save(call.api, token)
-    return json_response(show_token(call.api.consensus.store.acl, saved))
+    return json_response(serialize_token(call.api.consensus.store.acl, saved))
 
 
 async def remove(call: Call) -> Answer:
     accessor = call.argument_text
     check_uuid(accessor, "Accessor ID is missing or an invalid UUID")
     if accessor == ANONYMOUS_ID:
-        raise refused("Delete operation not permitted on the anonymous token")
+        raise server_error("Delete operation not permitted on the anonymous token")
     token = (await tables(call.api)).token(accessor)
     if call.api.primary and (token is None or not token.local):
-        return call.api.pass_on(call, call.api.primary)
+        return call.api.forward(call, call.api.primary)
     if token is None:
         raise CallerError("Cannot find token to delete", 404)
     if accessor == call.access.accessor_id:
-        raise refused("Deletion of the request's authorization token is not permitted")
+        raise server_error("Deletion of the request's authorization token is not permitted")
     return await delete(call.api, TOKENS, token.secret)
 
 
@@ -157,7 +157,7 @@ def new_token(acl: AclTables, given: Mapping[str, Any], now_ns: int) -> Token:
     accessor = _new_id(acl, "AccessorID", given.get("accessor", ""))
     secret = _new_id(acl, "SecretID", given.get("secret", ""))
     if given.get("auth_method"):
-        raise refused("AuthMethod field is disallowed outside of login")
+        raise server_error("AuthMethod field is disallowed outside of login")
     expires_ns = _expiry_ns(given, now_ns)
     return Token(accessor, secret, created_ns=now_ns, expires_ns=expires_ns, **_grants(acl, given))
 
@@ -168,15 +168,15 @@ def _updated(acl: AclTables, accessor: str, given: Mapping[str, Any], now_ns: in
     check_uuid(accessor, "AccessorID is not a valid UUID")
     old = acl.token(accessor)
     if old is None or old.is_expired(now_ns):
-        raise refused(f"Cannot find token {quote(accessor)}")
+        raise server_error(f"Cannot find token {quote(accessor)}")
     if (given.get("secret") or old.secret) != old.secret:
-        raise refused("Changing a token's SecretID is not permitted")
+        raise server_error("Changing a token's SecretID is not permitted")
     if given.get("local", False) != old.local:
-        raise refused(f"Cannot toggle local mode of {accessor}")
+        raise server_error(f"Cannot toggle local mode of {accessor}")
     if (given.get("auth_method") or old.auth_method) != old.auth_method:
-        raise refused(f"Cannot change AuthMethod of {accessor}")
+        raise server_error(f"Cannot change AuthMethod of {accessor}")
     if given.get("ttl_ns") or given.get("expires_ns", old.expires_ns) != old.expires_ns:
-        raise refused(f"Cannot change expiration time of {accessor}")
+        raise server_error(f"Cannot change expiration time of {accessor}")
     return msgspec.structs.replace(old, **_grants(acl, given))
 
 
@@ -186,8 +186,8 @@ def _grants(acl: AclTables, given: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "description": given.get("description", ""),
         "local": local,
-        "policies": linked(acl.policies, "policy", given.get("policies", ())),
-        "roles": linked(acl.roles, "role", given.get("roles", ())),
+        "policies": resolve_links(acl.policies, "policy", given.get("policies", ())),
+        "roles": resolve_links(acl.roles, "role", given.get("roles", ())),
         **identities(given, "token", local=local),
     }
 
@@ -197,9 +197,9 @@ def _new_id(acl: AclTables, name: str, given: str) -> str:
         return random_uuid()
     check_uuid(given, f"Invalid Token: {name} - not a valid UUID")
     if acl.token(given) is not None or given in acl.tokens:
-        raise refused(f"Invalid Token: {name} is already in use")
+        raise server_error(f"Invalid Token: {name} is already in use")
     if given.startswith(RESERVED_PREFIX):
-        raise refused(f"Invalid Token: {name} - UUIDs with the prefix {quote(RESERVED_PREFIX)} are reserved")
+        raise server_error(f"Invalid Token: {name} - UUIDs with the prefix {quote(RESERVED_PREFIX)} are reserved")
     return given
 
 
@@ -207,22 +207,22 @@ def _expiry_ns(given: Mapping[str, Any], now_ns: int) -> int:
     """When the token expires; 0: never."""
     ttl_ns, expires_ns = given.get("ttl_ns", 0), given.get("expires_ns", 0)
     if ttl_ns < 0:
-        raise refused(f"Token Expiration TTL '{format_duration(ttl_ns)}' should be > 0")
+        raise server_error(f"Token Expiration TTL '{format_duration(ttl_ns)}' should be > 0")
     if ttl_ns and expires_ns:
-        raise refused("Token Expiration TTL and Expiration Time cannot both be set")
+        raise server_error("Token Expiration TTL and Expiration Time cannot both be set")
     if not ttl_ns and not expires_ns:
         return 0
     expires_ns = expires_ns or now_ns + ttl_ns
     if expires_ns < now_ns:
-        raise refused("ExpirationTime cannot be before CreateTime")
+        raise server_error("ExpirationTime cannot be before CreateTime")
     if expires_ns < now_ns + MINUTE:
         left = format_duration(expires_ns - now_ns)
-        raise refused(f"ExpirationTime cannot be less than 1m0s in the future (was {left})")
+        raise server_error(f"ExpirationTime cannot be less than 1m0s in the future (was {left})")
     return int(expires_ns)
 
 
 _BODY = body("Token", TOKEN_REQUEST)
-_NO_ACCESSOR = needs("Missing token AccessorID")
+_NO_ACCESSOR = require_argument("Missing token AccessorID")
 
 ROUTES = (
     Route(

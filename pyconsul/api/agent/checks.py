@@ -7,17 +7,17 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import UNCHECKED, Call
-from pyconsul.api.catalog.as_json import show_check
-from pyconsul.api.catalog.rights import for_check
+from pyconsul.api.catalog.as_json import serialize_check
+from pyconsul.api.catalog.permissions import for_check
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Local, Route, SlowHandler
+from pyconsul.api.endpoint import AgentEndpoint, AsyncHandler, Route
 from pyconsul.api.guards import filtered, own_node
 from pyconsul.api.schemas import map_of, ref
-from pyconsul.api.sight import Sight
 from pyconsul.codec.fields import TEXT, Field, Reader, a_map
-from pyconsul.codec.filters import Filters, Test
+from pyconsul.codec.filters import Filters, Predicate
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.local.check_runner import must_be_runnable
@@ -33,17 +33,17 @@ T = TypeVar("T")
 read_check = Reader(AGENT_CHECK, underscored=True)
 
 
-class LateFilters(Filters):
+class LazyFilters(Filters):
     """As in Consul, only the syntax of a filter is checked until there is a check to evaluate it on."""
 
-    def compile(self, text: str) -> Test:
+    def compile(self, text: str) -> Predicate:
         from pyconsul.codec.expression import parse
 
         parse(text)
 
         def test(record: Any) -> bool:
             try:
-                return super(LateFilters, self).compile(text)(record)
+                return super(LazyFilters, self).compile(text)(record)
             except DecodeError as error:
                 raise CallerError(str(error), 500) from error
 
@@ -64,33 +64,33 @@ def _may_write_check(call: Call) -> None:
 
 
 def _may_register(call: Call) -> None:
-    _require_for(call, call.given.get("service_id", ""))
-    may_replace_check(call, call.given.get("check_id") or call.given.get("name", ""))
+    _require_for(call, call.fields.get("service_id", ""))
+    may_replace_check(call, call.fields.get("check_id") or call.fields.get("name", ""))
 
 
 def may_replace_check(call: Call, check_id: str) -> None:
     """Requires write permission on any existing check with this ID. Replacing ``serfHealth`` needs ``node:write``."""
     if check_id.lower() == SERF_CHECK_ID.lower():
         call.access.require("node:write", call.api.backend.node_name)
-    for check in in_any_case(call.api.local.state.checks, check_id):
+    for check in find_ignoring_case(call.api.local.state.checks, check_id):
         _require_for(call, check.record.service_id)
-    catalog = own_catalog(call.api)
+    catalog = trusted_catalog(call.api)
     listed = catalog.check(call.api.backend.node_name, check_id) if catalog is not None else None
     if catalog is not None and listed is not None:
         call.access.require(*for_check(catalog, listed))
 
 
-def in_any_case(records: Mapping[str, T], wanted: str) -> list[T]:
+def find_ignoring_case(records: Mapping[str, T], wanted: str) -> list[T]:
     """The records with this ID, ignoring case as the catalog does."""
     wanted = wanted.lower()
     return [record for each, record in records.items() if each.lower() == wanted]
 
 
-def own_catalog(api: Api) -> Catalog | None:
+def trusted_catalog(api: Api) -> Catalog | None:
     """The catalog, for finding the owner of an ID. None on client agents: theirs may be stale, and servers enforce
     ACLs.
     """
-    return api.consensus.store.catalog if api.learn is None or api.config.server else None
+    return api.consensus.store.catalog if api.prefetch is None or api.config.server else None
 
 
 async def may_alias(call: Call, check: CheckDefinition) -> None:
@@ -117,7 +117,7 @@ def _require_for(call: Call, service_id: str) -> None:
 
 
 async def register(call: Call) -> Response:
-    definition = check_definition(call.given, call.api.local.scripts_enabled)
+    definition = check_definition(call.fields, call.api.local.scripts_enabled)
     if call.access is not UNCHECKED:
         await may_alias(call, definition)
         _may_register(call)  # again: another registration may have come in meanwhile
@@ -150,22 +150,24 @@ async def deregister(call: Call) -> Response:
 
 
 def list_all(call: Call) -> Response:
-    sight = Sight(call.access)
+    acl_filter = AclFilter(call.access)
     checks = [
-        check.record for check in call.api.local.state.checks.values() if _is_readable(call.api, sight, check.record)
+        check.record
+        for check in call.api.local.state.checks.values()
+        if _is_readable(call.api, acl_filter, check.record)
     ]
-    serialized = {check.check_id: show_check(check) for check in call.chosen(checks)}
-    return json_response(a_map(serialized), head=sight.head)
+    serialized = {check.check_id: serialize_check(check) for check in call.apply_filter(checks)}
+    return json_response(a_map(serialized), head=acl_filter.head)
 
 
-def _is_readable(api: Api, sight: Sight, check: Check) -> bool:
+def _is_readable(api: Api, acl_filter: AclFilter, check: Check) -> bool:
     service = api.local.state.services.get(check.service_id)
     if service is None:
-        return sight.sees("node:read", api.backend.node_name)
-    return sight.sees("service:read", service.service)
+        return acl_filter.allows("node:read", api.backend.node_name)
+    return acl_filter.allows("service:read", service.service)
 
 
-def ttl_update(status: str) -> SlowHandler:
+def ttl_update(status: str) -> AsyncHandler:
     """Makes the handler that sets a TTL check to ``status``."""
 
     async def update(call: Call) -> Response:
@@ -181,10 +183,10 @@ fail = ttl_update(CRITICAL)
 
 
 async def update(call: Call) -> Response:
-    status = call.given.get("status", "")
+    status = call.fields.get("status", "")
     if not valid_status(status):
         raise CallerError(f"Invalid check status: '{status}'")
-    await call.api.local.update_ttl(call.argument_text, status, call.given.get("output", ""))
+    await call.api.local.update_ttl(call.argument_text, status, call.fields.get("output", ""))
     return EMPTY
 
 
@@ -222,66 +224,68 @@ _REPORT = (Field("Status", "status", TEXT), Field("Output", "output", TEXT))
 NO_CHECK = {404: "The agent has no such check"}
 
 
-def _reporting(handler: SlowHandler, status: str) -> Local:
-    return Local(
+def _reporting(handler: AsyncHandler, status: str) -> AgentEndpoint:
+    return AgentEndpoint(
         handler,
         f"Sets a TTL check to {status}",
         "service:write node:write",
         "note",
         guard=_may_write_check,
-        others=NO_CHECK,
+        statuses=NO_CHECK,
     )
 
 
 ROUTES = (
     Route(
         "/v1/agent/checks",
-        GET=Local(
+        GET=AgentEndpoint(
             list_all,
             "The checks of this agent",
             "service:read node:read",
-            answers=map_of(ref("Check")),
+            response_schema=map_of(ref("Check")),
             guard=filtered,
-            filters=LateFilters(CHECK),
+            filters=LazyFilters(CHECK),
         ),
     ),
     Route(
         "/v1/agent/check/register",
-        PUT=Local(
+        PUT=AgentEndpoint(
             register,
             "Adds or replaces a check",
             "service:write node:write",
             body=Body(read_check, "Name"),
             guard=_may_register,
-            others={404: "The agent does not have the service of the check"},
+            statuses={404: "The agent does not have the service of the check"},
         ),
     ),
     Route(
         "/v1/agent/check/deregister/{id}",
-        PUT=Local(deregister, "Removes a check", "service:write node:write", guard=_may_write_check, others=NO_CHECK),
+        PUT=AgentEndpoint(
+            deregister, "Removes a check", "service:write node:write", guard=_may_write_check, statuses=NO_CHECK
+        ),
     ),
     Route("/v1/agent/check/pass/{id}", PUT=_reporting(pass_, PASSING)),
     Route("/v1/agent/check/warn/{id}", PUT=_reporting(warn, WARNING)),
     Route("/v1/agent/check/fail/{id}", PUT=_reporting(fail, CRITICAL)),
     Route(
         "/v1/agent/check/update/{id}",
-        PUT=Local(
+        PUT=AgentEndpoint(
             update,
             "Sets status and output of a TTL check",
             "service:write node:write",
             body=Body(Reader(_REPORT, go="agent.checkUpdate"), "Status"),
             guard=_may_write_check,
-            others=NO_CHECK,
+            statuses=NO_CHECK,
         ),
     ),
     Route(
         "/v1/agent/maintenance",
-        PUT=Local(
+        PUT=AgentEndpoint(
             node_maintenance,
             "Takes the node out of use, or back",
             "node:write",
             "enable reason",
-            of=own_node,
+            resource=own_node,
             check=check_enable,
         ),
     ),

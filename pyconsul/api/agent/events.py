@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from pyconsul.acl.resolver import PERMISSION_DENIED, UnknownTokenError
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle
 from pyconsul.api.bodies import read_body
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import BYTES, Local, Route, Write
+from pyconsul.api.endpoint import BYTES, AgentEndpoint, Route, Write
 from pyconsul.api.guards import filtered
 from pyconsul.api.params import blocking_options
 from pyconsul.api.schemas import list_of, ref
-from pyconsul.api.sight import Sight
-from pyconsul.api.waiting import Wait, Wake, Watched
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.pattern import Pattern
@@ -24,7 +24,7 @@ from pyconsul.system.clock import random_uuid
 EVENT_SIZE_MAX = 512
 EVENT_TOO_LARGE = "error broadcasting event: user event exceeds configured limit of 512 bytes before encoding"
 
-show_event = EVENT.serialize
+serialize_event = EVENT.serialize
 
 
 def _check_event(call: Call) -> None:
@@ -44,9 +44,9 @@ def _check_event(call: Call) -> None:
 class FireEndpoint(Write):
     """As in Consul, a denial has a shorter message than usual, and an unknown token gives 500."""
 
-    def admit(self, call: Call) -> None:
+    def authorize(self, call: Call) -> None:
         try:
-            super().admit(call)
+            super().authorize(call)
         except UnknownTokenError as error:
             raise CallerError(str(error), 500) from error
 
@@ -67,7 +67,7 @@ def event_of(call: Call) -> UserEvent:
     return UserEvent(
         id=random_uuid(),
         name=call.argument_text,
-        payload=read_body(call) if call.announced else b"",
+        payload=read_body(call) if call.content_length else b"",
         node_filter=call.query.get("node"),
         service_filter=call.query.get("service"),
         tag_filter=call.query.get("tag"),
@@ -82,17 +82,17 @@ async def fire(call: Call) -> Response:
     serf_name, data = EVENT_PREFIX + event.name, encode_user_event(event)
     check_size(serf_name, data)
     call.api.backend.agent.fire_event(serf_name, data)
-    return json_response(show_event(event))
+    return json_response(serialize_event(event))
 
 
 def list_events(call: Call) -> Answer:
     """The recent events. Blocks while the index of the list equals the ``index`` parameter."""
     index, wait_ns = blocking_options(call.query)
     events = EventsQuery(call.api.events, call, index)
-    if not index or events.has_news():
-        return events.answer()
+    if not index or events.has_changed():
+        return events.respond()
     longest = call.api.config.max_query_seconds
-    return Wait(call, events, min(wait_ns / SECOND, longest) if wait_ns > 0 else longest)
+    return BlockedRequest(call, events, min(wait_ns / SECOND, longest) if wait_ns > 0 else longest)
 
 
 class EventsQuery:
@@ -106,20 +106,20 @@ class EventsQuery:
         self._name = call.query.get("name")
         self._index = index
 
-    def has_news(self) -> bool:
-        return events_index(self._readable(Sight(self._call.access))) != self._index
+    def has_changed(self) -> bool:
+        return events_index(self._readable(AclFilter(self._call.access))) != self._index
 
-    def watch(self, wake: Wake) -> Watched:
+    def watch(self, wake: Wake) -> WatchHandle:
         return self._events.watch(wake)
 
-    def answer(self) -> Response:
-        sight = Sight(self._call.access)
-        events = self._readable(sight)
-        head = JSON_HEAD + b"X-Consul-Index: %d\r\n" % events_index(events) + sight.head
-        return Response(200, json.encode([show_event(event) for event in events]), head, True)
+    def respond(self) -> Response:
+        acl_filter = AclFilter(self._call.access)
+        events = self._readable(acl_filter)
+        head = JSON_HEAD + b"X-Consul-Index: %d\r\n" % events_index(events) + acl_filter.head
+        return Response(200, json.encode([serialize_event(event) for event in events]), head, True)
 
-    def _readable(self, sight: Sight) -> list[UserEvent]:
-        return sight.only(self._events.named(self._name), "event:read", lambda event: event.name)
+    def _readable(self, acl_filter: AclFilter) -> list[UserEvent]:
+        return acl_filter.only(self._events.named(self._name), "event:read", lambda event: event.name)
 
 
 ROUTES = (
@@ -138,7 +138,7 @@ ROUTES = (
     ),
     Route(
         "/v1/event/list",
-        GET=Local(
+        GET=AgentEndpoint(
             list_events,
             "Lists the events that this agent keeps",
             "event:read",

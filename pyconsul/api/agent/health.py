@@ -9,9 +9,9 @@ from typing import Any
 
 from pyconsul.api.agent.services import may_read_service, service_fields
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import show_check
+from pyconsul.api.catalog.as_json import serialize_check
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Local, Route, needs
+from pyconsul.api.endpoint import AgentEndpoint, Route, require_argument
 from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec.fields import as_dict
@@ -64,7 +64,7 @@ def _health(api: Api, service: Service) -> dict[str, Any]:
 
 
 def _check(check: LocalCheck) -> dict[str, Any]:
-    fields = as_dict(show_check(check.record)) | {"Type": "", "Definition": NO_DEFINITION}
+    fields = as_dict(serialize_check(check.record)) | {"Type": "", "Definition": NO_DEFINITION}
     for name in ("Interval", "Timeout"):
         del fields[name]
     return fields
@@ -96,29 +96,29 @@ _CODES = {
 ROUTES = (
     Route(
         "/v1/agent/health/service/id/{id}",
-        GET=Local(
+        GET=AgentEndpoint(
             by_id,
             "How a service is, told by the status code",
             "service:read",
             "format",
             ANY_OBJECT,
             guard=may_read_service,
-            check=needs("Missing serviceID", 500),
-            others=_CODES,
+            check=require_argument("Missing serviceID", 500),
+            statuses=_CODES,
             text=True,
         ),
     ),
     Route(
         "/v1/agent/health/service/name/{service}",
-        GET=Local(
+        GET=AgentEndpoint(
             by_name,
             "How the worst instance of a name is",
             "service:read",
             "format",
             list_of(ANY_OBJECT),
-            of=argument,
-            check=needs("Missing service Name", 500),
-            others=_CODES,
+            resource=argument,
+            check=require_argument("Missing service Name", 500),
+            statuses=_CODES,
             text=True,
         ),
     ),

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Local, Route
+from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.net.http.response import Response, json_response
 
@@ -112,6 +112,8 @@ def _lines(path: str) -> Iterator[str]:
 ROUTES = (
     Route(
         "/v1/agent/host",
-        GET=Local(host, "Memory, processors and disk of this host", "operator:read", answers=ANY_OBJECT),
+        GET=AgentEndpoint(
+            host, "Memory, processors and disk of this host", "operator:read", response_schema=ANY_OBJECT
+        ),
     ),
 )

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Local, Route
+from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse, json_response, reason_head
@@ -64,7 +64,7 @@ def stream(call: Call) -> StreamedResponse:
 ROUTES = (
     Route(
         "/v1/agent/metrics",
-        GET=Local(
+        GET=AgentEndpoint(
             metrics,
             "Numbers of the last interval",
             "agent:read",
@@ -75,6 +75,8 @@ ROUTES = (
     ),
     Route(
         "/v1/agent/metrics/stream",
-        GET=Local(stream, "Numbers of each interval from now on, without an end", "agent:read", answers=ANY_OBJECT),
+        GET=AgentEndpoint(
+            stream, "Numbers of each interval from now on, without an end", "agent:read", response_schema=ANY_OBJECT
+        ),
     ),
 )

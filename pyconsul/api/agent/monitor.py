@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Local, Route
+from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.schemas import TEXT
 from pyconsul.errors import CallerError
 from pyconsul.logs.agent_log import AgentLog
@@ -68,6 +68,6 @@ def monitor(call: Call) -> StreamedResponse:
 ROUTES = (
     Route(
         "/v1/agent/monitor",
-        GET=Local(monitor, "The log from now on, without an end", "agent:read", "loglevel logjson", TEXT),
+        GET=AgentEndpoint(monitor, "The log from now on, without an end", "agent:read", "loglevel logjson", TEXT),
     ),
 )

@@ -16,7 +16,7 @@ from types import FrameType
 
 from pyconsul.api.call import Call
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Local, Route, SlowHandler
+from pyconsul.api.endpoint import AgentEndpoint, AsyncHandler, Route
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.pprof import Frame, Stack, encode_profile
 from pyconsul.errors import CallerError, DecodeError
@@ -137,9 +137,10 @@ def _frame(frame: FrameType) -> Frame:
     return Frame(code.co_qualname, code.co_filename, frame.f_lineno or code.co_firstlineno)
 
 
-def _route(name: str, handler: SlowHandler, summary: str, query: str = "") -> Route:
+def _route(name: str, handler: AsyncHandler, summary: str, query: str = "") -> Route:
     return Route(
-        f"/debug/pprof/{name}", GET=Local(handler, summary, "operator:read", query, others={404: "Switched off"})
+        f"/debug/pprof/{name}",
+        GET=AgentEndpoint(handler, summary, "operator:read", query, statuses={404: "Switched off"}),
     )
 
 

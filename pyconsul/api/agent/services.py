@@ -4,26 +4,26 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.agent.checks import (
-    in_any_case,
+    find_ignoring_case,
     may_alias,
     may_replace_check,
     may_write_service,
-    own_catalog,
     service_maintenance,
+    trusted_catalog,
 )
 from pyconsul.api.agent.content_hash import content_hash
 from pyconsul.api.agent.service_definitions import service_definitions
+from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, wait_seconds
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Local, Route, needs
+from pyconsul.api.endpoint import AgentEndpoint, Route, require_argument
 from pyconsul.api.guards import by_handler, filtered
 from pyconsul.api.params import parse_wait
 from pyconsul.api.schemas import ANY_OBJECT, map_of
-from pyconsul.api.sight import Sight
-from pyconsul.api.waiting import Wait, Wake, Watched, wait_seconds
 from pyconsul.codec.fields import a_map, as_dict, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError
@@ -43,7 +43,7 @@ def may_read_service(call: Call) -> None:
 
 async def register(call: Call) -> Response:
     local = call.api.local
-    found = service_definitions(call.api.backend.node_name, call.given, local.scripts_enabled, local.state.ports)
+    found = service_definitions(call.api.backend.node_name, call.fields, local.scripts_enabled, local.state.ports)
     replace = call.query.get("replace-existing-checks") if "replace-existing-checks" in call.query else "no"
     if call.access is not UNCHECKED:
         await _may_register(call, found)
@@ -54,14 +54,14 @@ async def register(call: Call) -> Response:
 
 async def _may_register(call: Call, found: list[tuple[Service, list[CheckDefinition]]]) -> None:
     """Requires permissions on the new services, on the services and checks they replace, and on alias targets."""
-    node, catalog = call.api.backend.node_name, own_catalog(call.api)
+    node, catalog = call.api.backend.node_name, trusted_catalog(call.api)
     new = {service.id for service, _ in found}
     for check in (check for _, checks in found for check in checks):
         if check.alias_node not in ("", node) or check.alias_service not in new:
             await may_alias(call, check)
     for service, checks in found:
         listed = catalog.service(node, service.id) if catalog is not None else None
-        for each in (service, *in_any_case(call.api.local.state.services, service.id), listed):
+        for each in (service, *find_ignoring_case(call.api.local.state.services, service.id), listed):
             if each is not None:
                 call.access.require("service:write", each.service)
         for check in checks:
@@ -76,10 +76,10 @@ async def deregister(call: Call) -> Response:
 
 
 def list_all(call: Call) -> Response:
-    sight = Sight(call.access)
-    found = sight.only(call.api.local.state.services.values(), "service:read", lambda service: service.service)
-    serialized = {service.id: service_fields(call.api, service) for service in call.chosen(found)}
-    return json_response(a_map(serialized), head=sight.head)
+    acl_filter = AclFilter(call.access)
+    found = acl_filter.only(call.api.local.state.services.values(), "service:read", lambda service: service.service)
+    serialized = {service.id: service_fields(call.api, service) for service in call.apply_filter(found)}
+    return json_response(a_map(serialized), head=acl_filter.head)
 
 
 def service_fields(api: Api, service: Service) -> dict[str, Any]:
@@ -113,9 +113,9 @@ def one(call: Call) -> Answer:
     """One service. With ``hash``, blocks until the content hash differs."""
     wait_ns = parse_wait(call.query)
     service = ServiceHashQuery(call.api, call.argument_text, call.query.get("hash"))
-    if service.has_news():
-        return service.answer()
-    return Wait(call, service, wait_seconds(call.api, wait_ns))
+    if service.has_changed():
+        return service.respond()
+    return BlockedRequest(call, service, wait_seconds(call.api, wait_ns))
 
 
 class ServiceHashQuery:
@@ -128,16 +128,16 @@ class ServiceHashQuery:
         self._id = service_id
         self._known = known
 
-    def has_news(self) -> bool:
+    def has_changed(self) -> bool:
         service = self._api.local.state.services.get(self._id)
         if not self._known or service is None:
             return True
         return content_hash(service_fields(self._api, service)) != self._known
 
-    def watch(self, wake: Wake) -> Watched:
+    def watch(self, wake: Wake) -> WatchHandle:
         return self._api.local.state.watch(wake)
 
-    def answer(self) -> Response:
+    def respond(self) -> Response:
         service = self._api.local.state.services.get(self._id)
         if service is None:
             return text_response(404, f"unknown service ID: {self._id}")
@@ -152,30 +152,30 @@ NO_SERVICE = {404: "The agent has no such service"}
 ROUTES = (
     Route(
         "/v1/agent/services",
-        GET=Local(
+        GET=AgentEndpoint(
             list_all,
             "The services of this agent",
             "service:read",
-            answers=map_of(ANY_OBJECT),
+            response_schema=map_of(ANY_OBJECT),
             guard=filtered,
             filters=Filters(SERVICE),
         ),
     ),
     Route(
         "/v1/agent/service/{id}",
-        GET=Local(
+        GET=AgentEndpoint(
             one,
             "One service; waits while its hash is the given one",
             "service:read",
             "hash wait",
             ANY_OBJECT,
             guard=may_read_service,
-            others=NO_SERVICE,
+            statuses=NO_SERVICE,
         ),
     ),
     Route(
         "/v1/agent/service/register",
-        PUT=Local(
+        PUT=AgentEndpoint(
             register,
             "Adds or replaces a service",
             "service:write",
@@ -186,24 +186,24 @@ ROUTES = (
     ),
     Route(
         "/v1/agent/service/deregister/{id}",
-        PUT=Local(
+        PUT=AgentEndpoint(
             deregister,
             "Removes a service with its checks",
             "service:write",
             guard=may_write_service,
-            others=NO_SERVICE,
+            statuses=NO_SERVICE,
         ),
     ),
     Route(
         "/v1/agent/service/maintenance/{id}",
-        PUT=Local(
+        PUT=AgentEndpoint(
             service_maintenance,
             "Takes a service out of use, or back",
             "service:write",
             "enable reason",
             guard=may_write_service,
-            check=needs("Missing service ID"),
-            others=NO_SERVICE,
+            check=require_argument("Missing service ID"),
+            statuses=NO_SERVICE,
         ),
     ),
 )

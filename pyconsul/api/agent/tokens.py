@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.api.acl.shared import ACLS_ARE_OFF
 from pyconsul.api.bodies import read_body
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Local, Route
+from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader
 from pyconsul.errors import CallerError, DecodeError
@@ -37,18 +37,18 @@ async def set_token(call: Call) -> Response:
     if name is None:
         raise CallerError(f'Token "{call.argument_text}" is unknown', 404)
     await call.api.tokens.set(name, given.get("secret", ""))
-    call.api.local.sync.compare_soon()
+    call.api.local.sync.schedule_full_sync()
     return Response(200)
 
 
 ROUTES = (
     Route(
         "/v1/agent/token/{kind}",
-        PUT=Local(
+        PUT=AgentEndpoint(
             set_token,
             "Sets a token that the agent uses itself",
             "agent:write",
-            others={401: "Access control is off", 404: "There is no such token"},
+            statuses={401: "Access control is off", 404: "There is no such token"},
         ),
     ),
 )

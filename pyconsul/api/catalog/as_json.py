@@ -11,17 +11,17 @@ from pyconsul.model.catalog import CHECK, CRITICAL, INSTANCE, NODE, SERVICE, Che
 
 WEIGHT_MAX = 65535
 
-show_node = NODE.serialize
-show_service = SERVICE.serialize
-show_instance = serializer("Instance", INSTANCE)
-show_check = CHECK.serialize
+serialize_node = NODE.serialize
+serialize_service = SERVICE.serialize
+serialize_instance = serializer("Instance", INSTANCE)
+serialize_check = CHECK.serialize
 
 
-def show_health(health: Health) -> dict[str, Any]:
+def serialize_health(health: Health) -> dict[str, Any]:
     return {
-        "Node": show_node(health.node),
-        "Service": show_service(health.service),
-        "Checks": [show_check(check) for check in health.checks],
+        "Node": serialize_node(health.node),
+        "Service": serialize_service(health.service),
+        "Checks": [serialize_check(check) for check in health.checks],
     }
 
 

@@ -6,15 +6,15 @@ import math
 
 import msgspec
 
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.registering import WRITE_REQUEST
-from pyconsul.api.endpoint import BlockingRead, Everywhere, Route, Write
-from pyconsul.api.guards import argument, given
-from pyconsul.api.reading import read_head
+from pyconsul.api.catalog.registration import WRITE_REQUEST
+from pyconsul.api.chunked_json import chunked_response, encode_readable
+from pyconsul.api.endpoint import BlockingRead, GlobalEndpoint, Route, Write
+from pyconsul.api.guards import argument, body_field
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.steps import answer_in_steps, listed
-from pyconsul.api.waiting import Wake, Watched
+from pyconsul.api.state_query import read_head
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.fields import Field, Reader, properties
@@ -31,7 +31,7 @@ UPDATE = (Field("Datacenter", "datacenter", A_TEXT), *COORDINATE, WRITE_REQUEST)
 node_fields = COORDINATE.serialize
 
 
-class NodesRead:
+class CoordinatesQuery:
     """The coordinates of all nodes. All nodes are in the default segment."""
 
     __slots__ = ("segment",)
@@ -42,17 +42,17 @@ class NodesRead:
     def index(self, store: Store) -> int:
         return store.catalog.coordinates_index
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.table("coordinates", wake)
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
         def rows(store: Store) -> list[Coordinate]:
             return [] if self.segment else store.catalog.coordinates()
 
-        return answer_in_steps(listed(store, rows, node_fields), read_head(self.index(store), meta))
+        return chunked_response(encode_readable(store, rows, node_fields), read_head(self.index(store), meta))
 
 
-class NodeRead(NodesRead):
+class NodeCoordinateQuery(CoordinatesQuery):
     """The coordinate of one node."""
 
     __slots__ = ("node",)
@@ -61,7 +61,7 @@ class NodeRead(NodesRead):
         super().__init__(segment)
         self.node = node
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
         head = read_head(self.index(store), meta)
         found = store.catalog.coordinate(self.node)
         if found is None or self.segment:
@@ -70,12 +70,12 @@ class NodeRead(NodesRead):
         return Response(200, json.encode([node_fields(as_written)]), JSON_HEAD + head, True)
 
 
-def nodes(call: Call) -> NodesRead:
-    return NodesRead(call.query.get("segment"))
+def nodes(call: Call) -> CoordinatesQuery:
+    return CoordinatesQuery(call.query.get("segment"))
 
 
-def node(call: Call) -> NodesRead:
-    return NodeRead(call.argument_text, call.query.get("segment"))
+def node(call: Call) -> CoordinatesQuery:
+    return NodeCoordinateQuery(call.argument_text, call.query.get("segment"))
 
 
 def datacenters(call: Call) -> Response:
@@ -89,7 +89,7 @@ def datacenters(call: Call) -> Response:
 
 def update(call: Call) -> Response:
     """Accepts a node's coordinate. It is written later, in a batch. Coordinates of unknown nodes are dropped then."""
-    fields = call.given
+    fields = call.fields
     coord = fields.get("coord", {})
     vec = coord.get("vec", [])
     numbers = [coord.get(name, 0.0) for name in ("error", "adjustment", "height")]
@@ -106,7 +106,9 @@ COORDINATES = list_of({"type": "object", "properties": properties(COORDINATE)})
 ROUTES = (
     Route(
         "/v1/coordinate/datacenters",
-        GET=Everywhere(datacenters, "Where the servers of each datacenter are", "", answers=list_of(ANY_OBJECT)),
+        GET=GlobalEndpoint(
+            datacenters, "Where the servers of each datacenter are", "", response_schema=list_of(ANY_OBJECT)
+        ),
     ),
     Route("/v1/coordinate/nodes", GET=BlockingRead(nodes, "Where all nodes are", "node:read", "segment", COORDINATES)),
     Route(
@@ -117,8 +119,8 @@ ROUTES = (
             "node:read",
             "segment",
             COORDINATES,
-            of=argument,
-            others={404: "The node has no coordinate"},
+            resource=argument,
+            statuses={404: "The node has no coordinate"},
         ),
     ),
     Route(
@@ -128,7 +130,7 @@ ROUTES = (
             "Sets where a node is, within seconds",
             "node:write",
             body=Body(Reader(UPDATE, go="CoordinateUpdateRequest")),
-            of=given("node"),
+            resource=body_field("node"),
         ),
     ),
 )

@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from pyconsul.acl.resolver import PERMISSION_DENIED
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import show_check, show_health
-from pyconsul.api.catalog.reads import (
+from pyconsul.api.catalog.as_json import serialize_check, serialize_health
+from pyconsul.api.catalog.queries import (
     CachedRead,
-    CatalogRead,
+    CatalogQuery,
     has_meta,
     has_tags,
     node_meta_filter,
-    read_records,
+    records_query,
     watch_tables,
 )
-from pyconsul.api.endpoint import BlockingRead, Route, needs
-from pyconsul.api.mesh.central_config import read_of_instances
+from pyconsul.api.endpoint import BlockingRead, Route, require_argument
+from pyconsul.api.mesh.central_config import instances_query
 from pyconsul.api.mesh.gateways import links
 from pyconsul.api.schemas import list_of, ref
-from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.errors import CallerError, DecodeError
@@ -29,7 +29,7 @@ from pyconsul.model.config_entry import INGRESS
 from pyconsul.state.store import Store
 
 
-def node(call: Call) -> CatalogRead:
+def node(call: Call) -> CatalogQuery:
     name = call.argument_text
     return _checks(
         call,
@@ -38,7 +38,7 @@ def node(call: Call) -> CatalogRead:
     )
 
 
-def checks(call: Call) -> CatalogRead:
+def checks(call: Call) -> CatalogQuery:
     name = call.argument_text
     return _checks(
         call,
@@ -47,12 +47,12 @@ def checks(call: Call) -> CatalogRead:
     )
 
 
-def state(call: Call) -> CatalogRead:
+def state(call: Call) -> CatalogQuery:
     status = call.argument_text
     return _checks(call, rows=lambda store: store.catalog.checks_in_state(status), watch=watch_tables("checks"))
 
 
-def service(call: Call) -> CatalogRead:
+def service(call: Call) -> CatalogQuery:
     name, tags = call.argument_text, call.query.all("tag")
 
     def index(store: Store) -> int:
@@ -74,11 +74,11 @@ def _may_read(call: Call) -> None:
         raise CallerError(PERMISSION_DENIED, 403)
 
 
-def connect(call: Call) -> CatalogRead:
+def connect(call: Call) -> CatalogQuery:
     """The proxies of a service, and its instances that use Connect natively."""
     name = call.argument_text
 
-    def watch(store: Store, wake: Wake) -> Watched:
+    def watch(store: Store, wake: Wake) -> WatchHandle:
         return store.watches.connect(name, wake)
 
     return _instances(
@@ -89,7 +89,7 @@ def connect(call: Call) -> CatalogRead:
     )
 
 
-def everything(call: Call) -> CatalogRead:
+def service_dump(call: Call) -> CatalogQuery:
     """The instances of all services, or of one ``kind``. For RPC only."""
     kinds = call.query.all("kind")
     return _instances(
@@ -101,7 +101,7 @@ def everything(call: Call) -> CatalogRead:
     )
 
 
-def ingress(call: Call) -> CatalogRead:
+def ingress(call: Call) -> CatalogQuery:
     """The ingress gateways that a config entry connects with the service."""
     name = call.argument_text
 
@@ -125,11 +125,11 @@ def _instances(
     *,
     rows: Callable[[Store], list[Service]],
     index: Callable[[Store], int],
-    watch: Callable[[Store, Wake], Watched],
+    watch: Callable[[Store, Wake], WatchHandle],
     version: Callable[[Store], int] | None = None,
     matches: Callable[[Service], bool] = lambda instance: True,
-) -> CatalogRead:
-    wanted, of_peer = node_meta_filter(call), is_of_peer(call)
+) -> CatalogQuery:
+    wanted, of_peer = node_meta_filter(call), targets_peer(call)
 
     def own_rows(store: Store) -> Sequence[Service]:
         only_passing(call)  # validates it here, so that the error response has the query's headers
@@ -145,8 +145,8 @@ def _instances(
             if not passing or all(check.status == PASSING for check in its_checks):
                 yield Health(its_node, instance, its_checks)
 
-    return read_of_instances(
-        call, index=index, watch=watch, rows=own_rows, find=find, serialize=show_health, version=version
+    return instances_query(
+        call, index=index, watch=watch, rows=own_rows, find=find, serialize=serialize_health, version=version
     )
 
 
@@ -154,8 +154,8 @@ def _checks(
     call: Call,
     *,
     rows: Callable[[Store], list[Check]],
-    watch: Callable[[Store, Wake], Watched],
-) -> CatalogRead:
+    watch: Callable[[Store, Wake], WatchHandle],
+) -> CatalogQuery:
     wanted = node_meta_filter(call)
 
     def find(store: Store, some: Sequence[Check]) -> Iterator[Check]:
@@ -164,17 +164,17 @@ def _checks(
             if not wanted or (its_node is not None and has_meta(its_node, wanted)):
                 yield check
 
-    return read_records(
+    return records_query(
         call,
         index=lambda store: store.catalog.checks_index,
         watch=watch,
         rows=rows,
         find=find,
-        serialize=show_check,
+        serialize=serialize_check,
     )
 
 
-def is_of_peer(call: Call) -> bool:
+def targets_peer(call: Call) -> bool:
     """Whether the request is for a cluster peer's data. There are no peers, so the result is empty."""
     return bool(call.query.get("peer"))
 
@@ -193,7 +193,7 @@ def only_passing(call: Call) -> bool:
 class InstancesRead(CachedRead):
     """Instances of a service. Unlike other reads, its error responses have no index."""
 
-    failed_head = b""
+    error_head = b""
 
 
 CHECKS = list_of(ref("Check"))
@@ -205,8 +205,8 @@ INSTANCES = list_of(
     }
 )
 
-OF_CHECKS = Filters(CHECK)
-OF_INSTANCES = Filters(HEALTH)
+CHECK_FILTERS = Filters(CHECK)
+HEALTH_FILTERS = Filters(HEALTH)
 
 ROUTES = (
     Route(
@@ -217,8 +217,8 @@ ROUTES = (
             "node:read service:read",
             "node-meta near",
             CHECKS,
-            check=needs("Missing node name"),
-            filters=OF_CHECKS,
+            check=require_argument("Missing node name"),
+            filters=CHECK_FILTERS,
         ),
     ),
     Route(
@@ -229,8 +229,8 @@ ROUTES = (
             "node:read service:read",
             "node-meta near",
             CHECKS,
-            check=needs("Missing service name"),
-            filters=OF_CHECKS,
+            check=require_argument("Missing service name"),
+            filters=CHECK_FILTERS,
         ),
     ),
     Route(
@@ -241,8 +241,8 @@ ROUTES = (
             "service:read node:read",
             "node-meta near tag passing merge-central-config peer",
             INSTANCES,
-            check=needs("Missing service name"),
-            filters=OF_INSTANCES,
+            check=require_argument("Missing service name"),
+            filters=HEALTH_FILTERS,
         ),
     ),
     *(
@@ -255,8 +255,8 @@ ROUTES = (
                 "node-meta near passing merge-central-config peer",
                 INSTANCES,
                 guard=_may_read,
-                check=needs("Missing service name"),
-                filters=OF_INSTANCES,
+                check=require_argument("Missing service name"),
+                filters=HEALTH_FILTERS,
             ),
         )
         for path, handler, summary in (
@@ -272,8 +272,8 @@ ROUTES = (
             "node:read service:read",
             "node-meta near",
             CHECKS,
-            check=needs("Missing check state"),
-            filters=OF_CHECKS,
+            check=require_argument("Missing check state"),
+            filters=CHECK_FILTERS,
         ),
     ),
 )

@@ -5,58 +5,54 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
+from pyconsul.api.acl_filter import FilteredStore
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import (
-    show_instance,
-    show_node,
-    show_service,
-)
-from pyconsul.api.catalog.reads import (
+from pyconsul.api.catalog.as_json import serialize_instance, serialize_node, serialize_service
+from pyconsul.api.catalog.queries import (
     CachedRead,
-    CatalogRead,
+    CatalogQuery,
+    cached_chunks,
     has_meta,
     has_tags,
-    kept_answer,
     node_meta_filter,
-    read_records,
+    records_query,
     watch_tables,
 )
+from pyconsul.api.chunked_json import Chunks, scan
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, Route, needs
-from pyconsul.api.mesh.central_config import is_merged, merged, read_of_instances, with_entries
+from pyconsul.api.endpoint import BlockingRead, Route, require_argument
+from pyconsul.api.mesh.central_config import instances_query, is_merged, merge_central_config, with_entries
 from pyconsul.api.schemas import TEXTS, list_of, map_of, or_null, ref
-from pyconsul.api.sight import SeenStore
-from pyconsul.api.steps import Steps, search
-from pyconsul.api.waiting import Wake, Watched
 from pyconsul.codec import json
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.filters import Filters
 from pyconsul.model.catalog import INSTANCE, NODE, SERVICE, Instance, Node, Service
 from pyconsul.state.store import Store
-from pyconsul.system.time_slices import PART_ROWS
+from pyconsul.system.time_slices import BATCH_ROWS
 
 NO_SERVICES: dict[str, Any] = {}
 NO_NODE = b'{"Node":null,"Services":null}'
 
 
-def nodes(call: Call) -> CatalogRead:
+def nodes(call: Call) -> CatalogQuery:
     wanted = node_meta_filter(call)
 
     def index(store: Store) -> int:
         return store.catalog.nodes_index
 
-    return read_records(
+    return records_query(
         call,
         index=index,
         watch=watch_tables("nodes"),
         rows=lambda store: store.catalog.nodes(),
         find=lambda store, nodes: (node for node in nodes if has_meta(node, wanted)),
-        serialize=show_node,
+        serialize=serialize_node,
         version=index,
     )
 
 
-def services(call: Call) -> CatalogRead:
+def services(call: Call) -> CatalogQuery:
     """The names of all services, each with the tags of its instances."""
     wanted = node_meta_filter(call)
     tables = ("services", "nodes") if wanted else ("services",)
@@ -66,21 +62,21 @@ def services(call: Call) -> CatalogRead:
 
     def version(store: Store) -> int:
         """A filter can select on nodes too, so their changes invalidate the cache. They wake no blocking query."""
-        return store.catalog.node_services_index if call.choice else index(store)
+        return store.catalog.node_services_index if call.record_filter else index(store)
 
     def chosen(instances: Iterable[Service]) -> Iterable[Service]:
         # The response contains no nodes, so ``node:read`` is not needed.
-        return (service for _, service in call.chosen(_with_nodes(call.api.consensus.store, instances, wanted)))
+        return (service for _, service in call.apply_filter(_with_nodes(call.api.consensus.store, instances, wanted)))
 
-    def encode(store: Store) -> Steps:
-        if wanted or call.choice:
+    def encode(store: Store) -> Chunks:
+        if wanted or call.record_filter:
             tags = Tags()
-            yield from search(store, lambda store: store.catalog.services(), lambda part: tags.add(chosen(part)))
+            yield from scan(store, lambda store: store.catalog.services(), lambda part: tags.add(chosen(part)))
             yield json.encode(tags.by_name)
             return
         found = []
         for at, name in enumerate(store.catalog.service_names()):
-            if at % PART_ROWS == PART_ROWS - 1:
+            if at % BATCH_ROWS == BATCH_ROWS - 1:
                 yield b""
             for step in _name_with_tags(call.api, store, name):
                 if step:
@@ -89,21 +85,21 @@ def services(call: Call) -> CatalogRead:
                     yield step
         yield b"{%b}" % b",".join(sorted(filter(None, found)))
 
-    def body(store: Store) -> Steps:
-        return kept_answer(call.api, store, call.question, version=version, make=encode)
+    def body(store: Store) -> Chunks:
+        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode)
 
-    return CatalogRead(call.options.mode, index=index, watch=watch_tables(*tables), body=body)
+    return CatalogQuery(call.options.mode, index=index, watch=watch_tables(*tables), body=body)
 
 
-def _name_with_tags(api: Api, store: Store, name: str) -> Steps:
+def _name_with_tags(api: Api, store: Store, name: str) -> Chunks:
     """``{"name":["tag"]}`` of one service. Cached per service, because usually only one of many has changed."""
 
-    def encode(store: Store) -> Steps:
+    def encode(store: Store) -> Chunks:
         tags = Tags()
-        yield from search(store, lambda store: store.catalog.instances(name), tags.add)
+        yield from scan(store, lambda store: store.catalog.instances(name), tags.add)
         yield json.encode(tags.by_name)
 
-    return kept_answer(api, store, (name,), version=lambda store: store.catalog.service_index(name), make=encode)
+    return cached_chunks(api, store, (name,), version=lambda store: store.catalog.service_index(name), make=encode)
 
 
 class Tags:
@@ -121,7 +117,7 @@ class Tags:
         return {name: list(tags) for name, tags in sorted(self._by_name.items())}
 
 
-def service(call: Call) -> CatalogRead:
+def service(call: Call) -> CatalogQuery:
     name, tags = call.argument_text, call.query.all("tag")
 
     def index(store: Store) -> int:
@@ -137,7 +133,7 @@ def service(call: Call) -> CatalogRead:
     )
 
 
-def connect(call: Call) -> CatalogRead:
+def connect(call: Call) -> CatalogQuery:
     """The proxies of a service, and its instances that use Connect natively."""
     name = call.argument_text
     return _instances(
@@ -148,7 +144,7 @@ def connect(call: Call) -> CatalogRead:
     )
 
 
-def at_address(call: Call) -> CatalogRead:
+def at_address(call: Call) -> CatalogQuery:
     """The instances with this service address. For RPC only."""
     address = call.argument_text
     return _instances(
@@ -164,18 +160,18 @@ def _instances(
     *,
     rows: Callable[[Store], Sequence[Service]],
     index: Callable[[Store], int],
-    watch: Callable[[Store, Wake], Watched],
+    watch: Callable[[Store, Wake], WatchHandle],
     version: Callable[[Store], int] | None = None,
     matches: Callable[[Service], bool] = lambda service: True,
-) -> CatalogRead:
+) -> CatalogQuery:
     """Service instances with their nodes, filtered by ``node-meta``."""
     wanted = node_meta_filter(call)
 
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
         return _with_nodes(store, filter(matches, services), wanted)
 
-    return read_of_instances(
-        call, index=index, watch=watch, rows=rows, find=find, serialize=show_instance, version=version
+    return instances_query(
+        call, index=index, watch=watch, rows=rows, find=find, serialize=serialize_instance, version=version
     )
 
 
@@ -186,17 +182,17 @@ def _with_nodes(store: Store, services: Iterable[Service], wanted: dict[str, str
             yield Instance(node, service)
 
 
-def node(call: Call) -> CatalogRead:
-    return _node(call, lambda instances: a_map({one.id: show_service(one) for one in instances}), by_id=True)
+def node(call: Call) -> CatalogQuery:
+    return _node(call, lambda instances: a_map({one.id: serialize_service(one) for one in instances}), by_id=True)
 
 
-def node_services(call: Call) -> CatalogRead:
+def node_services(call: Call) -> CatalogQuery:
     """Like ``node``, with a list of services instead of a map."""
 
     def serialize(instances: Iterable[Service]) -> list[Any]:
         if is_merged(call):
-            instances = (merged(call.api.consensus.store, one) for one in instances)
-        return [show_service(one) for one in instances]
+            instances = (merge_central_config(call.api.consensus.store, one) for one in instances)
+        return [serialize_service(one) for one in instances]
 
     no_services: list[Any] | None = [] if call.query.get("filter") else None
     read = _node(call, serialize, no_services, missing=NO_NODE)
@@ -211,7 +207,7 @@ def _node(
     no_services: Any = NO_SERVICES,
     missing: bytes = b"null",
     by_id: bool = False,
-) -> CatalogRead:
+) -> CatalogQuery:
     """``by_id``: the ACL filter goes by the service's ID instead of its name, as in Consul."""
     name = call.argument_text
 
@@ -228,22 +224,22 @@ def _node(
             return missing
         instances = store.catalog.services_of_node(node.node)
         has_any = bool(instances)
-        if isinstance(store, SeenStore):
-            has_any = bool(store.whole.catalog.services_of_node(node.node))
+        if isinstance(store, FilteredStore):
+            has_any = bool(store.unfiltered.catalog.services_of_node(node.node))
             instances = store.services_by_id(node.node) if by_id else instances
-        services = serialize(call.chosen(instances)) if has_any else no_services
-        return json.encode({"Node": show_node(node), "Services": services})
+        services = serialize(call.apply_filter(instances)) if has_any else no_services
+        return json.encode({"Node": serialize_node(node), "Services": services})
 
-    def watch(store: Store, wake: Wake) -> Watched:
+    def watch(store: Store, wake: Wake) -> WatchHandle:
         if store.catalog.node(name) is not None:
             return store.watches.node(name, wake)
         return watch_tables("nodes", "services")(store, wake)  # the name may be an ID, or the node may appear later
 
-    return CatalogRead(call.options.mode, index=index, watch=watch, body=body)
+    return CatalogQuery(call.options.mode, index=index, watch=watch, body=body)
 
 
-OF_INSTANCES = Filters(INSTANCE)
-OF_SERVICES = Filters(SERVICE)
+INSTANCE_FILTERS = Filters(INSTANCE)
+SERVICE_FILTERS = Filters(SERVICE)
 
 ROUTES = (
     Route(
@@ -258,11 +254,11 @@ ROUTES = (
             node,
             "A node with its services; null when it is not there",
             "node:read service:read",
-            answers=or_null(
+            response_schema=or_null(
                 {"type": "object", "properties": {"Node": ref("Node"), "Services": map_of(ref("Service"))}}
             ),
-            check=needs("Missing node name"),
-            filters=OF_SERVICES,
+            check=require_argument("Missing node name"),
+            filters=SERVICE_FILTERS,
         ),
     ),
     Route(
@@ -272,12 +268,12 @@ ROUTES = (
             "A node with its services as a list",
             "node:read service:read",
             "merge-central-config",
-            answers={
+            response_schema={
                 "type": "object",
                 "properties": {"Node": or_null(ref("Node")), "Services": or_null(list_of(ref("Service")))},
             },
-            check=needs("Missing node name"),
-            filters=OF_SERVICES,
+            check=require_argument("Missing node name"),
+            filters=SERVICE_FILTERS,
         ),
     ),
     Route(
@@ -288,8 +284,8 @@ ROUTES = (
             "service:read node:read",
             "node-meta near merge-central-config",
             list_of(ref("Instance")),
-            check=needs("Missing service name"),
-            filters=OF_INSTANCES,
+            check=require_argument("Missing service name"),
+            filters=INSTANCE_FILTERS,
         ),
     ),
     Route(
@@ -300,7 +296,7 @@ ROUTES = (
             "service:read",
             "node-meta",
             map_of(TEXTS),
-            filters=OF_INSTANCES,
+            filters=INSTANCE_FILTERS,
         ),
     ),
     Route(
@@ -311,8 +307,8 @@ ROUTES = (
             "service:read node:read",
             "node-meta near tag merge-central-config",
             list_of(ref("Instance")),
-            check=needs("Missing service name"),
-            filters=OF_INSTANCES,
+            check=require_argument("Missing service name"),
+            filters=INSTANCE_FILTERS,
         ),
     ),
 )

@@ -8,22 +8,29 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.resolver import PERMISSION_DENIED, Resolved
+from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
+from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.cached import cache_head
 from pyconsul.api.call import UNCHECKED, Call
-from pyconsul.api.catalog.as_json import show_check, show_node
-from pyconsul.api.catalog.reads import consistency_head
+from pyconsul.api.catalog.as_json import serialize_check, serialize_node
+from pyconsul.api.catalog.queries import consistency_head
+from pyconsul.api.chunked_json import (
+    Chunks,
+    chunked_object_response,
+    chunked_response,
+    encode_readable,
+    encode_rows,
+    scan,
+)
 from pyconsul.api.endpoint import BlockingRead, Endpoint, Read, Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import by_handler, filtered
-from pyconsul.api.keys.txn import show_service
-from pyconsul.api.params import age_allowed, cached_as
-from pyconsul.api.reading import answer_read, read_head
+from pyconsul.api.keys.txn import serialize_service
+from pyconsul.api.params import agent_cache_key, parse_max_age
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, list_of, ref
-from pyconsul.api.sight import SeenStore, Sight, without_token
-from pyconsul.api.steps import Steps, answer_around, answer_in_steps, listed, search, shown
-from pyconsul.api.waiting import Wake, Watched
+from pyconsul.api.state_query import read_head, run_query
 from pyconsul.codec import json
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.fields import Reader
@@ -36,15 +43,15 @@ from pyconsul.model.catalog import HEALTH, Health
 from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response, text_response
 from pyconsul.server.backend import ReadMeta
-from pyconsul.server.tokens import judged
-from pyconsul.state.execution import Asker, candidates, fitting, in_order
+from pyconsul.server.tokens import resolve_token
 from pyconsul.state.fsm.commands import PreparedQueryDelete, PreparedQuerySet
-from pyconsul.state.metadata import wanted_meta_error
+from pyconsul.state.metadata import meta_filter_error
 from pyconsul.state.prepared_queries import PREPARED_QUERIES
+from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, sort_instances
+from pyconsul.state.query_templates import render_template
 from pyconsul.state.store import Store
-from pyconsul.state.templates import rendered
 from pyconsul.system.clock import random_uuid
-from pyconsul.system.time_slices import PART_ROWS
+from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.names import PREPARED_QUERY_EXECUTE, PREPARED_QUERY_EXPLAIN
 
 NOT_FOUND = "Query not found"
@@ -59,7 +66,7 @@ def query_of(given: dict[str, Any]) -> PreparedQuery:
 
 
 async def create(call: Call) -> Response:
-    query = query_of(call.given)
+    query = query_of(call.fields)
     try:
         _may_write(call.access, query)
         if query.id:
@@ -73,7 +80,7 @@ async def create(call: Call) -> Response:
 
 
 async def update(call: Call) -> Response:
-    query = msgspec.structs.replace(query_of(call.given), id=call.argument_text.lower())
+    query = msgspec.structs.replace(query_of(call.fields), id=call.argument_text.lower())
     try:
         _may_write(call.access, query)
         _may_change(call)
@@ -95,7 +102,7 @@ async def delete(call: Call) -> Response:
     return Response(200)
 
 
-def _may_write(access: Resolved, query: PreparedQuery) -> None:
+def _may_write(access: ResolvedToken, query: PreparedQuery) -> None:
     if query.resource is not None:
         access.require("query:write", query.resource)
 
@@ -122,7 +129,7 @@ def _check(query: PreparedQuery) -> None:
         raise CallerError(f"Invalid prepared query: {why}", 500)
     if query.is_template:
         try:
-            rendered(query, "")
+            render_template(query, "")
         except DecodeError as error:
             raise CallerError(f"{RAFT_PREFIX}failed compiling template: {error}", 500) from error
 
@@ -139,7 +146,7 @@ def _validation_error(query: PreparedQuery) -> str | None:
         return "Targets cannot be populated with NearestN or Datacenters"
     if failover.nearest_n < 0:
         return f"Bad NearestN '{failover.nearest_n}', must be >= 0"
-    why = wanted_meta_error(service.node_meta or {})
+    why = meta_filter_error(service.node_meta or {})
     if why or not ttl:
         return why
     try:
@@ -152,7 +159,7 @@ def _validation_error(query: PreparedQuery) -> str | None:
 # Reads
 
 
-class QueriesRead:
+class ListQuery:
     """All prepared queries, filtered by ACLs."""
 
     def __init__(self, call: Call) -> None:
@@ -163,17 +170,17 @@ class QueriesRead:
     def index(self, store: Store) -> int:
         return self._api.consensus.store.prepared_queries.index
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.table(PREPARED_QUERIES, wake)
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
-        return answer_in_steps(self._chunks(store), self._head(store, meta))
+    def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
+        return chunked_response(self._chunks(store), self._head(store, meta))
 
     def _head(self, store: Store, meta: ReadMeta) -> bytes:
         return read_head(self.index(store), meta) + consistency_head(self._consistency)
 
-    def _chunks(self, store: Store) -> Steps:
-        return listed(store, lambda store: store.prepared_queries.list(), lambda query: query)
+    def _chunks(self, store: Store) -> Chunks:
+        return encode_readable(store, lambda store: store.prepared_queries.list(), lambda query: query)
 
     def _readable(self, query: PreparedQuery | None) -> PreparedQuery:
         """The query, redacted for the token. Raises CallerError."""
@@ -184,20 +191,20 @@ class QueriesRead:
             return query
         if query.resource is not None and not access.allows("query:read", query.resource):
             raise CallerError(PERMISSION_DENIED, 403)
-        return without_token(query)
+        return redact_token(query)
 
 
-class QueryRead(QueriesRead):
+class GetQuery(ListQuery):
     """One query, by its ID."""
 
-    def _chunks(self, store: Store) -> Steps:
+    def _chunks(self, store: Store) -> Chunks:
         query_id = self._call.argument_text
         if not is_uuid(query_id):
             raise CallerError(NO_UUID, 500)
         return iter([json.encode([self._readable(self._api.consensus.store.prepared_queries.get(query_id))])])
 
 
-class Explanation(QueriesRead):
+class ExplainQuery(ListQuery):
     """A query as it would be executed, with its template rendered. It never blocks."""
 
     TIME = PREPARED_QUERY_EXPLAIN
@@ -210,7 +217,7 @@ class Explanation(QueriesRead):
     def index(self, store: Store) -> int:
         return 1
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
+    def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
         return self._measured(store, meta)
 
     async def _measured(self, store: Store, meta: ReadMeta) -> Response:
@@ -221,13 +228,13 @@ class Explanation(QueriesRead):
         return response
 
     async def _response(self, store: Store, meta: ReadMeta) -> Response:
-        body = {"Query": self._readable(self._resolved()), **self._query_meta(meta, left_out=False)}
+        body = {"Query": self._readable(self._resolved()), **self._query_meta(meta, filtered_by_acls=False)}
         return json_response(body, head=self._head(store, meta))
 
     def _resolved(self) -> PreparedQuery | None:
         return self._api.consensus.store.prepared_queries.resolve(self._call.argument_text)
 
-    def _query_meta(self, meta: ReadMeta, *, left_out: bool) -> dict[str, Any]:
+    def _query_meta(self, meta: ReadMeta, *, filtered_by_acls: bool) -> dict[str, Any]:
         """The query metadata, which Consul puts in the body as well as in the headers."""
         return {
             "Index": 1,
@@ -236,11 +243,11 @@ class Explanation(QueriesRead):
             "ConsistencyLevel": self._consistency.value,
             "NotModified": False,
             "Backend": 0,
-            "ResultsFilteredByACLs": left_out,
+            "ResultsFilteredByACLs": filtered_by_acls,
         }
 
 
-class Execution(Explanation):
+class ExecuteQuery(ExplainQuery):
     """The instances that a query finds."""
 
     TIME = PREPARED_QUERY_EXECUTE
@@ -252,49 +259,49 @@ class Execution(Explanation):
         self._connect = parse_connect(call.query.get("connect"))
 
     async def _response(self, store: Store, meta: ReadMeta) -> Response:
-        call, kept, head = self._call, self._api.kept_answers, self._head(store, meta)
+        call, kept, head = self._call, self._api.response_cache, self._head(store, meta)
         query, access = self._resolved(), call.access
         if query is None:
             raise CallerError(NOT_FOUND, 404)
         if query.token and self._api.resolver is not None:
-            access = await judged(self._api.resolver, query.token)
+            access = await resolve_token(self._api.resolver, query.token)
         if "cached" not in call.query or not self._api.config.http.use_cache:
             return (await self._execute(query, access, meta, head))[0]
-        key = cached_as(call), call.access.authorizer
+        key = agent_cache_key(call), call.access.authorizer
         version = self._api.consensus.store.epoch, access.authorizer
-        found = kept.find(key, version, age_allowed(call.header(b"cache-control")))
+        found = kept.find(key, version, parse_max_age(call.header(b"cache-control")))
         if found is not None:
             body, age = found
             return Response(200, body, JSON_HEAD + head + cache_head(True, int(age * 1000)), True)
         response, failovers = await self._execute(query, access, meta, head + cache_head(False, 0))
         if not failovers:  # a change of permissions in a remote datacenter would not invalidate it
-            kept.keep(key, version, response.body)
+            kept.put(key, version, response.body)
         return response
 
     async def _execute(
-        self, query: PreparedQuery, access: Resolved, meta: ReadMeta, head: bytes
+        self, query: PreparedQuery, access: ResolvedToken, meta: ReadMeta, head: bytes
     ) -> tuple[Response, int]:
         """Executes the query with these permissions. Also returns the number of failovers."""
         api, call, store = self._api, self._call, self._api.consensus.store
-        sight = Sight(access)
-        visible = store if sight.is_whole else SeenStore(store, sight)
+        acl_filter = AclFilter(access)
+        visible = store if acl_filter.allows_all else FilteredStore(store, acl_filter)
         near = call.query.get("near") or query.service.near
-        asker = Asker(api.backend.node_name, client_address(call))
+        asker = QuerySource(api.backend.node_name, client_address(call))
         wanted = msgspec.structs.replace(query.service, near=near, connect=self._connect or query.service.connect)
         catalog, found = visible.catalog, list[Health]()
-        for _ in search(
+        for _ in scan(
             visible,
             lambda store: candidates(store.catalog, wanted),
-            lambda part: found.extend(call.chosen(fitting(catalog, wanted, part))),
+            lambda part: found.extend(call.apply_filter(matching_instances(catalog, wanted, part))),
         ):
-            await api.turns.next()
-        if len(found) > PART_ROWS:
-            await api.turns.next()
-        found = in_order(catalog, wanted, asker, api.random.random, found)
+            await api.time_slices.next()
+        if len(found) > BATCH_ROWS:
+            await api.time_slices.next()
+        found = sort_instances(catalog, wanted, asker, api.random.random, found)
         datacenter, failovers = api.backend.datacenter, 0
-        if not found and self._may_fail_over and api.others is not None:
+        if not found and self._may_fail_over and api.remote_datacenters is not None:
             failover_query = msgspec.structs.replace(query, service=wanted)
-            remote = await api.others.fail_over(failover_query, call.judged_token, self._limit)
+            remote = await api.remote_datacenters.fail_over(failover_query, call.effective_token, self._limit)
             if remote is not None:
                 found, datacenter, failovers = remote.instances, remote.datacenter, remote.tried
         if self._limit > 0:
@@ -306,18 +313,20 @@ class Execution(Explanation):
             "Datacenter": datacenter,
             "PeerName": "",
             "Failovers": failovers,
-            **self._query_meta(meta, left_out=bool(sight.head)),
+            **self._query_meta(meta, filtered_by_acls=bool(acl_filter.head)),
         }
-        return answer_around(json.encode(result), b"Nodes", shown(found, _serialize), head + sight.head), failovers
+        return chunked_object_response(
+            json.encode(result), b"Nodes", encode_rows(found, _serialize), head + acl_filter.head
+        ), failovers
 
 
-class ExecutionForOthers(Execution):
+class ExecuteRemoteQuery(ExecuteQuery):
     """Executes a query for a remote datacenter that fails over to this one. The query is in the body."""
 
     _may_fail_over = False
 
     def _resolved(self) -> PreparedQuery:
-        return query_of(self._call.given)
+        return query_of(self._call.fields)
 
 
 def parse_limit(text: str) -> int:
@@ -345,8 +354,8 @@ def client_address(call: Call) -> str:
 
 def _serialize(health: Health) -> dict[str, Any]:
     """An instance as in health reads, but with null instead of an empty list of checks."""
-    checks = [show_check(check) for check in health.checks]
-    return {"Node": show_node(health.node), "Service": show_service(health.service), "Checks": checks or None}
+    checks = [serialize_check(check) for check in health.checks]
+    return {"Node": serialize_node(health.node), "Service": serialize_service(health.service), "Checks": checks or None}
 
 
 # Endpoints
@@ -361,7 +370,7 @@ class PreparedRead(BlockingRead):
         def respond(call: Call) -> Answer:
             query = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
-            return answer_read(call, query)
+            return run_query(call, query)
 
         return respond
 
@@ -383,20 +392,27 @@ QUERIES = list_of(ref("PreparedQuery"))
 NO_SUCH_QUERY = {404: "There is no such query"}
 
 
-def _write(handler: Any, summary: str, body: Body | None = None, answers: Any = None) -> Endpoint:
-    return Write(handler, summary, "query:write", answers=answers, body=body, guard=by_handler)
+def _write(handler: Any, summary: str, body: Body | None = None, response_schema: Any = None) -> Endpoint:
+    return Write(handler, summary, "query:write", response_schema=response_schema, body=body, guard=by_handler)
 
 
 ROUTES = (
     Route(
         "/v1/query",
-        GET=BlockingRead(QueriesRead, "Lists the prepared queries", "query:read", answers=QUERIES, guard=filtered),
+        GET=BlockingRead(
+            ListQuery, "Lists the prepared queries", "query:read", response_schema=QUERIES, guard=filtered
+        ),
         POST=_write(create, "Creates a prepared query", Body(FIELDS), {"type": "object", "properties": {"ID": TEXT}}),
     ),
     QueryRoute(
         "/v1/query/{id}",
         GET=BlockingRead(
-            QueryRead, "Reads a prepared query", "query:read", answers=QUERIES, guard=filtered, others=NO_SUCH_QUERY
+            GetQuery,
+            "Reads a prepared query",
+            "query:read",
+            response_schema=QUERIES,
+            guard=filtered,
+            statuses=NO_SUCH_QUERY,
         ),
         PUT=_write(update, "Replaces a prepared query", Body(FIELDS, optional=True)),
         DELETE=_write(delete, "Deletes a prepared query"),
@@ -404,25 +420,25 @@ ROUTES = (
     QueryRoute(
         "/v1/query/{name}/execute",
         GET=PreparedRead(
-            Execution,
+            ExecuteQuery,
             "Finds instances with a prepared query",
             "service:read node:read",
             "cached",
             ANY_OBJECT,
             guard=filtered,
             filters=Filters(HEALTH),
-            others=NO_SUCH_QUERY,
+            statuses=NO_SUCH_QUERY,
         ),
     ),
     QueryRoute(
         "/v1/query/{name}/explain",
         GET=PreparedRead(
-            Explanation,
+            ExplainQuery,
             "Shows a prepared query as it would be executed",
             "query:read",
-            answers=ANY_OBJECT,
+            response_schema=ANY_OBJECT,
             guard=filtered,
-            others=NO_SUCH_QUERY,
+            statuses=NO_SUCH_QUERY,
         ),
     ),
 )

@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
-from pyconsul.api.endpoint import Asker, BlockingRead, OwnRead, Read, Route, needs
-from pyconsul.api.guards import NameOf, argument
-from pyconsul.api.keys.txn import show_check, show_service
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
+from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, QueryHandler, Read, Route, require_argument
+from pyconsul.api.guards import ResourceName, argument
+from pyconsul.api.keys.txn import serialize_check, serialize_service
 from pyconsul.api.mesh.gateways import links_of
-from pyconsul.api.mesh.intention_rules import rules_for
-from pyconsul.api.mesh.intentions import shown as serialize_intention
+from pyconsul.api.mesh.intention_match import matching_intentions
+from pyconsul.api.mesh.intentions import serialize_intention
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.steps import Steps, answer_in_steps, search, shown
 from pyconsul.codec import json
 from pyconsul.codec.fields import Field, Schema, nested
 from pyconsul.codec.fields import list_of as fields_of_each
@@ -37,7 +37,7 @@ from pyconsul.net.http.response import Response, text_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.catalog import CONNECT_PROXY, Catalog
 from pyconsul.state.store import Store
-from pyconsul.system.time_slices import part_by_part
+from pyconsul.system.time_slices import in_batches
 
 LIST = list_of(ANY_OBJECT)
 NODE_FIELDS = ("ID", "Node", "Address", "TaggedAddresses", "Meta")
@@ -54,12 +54,12 @@ class NodeHealth(NamedTuple):
     checks: list[Check]
 
 
-class UiRead(CatalogRead):
+class UiQuery(CatalogQuery):
     """A read of nodes, services and checks together."""
 
     __slots__ = ()
 
-    def __init__(self, body: Callable[[Store], bytes | Steps]) -> None:
+    def __init__(self, body: Callable[[Store], bytes | Chunks]) -> None:
         tables = watch_tables("nodes", "services", "checks", "config")
         super().__init__(None, index=_index, watch=tables, body=body)
 
@@ -72,20 +72,20 @@ def _index(store: Store) -> int:
 # Nodes
 
 
-def nodes(call: Call) -> UiRead:
-    def body(store: Store) -> Steps:
+def nodes(call: Call) -> UiQuery:
+    def body(store: Store) -> Chunks:
         found: list[NodeHealth] = []
-        yield from search(
+        yield from scan(
             store,
             lambda store: store.catalog.nodes(),
-            lambda part: found.extend(call.chosen(_of_node(store, node) for node in part)),
+            lambda part: found.extend(call.apply_filter(_of_node(store, node) for node in part)),
         )
-        yield from shown(found, _serialize_node)
+        yield from encode_rows(found, _serialize_node)
 
-    return UiRead(body)
+    return UiQuery(body)
 
 
-class NodeRead(UiRead):
+class UiNodeQuery(UiQuery):
     """A read of one node."""
 
     __slots__ = ("_name",)
@@ -98,8 +98,8 @@ class NodeRead(UiRead):
         node = store.catalog.node(self._name)
         return json.encode(None if node is None else _serialize_node(_of_node(store, node)))
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
-        return Response(404) if store.catalog.node(self._name) is None else super().answer(store, meta)
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
+        return Response(404) if store.catalog.node(self._name) is None else super().respond(store, meta)
 
 
 def _of_node(store: Store, node: Node) -> NodeHealth:
@@ -114,8 +114,8 @@ def _serialize_node(health: NodeHealth) -> dict[str, Any]:
         "Address": node.address,
         "TaggedAddresses": node.tagged_addresses,
         "Meta": node.meta,
-        "Services": [show_service(each) for each in services],
-        "Checks": [show_check(each) for each in checks],
+        "Services": [serialize_service(each) for each in services],
+        "Checks": [serialize_check(each) for each in checks],
     }
 
 
@@ -154,7 +154,7 @@ class Summary:
     def _count(self, checks: Iterable[Check]) -> None:
         self.statuses.update(((check.node, check.check_id), check.status) for check in checks)
 
-    def shown(self) -> dict[str, Any]:
+    def serialize(self) -> dict[str, Any]:
         counts = Counter(self.statuses.values())
         return ({"Kind": self.kind} if self.kind else {}) | {
             "Name": self.name,
@@ -174,16 +174,16 @@ class Summary:
         }
 
 
-def services(call: Call) -> UiRead:
-    return UiRead(lambda store: summarize(store, lambda store: store.catalog.services(), call.chosen))
+def services(call: Call) -> UiQuery:
+    return UiQuery(lambda store: summarize(store, lambda store: store.catalog.services(), call.apply_filter))
 
 
-class GatewayRead(UiRead):
+class GatewayQuery(UiQuery):
     """A read of the services behind a gateway. While there are none, only config entries advance its index."""
 
     __slots__ = ()
 
-    def __init__(self, gateway: str, encode_body: Callable[[Store, list[str]], bytes | Steps]) -> None:
+    def __init__(self, gateway: str, encode_body: Callable[[Store, list[str]], bytes | Chunks]) -> None:
         super().__init__(lambda store: encode_body(store, _behind(store, gateway)))
         self.index = lambda store: _index(store) if _behind(store, gateway) else store.config_entries.index
 
@@ -192,20 +192,20 @@ def _behind(store: Store, gateway: str) -> list[str]:
     return sorted({link["Service"]["Name"] for link in links_of(store, gateway)})
 
 
-def gateway_services(call: Call) -> UiRead:
-    def encode_body(store: Store, names: list[str]) -> bytes | Steps:
+def gateway_services(call: Call) -> UiQuery:
+    def encode_body(store: Store, names: list[str]) -> bytes | Chunks:
         return summarize(store, lambda store: [each for each in store.catalog.services() if each.service in names])
 
-    return GatewayRead(call.argument_text, encode_body)
+    return GatewayQuery(call.argument_text, encode_body)
 
 
-def gateway_intentions(call: Call) -> UiRead:
-    def encode_body(store: Store, names: list[str]) -> bytes | Steps:
+def gateway_intentions(call: Call) -> UiQuery:
+    def encode_body(store: Store, names: list[str]) -> bytes | Chunks:
         return json.encode(
-            [serialize_intention(rule) for name in names for rule in rules_for(store, "destination", name)]
+            [serialize_intention(rule) for name in names for rule in matching_intentions(store, "destination", name)]
         )
 
-    return GatewayRead(call.argument_text, encode_body)
+    return GatewayQuery(call.argument_text, encode_body)
 
 
 def with_health(store: Store, services: Iterable[Service]) -> Iterator[Health]:
@@ -243,11 +243,11 @@ class Summaries:
 def summarize(
     store: Store,
     services: Callable[[Store], Sequence[Service]],
-    chosen: Callable[[Iterable[Health]], Iterable[Health]] = iter,
-) -> Steps:
+    apply_filter: Callable[[Iterable[Health]], Iterable[Health]] = iter,
+) -> Chunks:
     summaries = Summaries()
-    yield from search(store, services, lambda part: summaries.add(chosen(with_health(store, part))))
-    yield from shown(summaries.sorted(), Summary.shown)
+    yield from scan(store, services, lambda part: summaries.add(apply_filter(with_health(store, part))))
+    yield from encode_rows(summaries.sorted(), Summary.serialize)
 
 
 # Overview
@@ -256,10 +256,10 @@ def summarize(
 async def overview(call: Call) -> Response:
     """Counts nodes, instances and checks by status. A node or instance has the status of its own worst check."""
     await call.api.consensus.read(call.options.mode)
-    return answer_in_steps(_overview(call.api.consensus.store.catalog), b"")
+    return chunked_response(_overview(call.api.consensus.store.catalog), b"")
 
 
-def _overview(catalog: Catalog) -> Steps:
+def _overview(catalog: Catalog) -> Chunks:
     worst: dict[tuple[str, str], str] = {}
     checks, nodes, services = Tally(), Tally(), Tally()
 
@@ -278,10 +278,10 @@ def _overview(catalog: Catalog) -> Steps:
         for service in some:
             services.add(service.service, worst.get((service.node, service.id), PASSING))
 
-    yield from part_by_part(catalog.checks(), count_checks)
-    yield from part_by_part(catalog.nodes(), count_nodes)
-    yield from part_by_part(catalog.services(), count_services)
-    yield json.encode({"Nodes": nodes.shown(), "Services": services.shown(), "Checks": checks.shown()})
+    yield from in_batches(catalog.checks(), count_checks)
+    yield from in_batches(catalog.nodes(), count_nodes)
+    yield from in_batches(catalog.services(), count_services)
+    yield json.encode({"Nodes": nodes.serialize(), "Services": services.serialize(), "Checks": checks.serialize()})
 
 
 class Tally:
@@ -293,7 +293,7 @@ class Tally:
     def add(self, name: str, status: str) -> None:
         self._counts.setdefault(name, Counter())[status] += 1
 
-    def shown(self) -> list[dict[str, Any]]:
+    def serialize(self) -> list[dict[str, Any]]:
         return [
             ({"Name": name} if name else {})
             | {"Total": of_name.total()}
@@ -306,7 +306,7 @@ def metrics_proxy(call: Call) -> Response:
     return text_response(404, "Metrics proxy is not enabled")
 
 
-OF_NODES = Filters(
+NODE_FILTERS = Filters(
     (
         *(field._replace(attribute=f"node.{field.attribute}") for field in NODE if field.name in NODE_FIELDS),
         Field("Services", "services", fields_of_each(nested(*SERVICE))),
@@ -318,54 +318,67 @@ NO_GATEWAY = "Missing gateway name"
 
 def _route(
     path: str,
-    handler: Asker,
+    handler: QueryHandler,
     summary: str,
     missing: str = "",
-    answers: Schema = LIST,
+    response_schema: Schema = LIST,
     filters: Filters | None = None,
-    others: dict[int, str] | None = None,
-    of: NameOf | None = None,
+    statuses: dict[int, str] | None = None,
+    resource: ResourceName | None = None,
 ) -> Route:
     """``resource``: names a service that the token must be allowed to read."""
-    check = needs(missing) if missing else None
-    right = "node:read service:read" if of is None else "service:read"
+    check = require_argument(missing) if missing else None
+    permission = "node:read service:read" if resource is None else "service:read"
     endpoint = BlockingRead(
-        handler, summary, right, answers=answers, of=of, check=check, filters=filters, others=others
+        handler,
+        summary,
+        permission,
+        response_schema=response_schema,
+        resource=resource,
+        check=check,
+        filters=filters,
+        statuses=statuses,
     )
     return Route(f"/v1/internal/ui/{path}", GET=endpoint)
 
 
 ROUTES = (
-    _route("nodes", nodes, "The nodes with their services and checks", filters=OF_NODES),
+    _route("nodes", nodes, "The nodes with their services and checks", filters=NODE_FILTERS),
     _route(
         "node/{node}",
-        lambda call: NodeRead(call.argument_text),
+        lambda call: UiNodeQuery(call.argument_text),
         "A node with its services and checks",
         "Missing node name",
         ANY_OBJECT,
-        others={404: "There is no such node"},
+        statuses={404: "There is no such node"},
     ),
     _route(
         "services", services, "The services with their number of instances and their health", filters=Filters(HEALTH)
     ),
     _route(
-        "gateway-services-nodes/{gateway}", gateway_services, "The services behind a gateway", NO_GATEWAY, of=argument
+        "gateway-services-nodes/{gateway}",
+        gateway_services,
+        "The services behind a gateway",
+        NO_GATEWAY,
+        resource=argument,
     ),
     _route(
         "gateway-intentions/{gateway}",
         gateway_intentions,
         "Who may connect to the services behind a gateway",
         NO_GATEWAY,
-        of=argument,
+        resource=argument,
     ),
     Route(
         "/v1/internal/ui/catalog-overview",
-        GET=Read(overview, "Numbers of nodes, services and checks by state", "operator:read", answers=ANY_OBJECT),
+        GET=Read(
+            overview, "Numbers of nodes, services and checks by state", "operator:read", response_schema=ANY_OBJECT
+        ),
     ),
     Route(
         "/v1/internal/ui/metrics-proxy/{path}",
-        GET=OwnRead(
-            metrics_proxy, "Metrics for the page; not supported", "", others={404: "There is no metrics proxy"}
+        GET=LocalDatacenterRead(
+            metrics_proxy, "Metrics for the page; not supported", "", statuses={404: "There is no metrics proxy"}
         ),
     ),
 )

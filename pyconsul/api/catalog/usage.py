@@ -7,23 +7,23 @@ from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import consistency_head, watch_tables
+from pyconsul.api.catalog.queries import consistency_head, watch_tables
 from pyconsul.api.catalog.service_kinds import PROXIES
+from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.endpoint import BlockingRead, Route
-from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.steps import Steps, answer_in_steps
+from pyconsul.api.state_query import read_head
 from pyconsul.codec import json
 from pyconsul.model.catalog import CONSUL_SERVICE, Service
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
-from pyconsul.system.time_slices import part_by_part
+from pyconsul.system.time_slices import in_batches
 
 NATIVE = "connect-native"
 
 
-class UsageRead:
+class UsageQuery:
     """Counts nodes, services and instances. Billable are instances that are neither servers nor part of a mesh."""
 
     __slots__ = ("_datacenter", "_mode")
@@ -37,15 +37,15 @@ class UsageRead:
     def index(self, store: Store) -> int:
         return max(store.catalog.nodes_index, store.catalog.services_index)
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
+    def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
         head = read_head(self.index(store), meta) + consistency_head(self._mode)
-        return answer_in_steps(self._counted(store, meta), head)
+        return chunked_response(self._counted(store, meta), head)
 
-    def _counted(self, store: Store, meta: ReadMeta) -> Steps:
+    def _counted(self, store: Store, meta: ReadMeta) -> Chunks:
         index, counts = self.index(store), Counts()
-        yield from part_by_part(store.catalog.services(), counts.add)
+        yield from in_batches(store.catalog.services(), counts.add)
         usage = {
-            "Usage": {self._datacenter: {**counts.shown(), "Nodes": len(store.catalog.node_table)}},
+            "Usage": {self._datacenter: {**counts.serialize(), "Nodes": len(store.catalog.node_table)}},
             "Index": index,
             "LastContact": meta.last_contact_ms * 1_000_000,
             "KnownLeader": meta.known_leader,
@@ -57,7 +57,7 @@ class UsageRead:
         yield json.encode(usage)
 
 
-class GlobalRead(UsageRead):
+class GlobalUsageQuery(UsageQuery):
     """The usage of all datacenters."""
 
     __slots__ = ("_call",)
@@ -66,24 +66,24 @@ class GlobalRead(UsageRead):
         super().__init__(call.api.backend.datacenter, call.options.mode)
         self._call = call
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
+    def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
         return self._of_all(store, meta)
 
     async def _of_all(self, store: Store, meta: ReadMeta) -> Response:
         api, parts = self._call.api, list[bytes]()
         for part in self._counted(store, meta):
             parts.append(part)
-            await api.turns.next()
+            await api.time_slices.next()
         found = json.decode(b"".join(parts))
-        if api.others is not None:
-            found["Usage"] |= await api.others.usage(self._call.judged_token)
+        if api.remote_datacenters is not None:
+            found["Usage"] |= await api.remote_datacenters.usage(self._call.effective_token)
         return json_response(found, head=read_head(self.index(store), meta) + consistency_head(self._mode))
 
 
-def usage(call: Call) -> UsageRead:
+def usage(call: Call) -> UsageQuery:
     if "global" in call.query:
-        return GlobalRead(call)
-    return UsageRead(call.api.backend.datacenter, call.options.mode)
+        return GlobalUsageQuery(call)
+    return UsageQuery(call.api.backend.datacenter, call.options.mode)
 
 
 class Counts:
@@ -103,7 +103,7 @@ class Counts:
             if kind:
                 self._mesh[kind] += 1
 
-    def shown(self) -> dict[str, Any]:
+    def serialize(self) -> dict[str, Any]:
         return {
             "Services": len(self._names),
             "ServiceInstances": self._all,
@@ -122,7 +122,7 @@ ROUTES = (
     Route(
         "/v1/operator/usage",
         GET=BlockingRead(
-            usage, "Numbers of nodes, services and instances", "operator:read", "global", ANY_OBJECT, divided=True
+            usage, "Numbers of nodes, services and instances", "operator:read", "global", ANY_OBJECT, namespaced=True
         ),
     ),
 )

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING
 
 from pyconsul.api.call import Call
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import PageRead, Route
-from pyconsul.api.reading import read_head
+from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.schemas import ANY_OBJECT, list_of
+from pyconsul.api.state_query import read_head
 from pyconsul.codec.duration import SECOND
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode
 
 if TYPE_CHECKING:
-    from pyconsul.docker.look import Look
+    from pyconsul.docker.scan import Scan
 
 
 def _may_read_prefix(call: Call) -> None:
@@ -32,36 +32,36 @@ def _prefix(call: Call) -> str:
 
 async def damages(call: Call) -> Response:
     """Responds at once if nothing seems wrong, else checks again after ``wait``. ``prefix`` ends in ``docker/``."""
-    from pyconsul.docker.look import NETWORK_KEYS
-    from pyconsul.docker.rules import LASTS_S, find_damages
+    from pyconsul.docker.rules import SCAN_INTERVAL_S, find_damages
+    from pyconsul.docker.scan import NETWORK_KEYS
 
     options = call.options
     root = _prefix(call) + NETWORK_KEYS
     before, meta = await _read_networks(call.api, options.mode, root)
     found = await asyncio.to_thread(find_damages, before, before)
     if found:
-        await asyncio.sleep(options.wait_ns / SECOND or LASTS_S)
+        await asyncio.sleep(options.wait_ns / SECOND or SCAN_INTERVAL_S)
         now, meta = await _read_networks(call.api, options.mode, root)
         found = await asyncio.to_thread(find_damages, before, now)
     return json_response(found, head=read_head(call.api.consensus.store.kv.index_of_prefix(root.encode()), meta))
 
 
-async def _read_networks(api: Api, mode: ReadMode, root: str) -> tuple[Look, ReadMeta]:
-    from pyconsul.docker.look import Look
+async def _read_networks(api: Api, mode: ReadMode, root: str) -> tuple[Scan, ReadMeta]:
+    from pyconsul.docker.scan import Scan
 
     meta = await api.consensus.read(mode)
-    return await asyncio.to_thread(Look, root, api.consensus.store.kv.under(root.encode())), meta
+    return await asyncio.to_thread(Scan, root, api.consensus.store.kv.under(root.encode())), meta
 
 
 ROUTES = (
     Route(
         "/v1/internal/ui/docker-damages",
-        GET=PageRead(
+        GET=UiRead(
             damages,
             "Lists what is damaged in the networks that Docker keeps here, with the cures, for the web page",
             "key:read",
             "prefix wait",
-            answers=list_of(ANY_OBJECT),
+            response_schema=list_of(ANY_OBJECT),
             guard=_may_read_prefix,
         ),
     ),

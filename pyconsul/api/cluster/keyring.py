@@ -8,7 +8,7 @@ from typing import Any
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Everywhere, Route, SlowHandler
+from pyconsul.api.endpoint import AsyncHandler, GlobalEndpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec.fields import ANY, TEXT, UNSIGNED, Field, Reader, a_map
 from pyconsul.codec.numbers import parse_bool
@@ -16,7 +16,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.net.http.response import EMPTY, Response, json_response
-from pyconsul.server.backend import KeyringAnswer
+from pyconsul.server.backend import KeyringResponse
 
 RELAY_FACTOR_MAX = 5
 _is_number = re.compile(r"[+-]?[0-9]{1,18}").fullmatch
@@ -51,19 +51,19 @@ async def _change(call: Call, operation: KeyOperation) -> Response:
     relay_factor = _relay_factor(call)
     if _local_only(call):
         raise CallerError("Invalid use of local-only: local-only can only be set for list requests")
-    _raise_errors(await _in_all_pools(call, operation, call.given.get("key", ""), relay_factor, local_only=False))
+    _raise_errors(await _in_all_pools(call, operation, call.fields.get("key", ""), relay_factor, local_only=False))
     return EMPTY
 
 
 async def _in_all_pools(
     call: Call, operation: KeyOperation, key: str, relay_factor: int, local_only: bool
-) -> list[KeyringAnswer]:
+) -> list[KeyringResponse]:
     """Runs the operation in the WAN pool, then in each datacenter's LAN pool. ``local_only``: only in this LAN pool."""
     replies = await call.api.backend.agent.keyring(operation, key, relay_factor, local_only)
-    others = call.api.others
+    others = call.api.remote_datacenters
     if local_only or others is None:
         return replies
-    return replies + await others.keyring(operation, key, relay_factor, call.judged_token)
+    return replies + await others.keyring(operation, key, relay_factor, call.effective_token)
 
 
 def _relay_factor(call: Call) -> int:
@@ -88,7 +88,7 @@ def _local_only(call: Call) -> bool:
         raise CallerError(f"Error parsing local-only: {error}") from error
 
 
-def _fields(reply: KeyringAnswer) -> dict[str, Any]:
+def _fields(reply: KeyringResponse) -> dict[str, Any]:
     fields: dict[str, Any] = {"WAN": reply.wan, "Datacenter": reply.datacenter, "Segment": ""}
     if reply.messages:
         fields["Messages"] = a_map(reply.messages)
@@ -96,7 +96,7 @@ def _fields(reply: KeyringAnswer) -> dict[str, Any]:
     return fields | {"Keys": keys, "PrimaryKeys": primary, "NumNodes": reply.nodes}
 
 
-def _raise_errors(replies: Sequence[KeyringAnswer]) -> None:
+def _raise_errors(replies: Sequence[KeyringResponse]) -> None:
     """Raises CallerError (500) with the errors of all pools, if there are any."""
     texts = []
     for reply in replies:
@@ -109,17 +109,17 @@ def _raise_errors(replies: Sequence[KeyringAnswer]) -> None:
         raise CallerError(head + "".join(f"\n\t* {text}" for text in texts) + "\n\n", 500)
 
 
-_ONE_KEY = Body(Reader(KEY, go="agent.keyringArgs"), refusal="Request decode failed: ")
+_ONE_KEY = Body(Reader(KEY, go="agent.keyringArgs"), error_prefix="Request decode failed: ")
 
 
-def _changing(handler: SlowHandler, summary: str) -> Everywhere:
-    return Everywhere(handler, summary, "keyring:write", "relay-factor", body=_ONE_KEY)
+def _changing(handler: AsyncHandler, summary: str) -> GlobalEndpoint:
+    return GlobalEndpoint(handler, summary, "keyring:write", "relay-factor", body=_ONE_KEY)
 
 
 ROUTES = (
     Route(
         "/v1/operator/keyring",
-        GET=Everywhere(
+        GET=GlobalEndpoint(
             list_keys, "The keys of gossip encryption", "keyring:read", "relay-factor local-only", list_of(ANY_OBJECT)
         ),
         POST=_changing(install, "Installs a key"),

@@ -94,7 +94,7 @@ async def set_autopilot_configuration(call: Call) -> Response:
     """Replaces the configuration. With ``cas``, only if its ModifyIndex matches. Returns ``true`` or ``false``."""
     cas_index = parse_cas(call.query.get("cas")) if "cas" in call.query else -1
     try:
-        written = await call.api.consensus.write(AutopilotConfigSet({**DEFAULTS, **call.given}, cas_index))
+        written = await call.api.consensus.write(AutopilotConfigSet({**DEFAULTS, **call.fields}, cas_index))
     except ApplyError as error:
         raise CallerError(str(error), 500) from error
     return json_response(written)
@@ -177,7 +177,8 @@ _TRANSFER_LEADER = (transfer_leader, "Hands leadership on", "operator:write", "i
 
 ROUTES = (
     Route(
-        f"{_PEERS}/configuration", GET=Read(raft_configuration, "The Raft peers", "operator:read", answers=ANY_OBJECT)
+        f"{_PEERS}/configuration",
+        GET=Read(raft_configuration, "The Raft peers", "operator:read", response_schema=ANY_OBJECT),
     ),
     Route(
         f"{_PEERS}/peer",
@@ -186,7 +187,7 @@ ROUTES = (
     Route(f"{_PEERS}/transfer-leader", POST=Write(*_TRANSFER_LEADER), PUT=Write(*_TRANSFER_LEADER)),
     Route(
         f"{_AUTOPILOT}/configuration",
-        GET=Read(autopilot_configuration, "Autopilot's configuration", "operator:read", answers=ANY_OBJECT),
+        GET=Read(autopilot_configuration, "Autopilot's configuration", "operator:read", response_schema=ANY_OBJECT),
         PUT=Write(
             set_autopilot_configuration,
             "Replaces autopilot's configuration",
@@ -194,7 +195,8 @@ ROUTES = (
             "cas",
             DONE,
             Body(
-                Reader(AUTOPILOT_REQUEST, go="api.AutopilotConfiguration"), refusal="Error parsing autopilot config: "
+                Reader(AUTOPILOT_REQUEST, go="api.AutopilotConfiguration"),
+                error_prefix="Error parsing autopilot config: ",
             ),
         ),
     ),
@@ -204,12 +206,12 @@ ROUTES = (
             autopilot_health,
             "The health of the servers",
             "operator:read",
-            answers=ANY_OBJECT,
-            others={429: "A server is not healthy; the body is the same"},
+            response_schema=ANY_OBJECT,
+            statuses={429: "A server is not healthy; the body is the same"},
         ),
     ),
     Route(
         f"{_AUTOPILOT}/state",
-        GET=Read(autopilot_state, "Autopilot's view of the servers", "operator:read", answers=ANY_OBJECT),
+        GET=Read(autopilot_state, "Autopilot's view of the servers", "operator:read", response_schema=ANY_OBJECT),
     ),
 )

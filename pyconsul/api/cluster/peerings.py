@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 
 
-def peerings(call: Call) -> CatalogRead:
-    return CatalogRead(
+def peerings(call: Call) -> CatalogQuery:
+    return CatalogQuery(
         call.options.mode, index=lambda store: 1, watch=watch_tables("peerings"), body=lambda store: b"[]"
     )
 
@@ -18,7 +18,7 @@ ROUTES = (
     Route(
         "/v1/peerings",
         GET=BlockingRead(
-            peerings, "The clusters it shares services with: none", "peering:read", answers=list_of(ANY_OBJECT)
+            peerings, "The clusters it shares services with: none", "peering:read", response_schema=list_of(ANY_OBJECT)
         ),
     ),
 )

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from pyconsul.api.call import Call
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import STREAM, Read, Route, Write
-from pyconsul.api.reading import read_head
+from pyconsul.api.state_query import read_head
 from pyconsul.api.warning_head import warning_head
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Response, StreamedResponse
@@ -25,7 +25,7 @@ async def _archives(api: Api) -> Archives:
     await asyncio.to_thread(import_module, "pyconsul.server.archives")
     from pyconsul.server.archives import Archives
 
-    return Archives(api.consensus, api.clock, api.turns)
+    return Archives(api.consensus, api.clock, api.time_slices)
 
 
 async def save(call: Call) -> Response:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pyconsul.api.cached import cache_head
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Everywhere, Read, Route
-from pyconsul.api.params import age_allowed, cached_as, consistency
+from pyconsul.api.endpoint import GlobalEndpoint, Read, Route
+from pyconsul.api.params import agent_cache_key, consistency, parse_max_age
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, TEXTS
 from pyconsul.codec import json
 from pyconsul.errors import CallerError
@@ -31,26 +31,28 @@ def datacenters(call: Call) -> Response:
     names, control = json.encode(call.api.backend.datacenters()), call.header(b"cache-control")
     try:
         consistency(call)
-        must_fetch = age_allowed(control) <= 0
+        must_fetch = parse_max_age(control) <= 0
     except CallerError as error:
         return text_response(error.status, str(error) + names.decode())
     if "cached" not in call.query or not call.api.config.http.use_cache:
         return json_bytes(names)
-    hit = call.api.asked_before.is_repeated(cached_as(call)) and not must_fetch
+    hit = call.api.seen_requests.is_repeated(agent_cache_key(call)) and not must_fetch
     return json_bytes(names, cache_head(hit, 0))
 
 
 ROUTES = (
     Route(
         "/v1/status/leader",
-        GET=Read(leader, "The address of the leader, empty when none is known", "", answers=TEXT),
+        GET=Read(leader, "The address of the leader, empty when none is known", "", response_schema=TEXT),
     ),
     Route(
         "/v1/status/leaderless",
-        GET=Read(leaderless, "Why there is no leader, and what helps; empty if there is one", "", answers=ANY_OBJECT),
+        GET=Read(
+            leaderless, "Why there is no leader, and what helps; empty if there is one", "", response_schema=ANY_OBJECT
+        ),
     ),
-    Route("/v1/status/peers", GET=Read(peers, "The addresses of all Raft peers", "", answers=TEXTS)),
+    Route("/v1/status/peers", GET=Read(peers, "The addresses of all Raft peers", "", response_schema=TEXTS)),
 )
 DATACENTERS = Route(
-    "/v1/catalog/datacenters", GET=Everywhere(datacenters, "Lists the known datacenters", "", "cached", TEXTS)
+    "/v1/catalog/datacenters", GET=GlobalEndpoint(datacenters, "Lists the known datacenters", "", "cached", TEXTS)
 )

@@ -13,11 +13,11 @@ import msgspec
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route, Write
 from pyconsul.api.guards import filtered
-from pyconsul.api.keys.authors import BY_UNDO, author
+from pyconsul.api.keys.audit import BY_UNDO, audit_header
 from pyconsul.api.keys.kv import may_list
-from pyconsul.api.keys.moments import index_of
-from pyconsul.api.reading import read_head
+from pyconsul.api.keys.point_in_time import index_of
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
+from pyconsul.api.state_query import read_head
 from pyconsul.api.warning_head import unlogged_head
 from pyconsul.codec import json
 from pyconsul.codec.numbers import parse_uint
@@ -27,11 +27,21 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.history import Author
 from pyconsul.model.kv import KVEntry, encode_entries
-from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
+from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import HistoryForget, KVOp, Txn
-from pyconsul.state.past import TOO_LARGE, Known, NotKeptError, Past, Place, Restored, Shown, Undo, behind
+from pyconsul.state.history_reader import (
+    TOO_LARGE,
+    HistoryReader,
+    KeyVersion,
+    NotRetainedError,
+    PageCursor,
+    Revision,
+    UndoPlan,
+    UndoStep,
+    next_cursor,
+)
 from pyconsul.system.work_thread import WorkThread
 
 T = TypeVar("T")
@@ -60,21 +70,21 @@ async def _require_history(call: Call) -> ReadMeta:
     return meta
 
 
-async def _past(call: Call) -> tuple[Past, ReadMeta]:
+async def _past(call: Call) -> tuple[HistoryReader, ReadMeta]:
     """The history of the requested keys, filtered by ACLs. Raises CallerError if the history is disabled."""
     meta = await _require_history(call)
     store = call.api.consensus.store
     recurse, allows = "recurse" in call.query, call.access.allows
     if recurse:
         may_list(call)
-    return Past(store, call.argument, recurse, lambda key: allows("key:read", key)), meta
+    return HistoryReader(store, call.argument, recurse, lambda key: allows("key:read", key)), meta
 
 
 async def _read(work: Callable[[], T]) -> T:
     """Runs ``work`` in the history thread. Raises CallerError (404) for what the history does not retain."""
     try:
         return await reading.run(work)
-    except NotKeptError as error:
+    except NotRetainedError as error:
         raise CallerError(str(error), 404) from error
 
 
@@ -94,10 +104,10 @@ async def history(call: Call) -> Response:
     return await _read(lambda: Response(200, _changes(call, past), JSON_HEAD + head, True))
 
 
-def _changes(call: Call, past: Past) -> bytes:
+def _changes(call: Call, past: HistoryReader) -> bytes:
     query = call.query
     separator, with_values = query.raw("separator"), "facts" not in query
-    cursor: Place | None = None
+    cursor: PageCursor | None = None
     if "latest" in query:
         found = past.latest(_limit(call, CHANGES_MAX), separator, only_deleted="deleted" in query)
     else:
@@ -106,7 +116,7 @@ def _changes(call: Call, past: Past) -> bytes:
         length = _page_length(found) if with_values else len(found)
         if length < len(found):
             found = found[:length]
-            cursor = behind(found, before)
+            cursor = next_cursor(found, before)
     since = {"Index": past.since, "Time": _time(past.since_at)}
     following = "" if cursor is None else f"{cursor.at}+{cursor.shown}"
     parts = b",".join(json.encode(_serialize_change(each, with_values)) for each in found)
@@ -124,18 +134,18 @@ def _number(call: Call, name: str) -> int:
         raise CallerError(f"{name}: {error}") from error
 
 
-def _parse_cursor(text: str) -> Place | None:
+def _parse_cursor(text: str) -> PageCursor | None:
     """Parses the pagination cursor: an index, or the value of ``Next``."""
     if not text:
         return None
     index, plus, shown = text.partition("+" if "+" in text else " ")  # a plus that was not escaped is a space
     try:
-        return Place(parse_uint(index), parse_uint(shown)) if plus else Place(parse_uint(index) - 1, 0)
+        return PageCursor(parse_uint(index), parse_uint(shown)) if plus else PageCursor(parse_uint(index) - 1, 0)
     except DecodeError as error:
         raise CallerError(f"before: {quote(text)} is neither an index nor what Next said") from error
 
 
-def _page_length(found: list[Shown]) -> int:
+def _page_length(found: list[Revision]) -> int:
     size = 0
     for number, each in enumerate(found):
         size += sum(len(known.value or b"") for known in (each.before, each.after) if known is not None)
@@ -144,7 +154,7 @@ def _page_length(found: list[Shown]) -> int:
     return len(found)
 
 
-def _serialize_change(shown: Shown, with_values: bool) -> dict[str, Any]:
+def _serialize_change(shown: Revision, with_values: bool) -> dict[str, Any]:
     change = shown.change
     by = _author_of(change.by) if change.by else Author()
     return {
@@ -160,7 +170,7 @@ def _serialize_change(shown: Shown, with_values: bool) -> dict[str, Any]:
     }
 
 
-def _serialize_value(known: Known | None, with_value: bool) -> dict[str, Any] | None:
+def _serialize_value(known: KeyVersion | None, with_value: bool) -> dict[str, Any] | None:
     if known is None:
         return None
     return {"Value": known.value if with_value else None, "Size": known.size, "Flags": known.flags}
@@ -170,17 +180,17 @@ def _time(at_ms: int) -> str:
     return format_time(at_ms * 1_000_000)
 
 
-def _entries_at(call: Call, past: Past, head: bytes) -> Response:
+def _entries_at(call: Call, past: HistoryReader, head: bytes) -> Response:
     """The keys as they were at the time ``at``."""
     index = index_of(call.query.get("at"), past, call.api.clock.wall())
     entries, unknown = [], []
     for key, was in past.state(index):
-        if isinstance(was, Known) and was.value is not None:
+        if isinstance(was, KeyVersion) and was.value is not None:
             entries.append(KVEntry(key, was.value, was.flags, was.create_index, was.modify_index))
         else:
             unknown.append(f"{quote(key)}: {was if isinstance(was, str) else TOO_LARGE}")
     if "recurse" not in call.query and unknown:
-        raise NotKeptError(unknown[0])
+        raise NotRetainedError(unknown[0])
     head += unlogged_head(unknown)
     if not entries:
         return Response(404, b"", head)
@@ -202,15 +212,15 @@ async def _stream(first: list[KVEntry], others: Iterable[list[KVEntry]]) -> Asyn
 # Undo
 
 
-def _undo(call: Call, past: Past) -> Undo:
+def _undo(call: Call, past: HistoryReader) -> UndoPlan:
     to = call.query.get("to")
     return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change())
 
 
-def _encode_undo(undo: Undo, index: int, with_values: bool) -> bytes:
-    def encode_change(change: Restored) -> bytes:
+def _encode_undo(undo: UndoPlan, index: int, with_values: bool) -> bytes:
+    def encode_change(change: UndoStep) -> bytes:
         now = change.now
-        before = None if now is None else Known(now.value, len(now.value), now.flags, 0, 0)
+        before = None if now is None else KeyVersion(now.value, len(now.value), now.flags, 0, 0)
         return json.encode(
             {
                 "Key": to_text(change.key),
@@ -237,7 +247,7 @@ async def undo(call: Call) -> Response:
     past, _ = await _past(call)
     seen = _number(call, "cas") if "cas" in call.query else None
 
-    def plan() -> Undo:
+    def plan() -> UndoPlan:
         found = _undo(call, past)
         if seen is not None:
             index, key = past.newest({change.key for change in found.changes})
@@ -248,7 +258,9 @@ async def undo(call: Call) -> Response:
     found = await _read(plan)
     done = 0
     for part in _batches(found.changes):
-        result = await call.api.consensus.write(Txn([_operation(change) for change in part]), author(call, BY_UNDO))
+        result = await call.api.consensus.write(
+            Txn([_operation(change) for change in part]), audit_header(call, BY_UNDO)
+        )
         if result.errors:
             so_far = f" ({done} keys were brought back before)" if done else ""
             raise CallerError(f"nothing was undone{so_far}, somebody was faster: {result.errors[0].what}", 409)
@@ -258,8 +270,8 @@ async def undo(call: Call) -> Response:
     return Response(200, body, JSON_HEAD, True)
 
 
-def _batches(changes: list[Restored]) -> Iterator[list[Restored]]:
-    part: list[Restored] = []
+def _batches(changes: list[UndoStep]) -> Iterator[list[UndoStep]]:
+    part: list[UndoStep] = []
     size = 0
     for change in changes:
         length = 0 if change.then is None else change.then.size
@@ -272,7 +284,7 @@ def _batches(changes: list[Restored]) -> Iterator[list[Restored]]:
         yield part
 
 
-def _operation(change: Restored) -> KVOp:
+def _operation(change: UndoStep) -> KVOp:
     """A check-and-set operation: it fails if the key has changed meanwhile."""
     index = 0 if change.now is None else change.now.modify_index
     if change.then is None:
@@ -300,7 +312,7 @@ ROUTES = (
             "recurse at latest deleted separator facts limit before raw",
             {"oneOf": [ANY_OBJECT, list_of(ANY_OBJECT)]},
             guard=filtered,
-            others={404: "There was no such key, or the history does not know"},
+            statuses={404: "There was no such key, or the history does not know"},
             text=True,
         ),
         DELETE=Write(
@@ -310,7 +322,7 @@ ROUTES = (
             "recurse",
             DONE,
             guard=_may_write,
-            others={404: "There is no history"},
+            statuses={404: "There is no history"},
         ),
     ),
     Route(
@@ -322,7 +334,7 @@ ROUTES = (
             "recurse to facts",
             ANY_OBJECT,
             guard=filtered,
-            others={404: "The history does not know"},
+            statuses={404: "The history does not know"},
         ),
         PUT=Write(
             undo,
@@ -331,7 +343,7 @@ ROUTES = (
             "recurse to cas facts",
             ANY_OBJECT,
             guard=_may_write,
-            others={404: "The history does not know", 409: "Somebody has changed a key since the look"},
+            statuses={404: "The history does not know", 409: "Somebody has changed a key since the look"},
         ),
     ),
 )

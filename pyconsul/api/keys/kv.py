@@ -6,27 +6,27 @@ from collections.abc import AsyncGenerator, Iterable, Iterator
 from functools import partial
 from itertools import chain, islice
 
+from pyconsul.api.acl_filter import AclFilter, filtered_head
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
-from pyconsul.api.context import KeptBody
+from pyconsul.api.context import CachedBody
 from pyconsul.api.endpoint import BYTES, KeyWrite, Read, Route
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import argument
-from pyconsul.api.keys.authors import BY_KEY, author
+from pyconsul.api.keys.audit import BY_KEY, audit_header
 from pyconsul.api.limits import SEE_LIMIT
 from pyconsul.api.query import NO_QUERY, Query
-from pyconsul.api.reading import answer_read, read_head
 from pyconsul.api.schemas import DONE, TEXTS, list_of, ref
-from pyconsul.api.sight import Sight, filtered_head
-from pyconsul.api.waiting import Wake, Watched
+from pyconsul.api.state_query import read_head, run_query
 from pyconsul.codec.json import encode, encode_keys
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.kv import KVEntry, encode_entries, serialize_entry
-from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import FALSE, JSON_HEAD, RAW_HEAD, TRUE, Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import Command, KVCas, KVDelete, KVDeleteCas, KVDeleteTree, KVLock, KVSet, KVUnlock
-from pyconsul.state.kv import cut_names
+from pyconsul.state.kv import truncate_keys
 from pyconsul.state.store import Store
 
 MISSING_KEY = "Missing key name"
@@ -40,7 +40,7 @@ only one chunk is buffered.
 """
 
 
-class KeyRead:
+class KeyQuery:
     """A read of one key. ``raw``: the body is the bare value."""
 
     __slots__ = ("key", "raw")
@@ -52,10 +52,10 @@ class KeyRead:
     def index(self, store: Store) -> int:
         return store.kv.index_of_key(self.key)
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.key(self.key, wake)
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
         if not self.raw:
             return _entry_response(self.key, store, meta)
         entry = store.kv.get(self.key)
@@ -76,14 +76,14 @@ def _plain(call: Call, meta: ReadMeta) -> Response:
     """The response to a non-blocking read of one key."""
     if call.api.resolver is not None:
         try:
-            call.admit()
+            call.authorize()
         except PyconsulError as error:
             call.forwarded = meta.forwarded
             return call.failed(error)
     return _entry_response(call.argument, call.api.consensus.store, meta)
 
 
-class PlainRead(Deferred):
+class DeferredRead(Deferred):
     """A non-blocking read of one key that waits for the leader or a quorum: the most common read on a follower."""
 
     __slots__ = ("_call",)
@@ -94,9 +94,9 @@ class PlainRead(Deferred):
         call.api.consensus.read_then(call.options.mode, self._readable)
 
     def _readable(self, meta: ReadMeta | PyconsulError) -> None:
-        turns = self._call.api.turns
-        if turns.is_over():  # thousands may be released together
-            turns.later(partial(self._respond_now, meta))
+        time_slices = self._call.api.time_slices
+        if time_slices.is_over():  # thousands may be released together
+            time_slices.later(partial(self._respond_now, meta))
         else:
             self._respond_now(meta)
 
@@ -104,7 +104,7 @@ class PlainRead(Deferred):
         self.resolve(error_response(meta) if isinstance(meta, PyconsulError) else _plain(self._call, meta))
 
 
-class ListRead:
+class PrefixQuery:
     """A read of all entries under a prefix, filtered by ACLs.
 
     Responses are cached by parameters and permissions.
@@ -113,40 +113,42 @@ class ListRead:
     __slots__ = ("_cache", "_cache_key", "_call", "prefix")
 
     def __init__(self, call: Call) -> None:
-        self._cache = call.api.kept
+        self._cache = call.api.cache
         self._call = call
-        self._cache_key = call.question
+        self._cache_key = call.cache_key
         self.prefix = call.argument
 
     def index(self, store: Store) -> int:
         found = self._cache.find((self._cache_key, None), _version(store))
         return found.index if found is not None else store.kv.index_of_prefix(self.prefix)
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.prefix(self.prefix, wake)
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
         access = self._call.access
         reads_all = access.allows("key_prefix:read", self.prefix)
         key = (self._cache_key, None if reads_all else access.authorizer)
         found = self._cache.find(key, _version(store))
         if found is None:
-            sight = Sight(access)
-            index, body = self.encoded(store, None if reads_all else sight)
+            acl_filter = AclFilter(access)
+            index, body = self.encoded(store, None if reads_all else acl_filter)
             if not isinstance(body, bytes):
-                return StreamedResponse(pieces=body, head=JSON_HEAD + read_head(index, meta) + sight.head, is_json=True)
-            found = KeptBody(index, body, sight.left_out)
-            self._cache.keep(key, _version(store), found, len(body) + len(repr(self._cache_key)))
-        head = read_head(found.index, meta) + filtered_head(access, found.left_out)
+                return StreamedResponse(
+                    pieces=body, head=JSON_HEAD + read_head(index, meta) + acl_filter.head, is_json=True
+                )
+            found = CachedBody(index, body, acl_filter.filtered_by_acls)
+            self._cache.put(key, _version(store), found, len(body) + len(repr(self._cache_key)))
+        head = read_head(found.index, meta) + filtered_head(access, found.filtered_by_acls)
         if not found.body:
             return Response(404, b"", head)
         return Response(200, found.body, JSON_HEAD + head, True)
 
-    def encoded(self, store: Store, sight: Sight | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
+    def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
         """The index and the JSON list: as a stream if it is large, b"" if there are no entries."""
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
-        if sight is not None:
-            found = sight.keys(self.prefix, found)
+        if acl_filter is not None:
+            found = acl_filter.keys(self.prefix, found)
         if len(found) > UNSTREAMED_ENTRIES_MAX:
             return index, _stream_entries(found)
         entries = found.values()
@@ -169,16 +171,16 @@ async def _stream_entries(entries: Iterable[KVEntry]) -> AsyncGenerator[bytes, N
         yield encode_entries(part)
 
 
-class KeysRead(ListRead):
+class KeyNamesQuery(PrefixQuery):
     """A read of the key names under a prefix, each cut after the separator."""
 
     __slots__ = ()
 
-    def encoded(self, store: Store, sight: Sight | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
+    def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
-        if sight is not None:
-            found = sight.keys(self.prefix, found)
-        cut = cut_names(found.lists(), self.prefix, _separator(self._call.query))
+        if acl_filter is not None:
+            found = acl_filter.keys(self.prefix, found)
+        cut = truncate_keys(found.lists(), self.prefix, _separator(self._call.query))
         names = list(chain.from_iterable(islice(cut, NAME_LISTS_PER_CHUNK)))
         if len(found.blocks) > NAME_LISTS_PER_CHUNK:
             return index, _stream_names(names, cut)
@@ -199,11 +201,11 @@ def _one_or_list(call: Call) -> None:
         raise CallerError(MISSING_KEY)
 
 
-class KeyReads(Read):
+class KVRead(Read):
     """The KV read endpoint: without permission a single key is denied, while lists are filtered."""
 
-    judges_late = True
-    keeps_access = True
+    authorizes_late = True
+    keeps_permissions = True
 
 
 def _may_read(call: Call) -> None:
@@ -227,20 +229,20 @@ def _may_delete(call: Call) -> None:
 def get(call: Call) -> Answer:
     """Reads one key, a list of entries, or a list of names."""
     query, key, options = call.query, call.argument, call.options
-    if not options.index and not query.wanted:
+    if not options.index and not query.selectors:
         # The hot path: a plain read of one key.
         meta = call.api.consensus.read_now(options.mode)
         if meta is not None:
             return _plain(call, meta)
-        return PlainRead(call)
-    state_query: KeyRead | ListRead
+        return DeferredRead(call)
+    state_query: KeyQuery | PrefixQuery
     if "keys" in query:
-        state_query = KeysRead(call)
+        state_query = KeyNamesQuery(call)
     elif "recurse" in query:
-        state_query = ListRead(call)
+        state_query = PrefixQuery(call)
     else:
-        state_query = KeyRead(key, "raw" in query)
-    return answer_read(call, state_query)
+        state_query = KeyQuery(key, "raw" in query)
+    return run_query(call, state_query)
 
 
 def check_put(call: Call) -> None:
@@ -302,7 +304,7 @@ def delete(call: Call) -> Answer:
     return _write(call, command)
 
 
-class KVWrite(Deferred):
+class DeferredWrite(Deferred):
     """The response to a write in progress."""
 
     __slots__ = ()
@@ -315,16 +317,16 @@ class KVWrite(Deferred):
 
 
 def _write(call: Call, command: Command[bool]) -> Deferred:
-    answer = KVWrite()
-    call.api.consensus.submit(command, answer.done, author(call, BY_KEY))
+    answer = DeferredWrite()
+    call.api.consensus.submit(command, answer.done, audit_header(call, BY_KEY))
     return answer
 
 
 def value_of(call: Call) -> bytes:
     """The request body. Raises CallerError (413) if it is too large."""
     limit = call.api.config.limits.kv_max_value_size
-    if call.announced is not None and call.announced > limit:
-        raise CallerError(TOO_LARGE.format(f"({call.announced} bytes)", limit), 413)
+    if call.content_length is not None and call.content_length > limit:
+        raise CallerError(TOO_LARGE.format(f"({call.content_length} bytes)", limit), 413)
     if call.body is None or len(call.body) > limit:
         raise CallerError(TOO_LARGE.format("", limit), 413)
     return call.body
@@ -345,7 +347,7 @@ def parse_number(text: str) -> int:
 ROUTES = (
     Route(
         "/v1/kv/{key}",
-        GET=KeyReads(
+        GET=KVRead(
             get,
             "Reads a key, the keys with a prefix, or their names",
             "key:read",
@@ -353,10 +355,10 @@ ROUTES = (
             {"oneOf": [list_of(ref("Entry")), TEXTS]},
             guard=_may_read,
             check=_one_or_list,
-            others={404: "There is no such key"},
+            statuses={404: "There is no such key"},
             text=True,
         ),
-        PUT=KeyWrite(put, "Writes a key", "key:write", "flags cas acquire release", DONE, BYTES, of=argument),
+        PUT=KeyWrite(put, "Writes a key", "key:write", "flags cas acquire release", DONE, BYTES, resource=argument),
         DELETE=KeyWrite(
             delete, "Removes a key, or all with a prefix", "key:write", "recurse cas", DONE, guard=_may_delete
         ),

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyconsul.api.blocking import Wake, WatchHandle, in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
+from pyconsul.api.chunked_json import chunked_response, encode_readable
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, Read, Route, Write, needs
+from pyconsul.api.endpoint import BlockingRead, Read, Route, Write, require_argument
 from pyconsul.api.errors import APPLY_PREFIX, error_response
-from pyconsul.api.keys.authors import BY_SESSION, author
+from pyconsul.api.keys.audit import BY_SESSION, audit_header
 from pyconsul.api.limits import SESSION_TTL_MAX_NS
-from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import DONE, TEXT, list_of, ref
-from pyconsul.api.steps import answer_in_steps, listed
-from pyconsul.api.waiting import Wake, Watched, in_task
+from pyconsul.api.state_query import read_head
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.fields import Reader
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
@@ -31,10 +31,10 @@ from pyconsul.telemetry.names import SESSION_RENEW
 LOCK_DELAY_DEFAULT_NS = 15 * SECOND
 BEHAVIORS = ("release", "delete")
 
-show_session = SESSION.serialize
+serialize_session = SESSION.serialize
 
 
-class SessionsRead:
+class SessionsQuery:
     """All sessions."""
 
     __slots__ = ()
@@ -42,17 +42,19 @@ class SessionsRead:
     def index(self, store: Store) -> int:
         return store.sessions.index
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.sessions(wake)
 
     def sessions(self, store: Store) -> list[Session]:
         return store.sessions.list()
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
-        return answer_in_steps(listed(store, self.sessions, show_session), read_head(self.index(store), meta))
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
+        return chunked_response(
+            encode_readable(store, self.sessions, serialize_session), read_head(self.index(store), meta)
+        )
 
 
-class SessionRead(SessionsRead):
+class SessionQuery(SessionsQuery):
     """One session, by its id."""
 
     __slots__ = ("session_id",)
@@ -60,7 +62,7 @@ class SessionRead(SessionsRead):
     def __init__(self, session_id: str) -> None:
         self.session_id = session_id
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.session(self.session_id, wake)
 
     def sessions(self, store: Store) -> list[Session]:
@@ -68,7 +70,7 @@ class SessionRead(SessionsRead):
         return [session] if session is not None else []
 
 
-class NodeSessionsRead(SessionsRead):
+class NodeSessionsQuery(SessionsQuery):
     """The sessions of a node."""
 
     __slots__ = ("node",)
@@ -76,7 +78,7 @@ class NodeSessionsRead(SessionsRead):
     def __init__(self, node: str) -> None:
         self.node = node
 
-    def watch(self, store: Store, wake: Wake) -> Watched:
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.node_sessions(self.node, wake)
 
     def sessions(self, store: Store) -> list[Session]:
@@ -84,7 +86,7 @@ class NodeSessionsRead(SessionsRead):
 
 
 def _node_of_new(call: Call) -> str | None:
-    return call.given.get("node", call.api.backend.node_name) or None
+    return call.fields.get("node", call.api.backend.node_name) or None
 
 
 def _node(call: Call) -> str | None:
@@ -92,16 +94,16 @@ def _node(call: Call) -> str | None:
     return session.node if session is not None else None
 
 
-def info(call: Call) -> SessionsRead:
-    return SessionRead(call.argument_text)
+def info(call: Call) -> SessionsQuery:
+    return SessionQuery(call.argument_text)
 
 
-def list_all(call: Call) -> SessionsRead:
-    return SessionsRead()
+def list_all(call: Call) -> SessionsQuery:
+    return SessionsQuery()
 
 
-def of_node(call: Call) -> SessionsRead:
-    return NodeSessionsRead(call.argument_text)
+def of_node(call: Call) -> SessionsQuery:
+    return NodeSessionsQuery(call.argument_text)
 
 
 def renew(call: Call) -> Answer:
@@ -119,19 +121,19 @@ def _renewed(call: Call, began: float, session: Session | None) -> Response:
     call.api.metrics.sample(SESSION_RENEW).add((call.api.clock.monotonic() - began) * 1000)
     if session is None:
         return text_response(404, f"Session id '{call.argument_text}' not found")
-    return json_response([show_session(session)])
+    return json_response([serialize_session(session)])
 
 
 async def destroy(call: Call) -> Response:
     try:
-        await call.api.consensus.write(SessionDestroy(call.argument_text), author(call, BY_SESSION))
+        await call.api.consensus.write(SessionDestroy(call.argument_text), audit_header(call, BY_SESSION))
     except PyconsulError as error:
         return error_response(error, APPLY_PREFIX)
     return TRUE
 
 
 async def create(call: Call) -> Response:
-    session = session_of(call.api, call.given)
+    session = session_of(call.api, call.fields)
     try:
         _check(session, int(call.api.config.session_ttl_min_seconds * SECOND))
     except CallerError as error:
@@ -192,8 +194,8 @@ NEW_SESSION = Body(Reader([field for field in SESSION if field not in _NOT_GIVEN
 SESSIONS = list_of(ref("Session"))
 
 
-class SessionReads(BlockingRead):
-    keeps_access = True
+class SessionRead(BlockingRead):
+    keeps_permissions = True
 
 
 ROUTES = (
@@ -203,14 +205,21 @@ ROUTES = (
             create,
             "Creates a session",
             "session:write",
-            answers={"type": "object", "properties": {"ID": TEXT}},
+            response_schema={"type": "object", "properties": {"ID": TEXT}},
             body=NEW_SESSION,
-            of=_node_of_new,
+            resource=_node_of_new,
         ),
     ),
     Route(
         "/v1/session/destroy/{id}",
-        PUT=Write(destroy, "Ends a session", "session:write", answers=DONE, of=_node, check=needs("Missing session")),
+        PUT=Write(
+            destroy,
+            "Ends a session",
+            "session:write",
+            response_schema=DONE,
+            resource=_node,
+            check=require_argument("Missing session"),
+        ),
     ),
     Route(
         "/v1/session/renew/{id}",
@@ -218,34 +227,34 @@ ROUTES = (
             renew,
             "Starts the TTL of a session again",
             "session:write",
-            answers=SESSIONS,
-            of=_node,
-            check=needs("Missing session"),
-            others={404: "There is no such session"},
+            response_schema=SESSIONS,
+            resource=_node,
+            check=require_argument("Missing session"),
+            statuses={404: "There is no such session"},
         ),
     ),
     Route(
         "/v1/session/info/{id}",
-        GET=SessionReads(
+        GET=SessionRead(
             info,
             "Reads a session; an empty list when there is none",
             "session:read",
-            answers=SESSIONS,
-            check=needs("Missing session"),
+            response_schema=SESSIONS,
+            check=require_argument("Missing session"),
         ),
     ),
     Route(
         "/v1/session/node/{node}",
-        GET=SessionReads(
+        GET=SessionRead(
             of_node,
             "Lists the sessions of a node",
             "session:read",
-            answers=SESSIONS,
-            check=needs("Missing node name"),
+            response_schema=SESSIONS,
+            check=require_argument("Missing node name"),
         ),
     ),
     Route(
         "/v1/session/list",
-        GET=SessionReads(list_all, "Lists all sessions", "session:read", answers=SESSIONS),
+        GET=SessionRead(list_all, "Lists all sessions", "session:read", response_schema=SESSIONS),
     ),
 )

@@ -8,7 +8,9 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.resolver import Resolved
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.blocking import in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import check_of, node_of, service_of, with_valid_weights
@@ -17,14 +19,12 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import by_handler
-from pyconsul.api.keys.authors import BY_TXN, author
-from pyconsul.api.keys.txn_limits import excess
-from pyconsul.api.keys.txn_rights import refusals, shown_results
+from pyconsul.api.keys.audit import BY_TXN, audit_header
+from pyconsul.api.keys.txn_limits import limit_errors
+from pyconsul.api.keys.txn_permissions import acl_errors, filter_results
 from pyconsul.api.limits import SEE_LIMIT, TXN_OPERATIONS_MAX, txn_body_max
 from pyconsul.api.params import read_options
 from pyconsul.api.schemas import ANY_OBJECT, NUMBER, TEXT, list_of, or_null
-from pyconsul.api.sight import Sight
-from pyconsul.api.waiting import in_task
 from pyconsul.codec import json
 from pyconsul.codec.fields import BYTES, UNSIGNED, Field, Kind, Reader, a_list, nested
 from pyconsul.codec.fields import TEXT as A_TEXT
@@ -35,8 +35,8 @@ from pyconsul.model.catalog import CHECK, NODE, SERVICE
 from pyconsul.model.common import NAMESPACE, PARTITION
 from pyconsul.model.kv import serialize_entry
 from pyconsul.model.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
-from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
 from pyconsul.state.txn import is_plain, is_read, precheck
@@ -79,9 +79,9 @@ OPERATION = (
 
 _read_operation = Reader(OPERATION, go="api.TxnOp")
 
-show_node = NODE.serialize
-show_service = SERVICE.view(Tags={"empty": None}).serialize
-show_check = CHECK.view(ServiceTags={"empty": None}).serialize
+serialize_node = NODE.serialize
+serialize_service = SERVICE.view(Tags={"empty": None}).serialize
+serialize_check = CHECK.view(ServiceTags={"empty": None}).serialize
 """Tags that were not given are null in results, where other responses have an empty list."""
 
 
@@ -105,7 +105,7 @@ class Operations(Body):
 
 def transaction(call: Call) -> Answer:
     """Serves read-only transactions from the store. All others are replicated."""
-    given: list[TxnOp] = call.given["operations"]
+    given: list[TxnOp] = call.fields["operations"]
     access = call.access
     if is_read(given):
         options = call.options
@@ -118,13 +118,13 @@ def transaction(call: Call) -> Answer:
 
         return in_task(later())
     store = call.api.consensus.store
-    refused = refusals(access, store.catalog, given)
+    refused = acl_errors(access, store.catalog, given)
     if not (refused or is_plain(given)):
-        refused = _service_errors(given) or excess(store, given)
+        refused = _service_errors(given) or limit_errors(store, given)
     if refused:
         return _response(TxnResult([], refused), b"", b"")
-    answer = TxnWrite(access)
-    call.api.consensus.submit(Txn(given), answer.done, author(call, BY_TXN))
+    answer = DeferredTxn(access)
+    call.api.consensus.submit(Txn(given), answer.done, audit_header(call, BY_TXN))
     return answer
 
 
@@ -134,12 +134,12 @@ def _service_errors(ops: list[TxnOp]) -> list[OpError]:
     return [OpError(at, errors) for at, service in services if (errors := kind_errors(service))]
 
 
-class TxnWrite(Deferred):
+class DeferredTxn(Deferred):
     """The response to a transaction in progress."""
 
     __slots__ = ("_access",)
 
-    def __init__(self, access: Resolved) -> None:
+    def __init__(self, access: ResolvedToken) -> None:
         super().__init__()
         self._access = access
 
@@ -147,22 +147,22 @@ class TxnWrite(Deferred):
         if isinstance(result, PyconsulError):
             self.resolve(error_response(result, RAFT_PREFIX))
         else:
-            visible = shown_results(Sight(self._access), result.results)
+            visible = filter_results(AclFilter(self._access), result.results)
             self.resolve(_response(TxnResult(visible, result.errors), b"", b""))
 
 
-def _read(api: Api, ops: list[TxnOp], access: Resolved, meta: ReadMeta) -> Response:
-    store, sight, began = api.consensus.store, Sight(access), api.clock.monotonic()
-    refused = refusals(access, store.catalog, ops)
+def _read(api: Api, ops: list[TxnOp], access: ResolvedToken, meta: ReadMeta) -> Response:
+    store, acl_filter, began = api.consensus.store, AclFilter(access), api.clock.monotonic()
+    refused = acl_errors(access, store.catalog, ops)
     result = TxnResult([], refused) if refused else store.txn_read(ops)
-    result = TxnResult(shown_results(sight, result.results), result.errors)
+    result = TxnResult(filter_results(acl_filter, result.results), result.errors)
     api.metrics.sample(TXN_READ).add((api.clock.monotonic() - began) * 1000)
     index = 0 if refused or (result.errors and precheck(ops)) else 1  # 0: nothing was looked up
     known = b"true" if meta.known_leader else b"false"
     more = (
         b',"Index":%d,"LastContact":%d,"KnownLeader":%b,"ConsistencyLevel":"","NotModified":false,"Backend":0,'
         b'"ResultsFilteredByACLs":%b'
-        % (index, meta.last_contact_ms * 1_000_000, known, b"true" if sight.head else b"false")
+        % (index, meta.last_contact_ms * 1_000_000, known, b"true" if acl_filter.head else b"false")
     )
     head = b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, meta.last_contact_ms)
     return _response(result, more, head)
@@ -201,18 +201,18 @@ def _serialize(result: OpResult) -> dict[str, object]:
     if isinstance(result, KVResult):
         return {"KV": serialize_entry(result.entry)}
     if isinstance(result, NodeResult):
-        return {"Node": show_node(result.node)}
+        return {"Node": serialize_node(result.node)}
     if isinstance(result, CheckResult):
-        return {"Check": show_check(result.check)}
-    return {"Service": show_service(result.service)}
+        return {"Check": serialize_check(result.check)}
+    return {"Service": serialize_service(result.service)}
 
 
 def _decode(call: Call) -> list[TxnOp | None]:
     """The operations; None for empty ones. Raises CallerError (413 or 400)."""
     limits = call.api.config.limits
     limit = txn_body_max(limits)
-    if call.announced is not None and call.announced > limit:
-        size = f"({call.announced} bytes)"
+    if call.content_length is not None and call.content_length > limit:
+        size = f"({call.content_length} bytes)"
         raise CallerError(TOO_LARGE.format(size, limits.txn_max_req_len), 413)
     if call.body is None or len(call.body) > limit:
         raise CallerError(TOO_LARGE.format("", limits.txn_max_req_len), 413)
@@ -326,8 +326,8 @@ ROUTES = (
             },
             Operations(),
             guard=by_handler,
-            divided=False,
-            others={409: "An operation failed, nothing was changed; the body tells which and why"},
+            namespaced=False,
+            statuses={409: "An operation failed, nothing was changed; the body tells which and why"},
         ),
     ),
 )

@@ -1,6 +1,6 @@
 """Limits the cascading deletes of one transaction or node rename, which is applied in one step on the event loop.
 
-Outside of transactions, a large cascade is split into several Raft entries (server/replication/parts_first.py). A
+Outside of transactions, a large cascade is split into several Raft entries (server/replication/cascading_deletes.py). A
 transaction may still fail, so nothing can be deleted ahead of it.
 """
 
@@ -25,7 +25,7 @@ TOO_MUCH = (
 DELETES = ("delete", "delete-cas")
 
 
-def excess(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
+def limit_errors(store: Store, ops: Sequence[TxnOp]) -> list[OpError]:
     """Errors for operations that exceed a limit; usually none."""
     return _lock_errors(store, ops) or _cascade_errors(store, ops)
 

@@ -8,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import PageRead, Route
+from pyconsul.api.chunked_json import chunked_response, encode_rows
+from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.guards import filtered
-from pyconsul.api.keys.sessions import show_session
-from pyconsul.api.reading import read_head
+from pyconsul.api.keys.sessions import serialize_session
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.sight import Sight
-from pyconsul.api.steps import answer_in_steps, shown
+from pyconsul.api.state_query import read_head
 from pyconsul.codec.fields import as_dict
 from pyconsul.codec.utf8 import to_text
 from pyconsul.model.session import Session
 from pyconsul.net.http.response import Response
 from pyconsul.server.backend import ReadMode
-from pyconsul.system.time_slices import part_by_part
+from pyconsul.system.time_slices import in_batches
 
 HELD_KEYS_MAX = 100
 """Keys listed per session; the UI shows no more."""
@@ -31,33 +31,33 @@ async def sessions(call: Call) -> Response:
     """A stale, non-blocking read. ``ExpiresInMs`` is null for sessions without a TTL, and while there is no leader."""
     times = await call.api.consensus.session_times()
     meta = await call.api.consensus.read(ReadMode.STALE)
-    store, sight = call.api.consensus.store, Sight(call.access)
+    store, acl_filter = call.api.consensus.store, AclFilter(call.access)
     found: list[Any] = []
 
     def serialize(session: Session) -> dict[str, Any]:
-        fields = as_dict(show_session(session))
-        held = sight.only(store.sessions.keys_of(session.id, HELD_KEYS_MAX), "key:read", bytes)
+        fields = as_dict(serialize_session(session))
+        held = acl_filter.only(store.sessions.keys_of(session.id, HELD_KEYS_MAX), "key:read", bytes)
         fields["HeldKeys"] = [to_text(key) for key in held]
         left_s = times.get(session.id)
         fields["ExpiresInMs"] = None if left_s is None else int(left_s * 1000)
         return fields
 
     def find(some: Sequence[Session]) -> None:
-        found.extend(map(serialize, sight.only(some, "session:read", lambda session: session.node)))
+        found.extend(map(serialize, acl_filter.only(some, "session:read", lambda session: session.node)))
 
-    for _ in part_by_part(store.sessions.list(), find):
-        await call.api.turns.next()
-    return answer_in_steps(shown(found, dict), read_head(store.sessions.index, meta) + sight.head)
+    for _ in in_batches(store.sessions.list(), find):
+        await call.api.time_slices.next()
+    return chunked_response(encode_rows(found, dict), read_head(store.sessions.index, meta) + acl_filter.head)
 
 
 ROUTES = (
     Route(
         "/v1/internal/ui/sessions",
-        GET=PageRead(
+        GET=UiRead(
             sessions,
             "Lists all sessions with held keys and remaining time, for the web page",
             "session:read",
-            answers=list_of(ANY_OBJECT),
+            response_schema=list_of(ANY_OBJECT),
             guard=filtered,
         ),
     ),

@@ -10,11 +10,11 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import AnyOf, CatalogRead, read_records
+from pyconsul.api.catalog.queries import CatalogQuery, WatchSet, records_query
 from pyconsul.api.mesh.lookup import Fields, find_in
-from pyconsul.api.mesh.resolved_config import TRANSPARENT, Asking, Resolved, Upstream, resolved
-from pyconsul.api.waiting import Wake, Watched
+from pyconsul.api.mesh.resolved_config import TRANSPARENT, ProxyRequest, ResolvedConfig, Upstream, resolve_config
 from pyconsul.model.catalog import Service
 from pyconsul.model.config_fields import whole
 from pyconsul.model.proxy import NO_PROXY, PROXY, in_order
@@ -23,7 +23,7 @@ from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store
 
 Index = Callable[[Store], int]
-Watch = Callable[[Store, Wake], Watched]
+Watch = Callable[[Store, Wake], WatchHandle]
 
 SETTINGS = ("Mode", "MutualTLSMode", "MeshGateway", "Expose", "TransparentProxy", "AccessLogs")
 _EXTENSION = ("Name", "Required", "Arguments")
@@ -33,7 +33,7 @@ def is_merged(call: Call) -> bool:
     return "merge-central-config" in call.query
 
 
-def read_of_instances(
+def instances_query(
     call: Call,
     *,
     index: Index,
@@ -42,23 +42,26 @@ def read_of_instances(
     find: Callable[[Store, Sequence[Any]], Iterable[Any]],
     serialize: Callable[[Any], Any],
     version: Callable[[Store], int] | None,
-) -> CatalogRead:
-    """Like ``read_records``, for records with a ``service``. When merging, config entries also wake the query."""
+) -> CatalogQuery:
+    """Like ``records_query``, for records with a ``service``. When merging, config entries also wake the query."""
     if not is_merged(call):
-        return read_records(call, index=index, watch=watch, rows=rows, find=find, serialize=serialize, version=version)
+        return records_query(call, index=index, watch=watch, rows=rows, find=find, serialize=serialize, version=version)
 
     def found(store: Store, some: Sequence[Any]) -> Iterable[Any]:
-        return (each._replace(service=merged(call.api.consensus.store, each.service)) for each in find(store, some))
+        return (
+            each._replace(service=merge_central_config(call.api.consensus.store, each.service))
+            for each in find(store, some)
+        )
 
     index, watch = with_entries(index, watch)
-    return read_records(call, index=index, watch=watch, rows=rows, find=found, serialize=serialize)
+    return records_query(call, index=index, watch=watch, rows=rows, find=found, serialize=serialize)
 
 
 def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:
     """Extends an index and a watch to cover config entries."""
 
-    def watch_both(store: Store, wake: Wake) -> Watched:
-        both = AnyOf(wake)
+    def watch_both(store: Store, wake: Wake) -> WatchHandle:
+        both = WatchSet(wake)
         both.add(watch(store, both.fire))
         both.add(store.watches.table(CONFIG, both.fire))
         return both
@@ -66,20 +69,20 @@ def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:
     return lambda store: max(index(store), store.config_entries.index), watch_both
 
 
-def merged(store: Store, service: Service) -> Service:
+def merge_central_config(store: Store, service: Service) -> Service:
     """The service with central config merged in. Precedence: the registration, service-defaults, proxy-defaults."""
     if not service.kind:
         return service
     proxy = dict(service.proxy or {})
     is_sidecar = service.kind == CONNECT_PROXY
     upstreams = [dict(upstream) for upstream in proxy.get("Upstreams") or ()]
-    request = Asking(
+    request = ProxyRequest(
         proxy.get("DestinationServiceName", "") if is_sidecar else service.service,
         proxy.get("Mode", ""),
         proxy.get("MeshGateway"),
         [_id_of(upstream) for upstream in upstreams if _is_service(upstream)] if is_sidecar else (),
     )
-    found = resolved(find_in(store.config_entries), request)
+    found = resolve_config(find_in(store.config_entries), request)
     defaults = {name: found.fields[name] for name in SETTINGS if name in found.fields}
     config = _with_defaults(proxy.get("Config") or {}, found.config)
     proxy = _with_defaults(proxy, defaults) | ({"Config": dict(sorted(config.items()))} if config else {})
@@ -96,7 +99,7 @@ def merged(store: Store, service: Service) -> Service:
     return msgspec.structs.replace(service, proxy=in_order(PROXY, NO_PROXY | proxy) if proxy else None)
 
 
-def _extensions(found: Resolved) -> list[Fields]:
+def _extensions(found: ResolvedConfig) -> list[Fields]:
     extensions: list[Fields] = found.fields.get("EnvoyExtensions", [])
     return extensions
 

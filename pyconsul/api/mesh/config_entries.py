@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.acl.config_entries import right_to_read, right_to_write
+from pyconsul.acl.config_entries import read_permission, write_permission
 from pyconsul.api.bodies import Body, read_body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
-from pyconsul.api.mesh.chain_check import check_chains
-from pyconsul.api.mesh.config_kinds import entry_of, refuse, shown
-from pyconsul.api.mesh.config_rules.references import against_delete, against_write
+from pyconsul.api.mesh.chain_validation import check_chains
+from pyconsul.api.mesh.config_kinds import entry_of, raise_first, serialize_config_entry
+from pyconsul.api.mesh.config_rules.references import delete_conflicts, write_conflicts
 from pyconsul.api.schemas import ANY_OBJECT, DONE
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader, an_object
@@ -37,34 +37,36 @@ class EntryBody(Body):
 
 def _may_read(call: Call) -> None:
     kind, _, name = call.argument_text.partition("/")
-    right = right_to_read(kind)
-    if name and right:  # lists are filtered
-        call.access.require(right, name)
+    permission = read_permission(kind)
+    if name and permission:  # lists are filtered
+        call.access.require(permission, name)
 
 
 def _may_write(call: Call) -> None:
-    entry = entry_of(call.given["entry"])
-    call.access.require(right_to_write(entry.kind), entry.name)
+    entry = entry_of(call.fields["entry"])
+    call.access.require(write_permission(entry.kind), entry.name)
 
 
 def _may_delete(call: Call) -> None:
     kind, _, name = call.argument_text.partition("/")
-    call.access.require(right_to_write(kind), name)
+    call.access.require(write_permission(kind), name)
 
 
-def read(call: Call) -> CatalogRead:
+def read(call: Call) -> CatalogQuery:
     """One entry, or all entries of a kind if the path has no name."""
     kind, name = _named(call)
 
     def body(store: Store) -> bytes:
         if not name:
-            return json.encode([shown(entry) for entry in call.chosen(store.config_entries.of_kind(kind))])
+            return json.encode(
+                [serialize_config_entry(entry) for entry in call.apply_filter(store.config_entries.of_kind(kind))]
+            )
         entry = store.config_entries.get(kind, name)
         if entry is None:
             raise CallerError(f'Config entry not found for "{kind}" / "{name}"', 404)
-        return json.encode(shown(entry))
+        return json.encode(serialize_config_entry(entry))
 
-    return CatalogRead(
+    return CatalogQuery(
         call.options.mode, index=lambda store: store.config_entries.index, watch=watch_tables("config"), body=body
     )
 
@@ -80,9 +82,9 @@ def _named(call: Call) -> tuple[str, str]:
 
 
 async def write(call: Call) -> Response:
-    command = ConfigEntrySet(entry_of(call.given["entry"]), _cas_index(call))
+    command = ConfigEntrySet(entry_of(call.fields["entry"]), _cas_index(call))
     await call.api.consensus.read(ReadMode.DEFAULT)
-    refuse(against_write(call.api.consensus.store.config_entries, command.entry))
+    raise_first(write_conflicts(call.api.consensus.store.config_entries, command.entry))
     await check_chains(call.api, command.entry.kind, command.entry.name, command.entry.fields)
     return json_response(await call.api.consensus.write(command))
 
@@ -97,7 +99,7 @@ async def delete(call: Call) -> Response:
     kind, name = _named(call)
     cas_index = _cas_index(call)
     await call.api.consensus.read(ReadMode.DEFAULT)
-    refuse(against_delete(call.api.consensus.store.config_entries, kind, name))
+    raise_first(delete_conflicts(call.api.consensus.store.config_entries, kind, name))
     await check_chains(call.api, kind, name, None)
     deleted = await call.api.consensus.write(ConfigEntryDelete(kind, name, cas_index))
     return json_response({} if cas_index < 0 else deleted)
@@ -149,7 +151,7 @@ ROUTES = (
             "cas",
             ANY_OBJECT,
             guard=_may_delete,
-            others={404: "The kind or the name is missing"},
+            statuses={404: "The kind or the name is missing"},
         ),
     ),
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.api.mesh.config_rules.parts import Errors, meta, together
+from pyconsul.api.mesh.config_rules.parts import Errors, meta, multierror
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import ONLY_NAMES, check_kind, read, whole
@@ -17,7 +17,7 @@ _UNSUPPORTED = {
     "sameness-group": ("sameness-groups are an enterprise-only feature", 500),
 }
 
-UNREADABLE = "Request decoding failed: "
+DECODE_ERROR_PREFIX = "Request decoding failed: "
 """The prefix of decoding errors from ``entry_of``."""
 
 
@@ -35,7 +35,7 @@ def decode(given: dict[str, Any], by_hand: bool = False) -> tuple[str, dict[str,
     return kind, read(kind, given, by_hand)
 
 
-def shown(entry: ConfigEntry) -> dict[str, Any]:
+def serialize_config_entry(entry: ConfigEntry) -> dict[str, Any]:
     """The entry as a JSON object, in which some fields appear even if they are empty."""
     indexes = {"CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index}
     return whole(entry.kind, {"Kind": entry.kind, "Name": entry.name, **entry.fields, **indexes})
@@ -46,7 +46,7 @@ def entry_of(given: dict[str, Any]) -> ConfigEntry:
     try:
         kind, fields = decode(given)
     except DecodeError as error:
-        raise CallerError(f"{UNREADABLE}{error}") from error
+        raise CallerError(f"{DECODE_ERROR_PREFIX}{error}") from error
     if kind in _UNSUPPORTED:
         raise CallerError(*_UNSUPPORTED[kind])
     name = fields.get("Name") or ONLY_NAMES.get(kind, "")
@@ -55,22 +55,22 @@ def entry_of(given: dict[str, Any]) -> ConfigEntry:
     only = ONLY_NAMES.get(kind, name)
     if name != only:
         raise CallerError(f'invalid name ("{name}"), only "{only}" is supported', 500)
-    refuse(together(meta(fields.get("Meta", {}))))
+    raise_first(multierror(meta(fields.get("Meta", {}))))
     stored = {field: value for field, value in fields.items() if field not in _NOT_STORED}
     if kind == INTENTIONS:
         stored["Sources"] = _without_legacy(stored.get("Sources", []))
-    return checked(kind, name, stored)
+    return validated_entry(kind, name, stored)
 
 
-def checked(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry:
+def validated_entry(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry:
     """Normalizes and validates the fields, and returns the entry. Raises CallerError."""
     from pyconsul.api.mesh.config_rules.by_kind import RULES  # large, and most agents never need it
 
-    refuse(RULES[kind](name, fields))
+    raise_first(RULES[kind](name, fields))
     return ConfigEntry(kind, name, fields)
 
 
-def refuse(errors: Errors) -> None:
+def raise_first(errors: Errors) -> None:
     """Raises CallerError for the first error, if there is any."""
     for error in errors:
         raise CallerError(error, 500)

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
+from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, in_task, wait_seconds
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler, Local, Read, Route, Write, needs
+from pyconsul.api.endpoint import AgentEndpoint, AnyHandler, BlockingRead, Handler, Read, Route, Write, require_argument
 from pyconsul.api.errors import error_response
 from pyconsul.api.guards import argument
 from pyconsul.api.params import blocking_options
-from pyconsul.api.reading import read_head
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.waiting import Wait, Wake, Watched, in_task, wait_seconds
+from pyconsul.api.state_query import read_head
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.fields import FLAG, OBJECT, TEXT, Field, Reader, as_dict
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.codec.times import format_time
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.local.certificates import HeldCertificate, ServiceCertificates
-from pyconsul.model.authority import PROVIDER, ROOT
+from pyconsul.local.leaf_certificates import LeafCertificate, LeafCertificateCache
+from pyconsul.model.ca import PROVIDER, ROOT
 from pyconsul.net.http.response import Answer, Deferred, Response, json_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.store import Store
@@ -39,7 +39,7 @@ class RootRead(BlockingRead):
             try:
                 await call.api.backend.authority.begin()
             except PyconsulError as error:
-                return error_response(error, head=self.failed_head)
+                return error_response(error, head=self.error_head)
             return read(call)
 
         def respond(call: Call) -> Answer:
@@ -56,29 +56,29 @@ def check_enabled(api: Api) -> None:
         raise CallerError(CONNECT_IS_OFF, 500)
 
 
-def roots(call: Call) -> CatalogRead:
+def roots(call: Call) -> CatalogQuery:
     """The roots that services trust. Certificates are signed by the active one."""
     check_enabled(call.api)
-    return CatalogRead(
+    return CatalogQuery(
         call.options.mode, index=lambda store: store.authority.index, watch=watch_tables("authority"), body=_roots
     )
 
 
-class PemRead(CatalogRead):
+class PemQuery(CatalogQuery):
     """Only the root certificates, as PEM."""
 
     __slots__ = ()
 
-    def answer(self, store: Store, meta: ReadMeta) -> Response:
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
         authority = store.authority.current
         certificates = "".join(root.certificate for root in authority.roots) if authority else ""
         return Response(200, certificates.encode(), PEM_HEAD + read_head(self.index(store), meta))
 
 
-def roots_or_pem(call: Call) -> CatalogRead:
+def roots_or_pem(call: Call) -> CatalogQuery:
     """Like ``roots``; with ``pem``, the concatenated certificates."""
     read = roots(call)
-    return PemRead(call.options.mode, index=read.index, watch=read.watch, body=_roots) if wants_pem(call) else read
+    return PemQuery(call.options.mode, index=read.index, watch=read.watch, body=_roots) if wants_pem(call) else read
 
 
 def wants_pem(call: Call) -> bool:
@@ -122,26 +122,26 @@ async def configuration(call: Call) -> Response:
 async def configure(call: Call) -> Response:
     """Replaces the configuration. A change of the key rotates the root, and the old root cross-signs the new one."""
     check_enabled(call.api)
-    await call.api.backend.authority.configure(call.given.get("provider", ""), call.given.get("config", {}))
+    await call.api.backend.authority.configure(call.fields.get("provider", ""), call.fields.get("config", {}))
     return Response(200)
 
 
-class LeafRead:
+class LeafQuery:
     """A blocking query for a service's leaf certificate, which returns after the next renewal."""
 
-    def __init__(self, certificates: ServiceCertificates, service: str, index: int) -> None:
+    def __init__(self, certificates: LeafCertificateCache, service: str, index: int) -> None:
         self._certificates = certificates
         self._service = service
         self._index = index
 
-    def has_news(self) -> bool:
+    def has_changed(self) -> bool:
         cached = self._certificates.get(self._service)
         return cached is None or cached.index > self._index
 
-    def watch(self, wake: Wake) -> Watched:
+    def watch(self, wake: Wake) -> WatchHandle:
         return self._certificates.watch(self._service, wake)
 
-    def answer(self) -> Response:
+    def respond(self) -> Response:
         cached = self._certificates.get(self._service)
         if cached is None:
             return error_response(CallerError("the certificate has expired and could not be renewed", 500))
@@ -153,20 +153,20 @@ def leaf(call: Call) -> Answer:
     check_enabled(call.api)
     index, wait_ns = blocking_options(call.query)
     certificates, service = call.api.backend.certificates, call.argument_text
-    certificates.secrets[service] = call.judged_token
+    certificates.secrets[service] = call.effective_token
     if certificates.get(service) is None:
         return in_task(_first_leaf(certificates, service))
-    read = LeafRead(certificates, service, index)
-    if read.has_news():
-        return read.answer()
-    return Wait(call, read, wait_seconds(call.api, wait_ns))
+    read = LeafQuery(certificates, service, index)
+    if read.has_changed():
+        return read.respond()
+    return BlockedRequest(call, read, wait_seconds(call.api, wait_ns))
 
 
-async def _first_leaf(certificates: ServiceCertificates, service: str) -> Response:
+async def _first_leaf(certificates: LeafCertificateCache, service: str) -> Response:
     return _leaf(service, await certificates.obtain(service))
 
 
-def _leaf(service: str, cached: HeldCertificate) -> Response:
+def _leaf(service: str, cached: LeafCertificate) -> Response:
     certificate = cached.certificate
     fields = {
         "SerialNumber": certificate.serial,
@@ -196,14 +196,14 @@ ROUTES = (
     Route("/v1/agent/connect/ca/roots", GET=RootRead(roots, "The roots that services trust", "", "", ANY_OBJECT)),
     Route(
         "/v1/agent/connect/ca/leaf/{service}",
-        GET=Local(
+        GET=AgentEndpoint(
             leaf,
             "A certificate for a service, with its private key",
             "service:write",
             "index wait",
             ANY_OBJECT,
-            of=argument,
-            check=needs("Missing service name"),
+            resource=argument,
+            check=require_argument("Missing service name"),
         ),
     ),
     Route(

@@ -6,11 +6,11 @@ from typing import Any
 
 from pyconsul.api.bodies import Body, read_body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Route, needs
+from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.chain import ChainError, Wanted, compiled
+from pyconsul.api.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
 from pyconsul.api.mesh.connect_ca import RootRead, check_enabled
 from pyconsul.api.mesh.lookup import find_in
 from pyconsul.api.schemas import ANY_OBJECT
@@ -43,20 +43,20 @@ class Overrides(Body):
         }
 
 
-def chain(call: Call) -> CatalogRead:
+def chain(call: Call) -> CatalogQuery:
     """Compiles from unfiltered config entries: traffic also follows those that the token may not read."""
     check_enabled(call.api)
     datacenter = call.query.get("compile-dc") or call.api.backend.datacenter
 
     def body(store: Store) -> bytes:
-        wanted = Wanted(call.argument_text, datacenter, trust_domain(call.api), **call.given)
+        wanted = CompileRequest(call.argument_text, datacenter, trust_domain(call.api), **call.fields)
         try:
-            found = compiled(find_in(call.api.consensus.store.config_entries), wanted)
+            found = compile_chain(find_in(call.api.consensus.store.config_entries), wanted)
         except ChainError as error:
             raise CallerError(f"failed to compile discovery chain: {error}", 500) from error
         return json.encode({"Chain": found})
 
-    return CatalogRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
+    return CatalogQuery(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
 
 
 def trust_domain(api: Api) -> str:
@@ -67,7 +67,7 @@ def trust_domain(api: Api) -> str:
     return authority.trust_domain
 
 
-_MISSING = needs("Missing chain name")
+_MISSING = require_argument("Missing chain name")
 
 ROUTES = (
     Route(
@@ -78,7 +78,7 @@ ROUTES = (
             "service:read",
             "compile-dc",
             ANY_OBJECT,
-            of=argument,
+            resource=argument,
             check=_MISSING,
         ),
         POST=RootRead(
@@ -96,7 +96,7 @@ ROUTES = (
                     )
                 )
             ),
-            of=argument,
+            resource=argument,
             check=_MISSING,
         ),
     ),

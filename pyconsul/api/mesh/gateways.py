@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
-from pyconsul.api.endpoint import BlockingRead, Route, needs
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.sight import SeenStore
 from pyconsul.codec import json
 from pyconsul.model.catalog import CONSUL_SERVICE
 from pyconsul.model.config_entry import INGRESS, TERMINATING, ConfigEntry
 from pyconsul.state.store import Store
 
 
-def gateway_services(call: Call) -> CatalogRead:
+def gateway_services(call: Call) -> CatalogQuery:
     name = call.argument_text
 
     def body(store: Store) -> bytes:
@@ -26,15 +26,15 @@ def gateway_services(call: Call) -> CatalogRead:
     def index(store: Store) -> int:
         return max(store.config_entries.index, store.catalog.services_index)
 
-    return CatalogRead(call.options.mode, index=index, watch=watch_tables("config", "services"), body=body)
+    return CatalogQuery(call.options.mode, index=index, watch=watch_tables("config", "services"), body=body)
 
 
 def links_of(store: Store, gateway: str) -> list[dict[str, Any]]:
     """The services of a gateway, whatever its kind, that the token may read."""
     entries = (store.config_entries.get(kind, gateway) for kind in (INGRESS, TERMINATING))
     found = [link for entry in entries if entry is not None for link in links(store, entry)]
-    if isinstance(store, SeenStore):
-        return store.sight.only(found, "service:read", lambda link: link["Service"]["Name"])
+    if isinstance(store, FilteredStore):
+        return store.acl_filter.only(found, "service:read", lambda link: link["Service"]["Name"])
     return found
 
 
@@ -78,8 +78,8 @@ ROUTES = (
             "service:read",
             "",
             list_of(ANY_OBJECT),
-            of=argument,
-            check=needs("Missing gateway name"),
+            resource=argument,
+            check=require_argument("Missing gateway name"),
         ),
     ),
 )

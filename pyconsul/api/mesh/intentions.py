@@ -14,17 +14,24 @@ from urllib.parse import unquote
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, OwnRead, PrimaryWrite, Route
-from pyconsul.api.guards import given
-from pyconsul.api.mesh.chain_check import check_chains
-from pyconsul.api.mesh.config_kinds import checked, refuse
+from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, PrimaryWrite, Route
+from pyconsul.api.guards import body_field
+from pyconsul.api.mesh.chain_validation import check_chains
+from pyconsul.api.mesh.config_kinds import raise_first, validated_entry
 from pyconsul.api.mesh.config_rules.intentions import ACTIONS, NO_PARTIAL_WILDCARD, partial_wildcard
-from pyconsul.api.mesh.config_rules.parts import Errors, together
-from pyconsul.api.mesh.config_rules.references import against_write
+from pyconsul.api.mesh.config_rules.parts import Errors, multierror
+from pyconsul.api.mesh.config_rules.references import write_conflicts
 from pyconsul.api.mesh.connect_ca import check_enabled
-from pyconsul.api.mesh.intention_rules import Rule, Source, all_rules, in_order, rules_for, verdict
+from pyconsul.api.mesh.intention_match import (
+    Intention,
+    Source,
+    all_intentions,
+    by_precedence,
+    decide,
+    matching_intentions,
+)
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
 from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
@@ -78,7 +85,7 @@ def _destination(call: Call) -> str:
 
 def _may_change_id(call: Call) -> None:
     wanted = _uuid(call)
-    for entry, source in all_rules(call.api.consensus.store):
+    for entry, source in all_intentions(call.api.consensus.store):
         if source.get("LegacyID") == wanted:
             call.access.require("intention:write", entry.name)
 
@@ -88,7 +95,7 @@ def _may_match(call: Call) -> None:
         call.access.require("intention:read", _local(name))
 
 
-def shown(rule: Rule) -> dict[str, Any]:
+def serialize_intention(rule: Intention) -> dict[str, Any]:
     entry, source = rule
     fields = {
         "ID": source.get("LegacyID", ""),
@@ -110,9 +117,9 @@ def shown(rule: Rule) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value not in ("", None)}
 
 
-def _read(call: Call, body: Callable[[Store], Any]) -> CatalogRead:
+def _read(call: Call, body: Callable[[Store], Any]) -> CatalogQuery:
     check_enabled(call.api)
-    return CatalogRead(
+    return CatalogQuery(
         call.options.mode,
         index=lambda store: store.config_entries.index,
         watch=watch_tables("config"),
@@ -138,9 +145,9 @@ def _local(name: str) -> str:
 # Reads
 
 
-def intentions(call: Call) -> CatalogRead:
+def intentions(call: Call) -> CatalogQuery:
     def body(store: Store) -> list[dict[str, Any]]:
-        return list(call.chosen(shown(rule) for rule in in_order(all_rules(store))))
+        return list(call.apply_filter(serialize_intention(rule) for rule in by_precedence(all_intentions(store))))
 
     return _read(call, body)
 
@@ -158,39 +165,42 @@ def match_query(call: Call) -> tuple[str, dict[str, str]]:
     return by, names
 
 
-def match(call: Call) -> CatalogRead:
+def match(call: Call) -> CatalogQuery:
     """For each name, the intentions with this source or destination, by precedence."""
     by, names = match_query(call)
     return _read(
         call,
-        lambda store: {name: [shown(rule) for rule in rules_for(store, by, at)] for name, at in names.items()},
+        lambda store: {
+            name: [serialize_intention(rule) for rule in matching_intentions(store, by, at)]
+            for name, at in names.items()
+        },
     )
 
 
-def check(call: Call) -> CatalogRead:
+def check(call: Call) -> CatalogQuery:
     source, destination = service_named(call, "source"), service_named(call, "destination")
-    return _read(call, lambda store: {"Allowed": verdict(call.api, source, destination)[0]})
+    return _read(call, lambda store: {"Allowed": decide(call.api, source, destination)[0]})
 
 
-def exact(call: Call) -> CatalogRead:
+def exact(call: Call) -> CatalogQuery:
     source, destination = service_named(call, "source"), service_named(call, "destination")
     return _read(call, lambda store: _found(store, lambda rule: _is(rule, source, destination)))
 
 
-def by_id(call: Call) -> CatalogRead:
+def by_id(call: Call) -> CatalogQuery:
     wanted = _uuid(call)
     return _read(call, lambda store: _found(store, lambda rule: rule[1].get("LegacyID") == wanted))
 
 
-def _is(rule: Rule, source: str, destination: str) -> bool:
+def _is(rule: Intention, source: str, destination: str) -> bool:
     return rule[0].name.lower() == destination.lower() and rule[1]["Name"] == source
 
 
-def _found(store: Store, wanted: Callable[[Rule], bool]) -> dict[str, Any]:
-    rule = next(filter(wanted, all_rules(store)), None)
+def _found(store: Store, wanted: Callable[[Intention], bool]) -> dict[str, Any]:
+    rule = next(filter(wanted, all_intentions(store)), None)
     if rule is None:
         raise CallerError(NOT_FOUND, 404)
-    return shown(rule)
+    return serialize_intention(rule)
 
 
 def _uuid(call: Call) -> str:
@@ -202,7 +212,7 @@ def _uuid(call: Call) -> str:
 
 async def authorize(call: Call) -> Response:
     """Whether the service with this client certificate may connect to the target."""
-    given = call.given
+    given = call.fields
     if not given.get("target"):
         raise CallerError("Target service must be specified")
     uri = _SERVICE_URI.fullmatch(given.get("uri", ""))
@@ -214,7 +224,7 @@ async def authorize(call: Call) -> Response:
     if authority is None or uri[1].lower() != authority.trust_domain.lower():
         allowed, reason = False, f"Identity from an external trust domain: {uri[1]}"
     else:
-        allowed, reason = verdict(call.api, unquote(uri[4]), given["target"])
+        allowed, reason = decide(call.api, unquote(uri[4]), given["target"])
     return json_response({"Authorized": allowed, "Reason": reason})
 
 
@@ -222,9 +232,9 @@ async def authorize(call: Call) -> Response:
 
 
 async def create(call: Call) -> Response:
-    given, new_id = dict(call.given), random_uuid()
+    given, new_id = dict(call.fields), random_uuid()
     source, destination = _pair(given)
-    refuse(together(_errors(source, destination, given)))
+    raise_first(multierror(_errors(source, destination, given)))
 
     def add(sources: list[Source]) -> list[Source]:
         now = _now(call.api)
@@ -246,7 +256,7 @@ def _errors(source: str, destination: str, given: dict[str, Any]) -> Errors:
 
 
 async def update(call: Call) -> Response:
-    wanted, given = _uuid(call), dict(call.given)
+    wanted, given = _uuid(call), dict(call.fields)
     source, destination = _pair(given)
 
     def replace(sources: list[Source]) -> list[Source]:
@@ -264,7 +274,7 @@ async def update(call: Call) -> Response:
 async def delete_by_id(call: Call) -> Response:
     wanted = _uuid(call)
     await call.api.consensus.read(call.options.mode)
-    for entry, source in list(all_rules(call.api.consensus.store)):
+    for entry, source in list(all_intentions(call.api.consensus.store)):
         if source.get("LegacyID") == wanted:
             await _change(call.api, entry.name, _without(source["Name"]))
     return json_response(True)
@@ -272,7 +282,7 @@ async def delete_by_id(call: Call) -> Response:
 
 async def upsert(call: Call) -> Response:
     """Creates or replaces the intention for a source and a destination."""
-    source, destination, given = service_named(call, "source"), service_named(call, "destination"), dict(call.given)
+    source, destination, given = service_named(call, "source"), service_named(call, "destination"), dict(call.fields)
     _pair(given)  # drops source and destination: the query names them
 
     def replace(sources: list[Source]) -> list[Source]:
@@ -335,8 +345,8 @@ async def _change(api: Api, destination: str, change: Change) -> None:
             if len(sources) < len(stored):  # no validation, so that another version's data cannot block a delete
                 new = ConfigEntry(INTENTIONS, name, fields)
             else:
-                new = checked(INTENTIONS, name, fields)
-                refuse(against_write(entries, new))
+                new = validated_entry(INTENTIONS, name, fields)
+                raise_first(write_conflicts(entries, new))
                 await check_chains(api, INTENTIONS, name, new.fields)
             written = await api.consensus.write(ConfigEntrySet(new, cas_index))
         else:
@@ -359,16 +369,24 @@ ROUTES = (
             intentions, "Lists the intentions", "intention:read", "", _ONE_OF, filters=Filters(SELECTABLE)
         ),
         POST=PrimaryWrite(
-            create, "Creates an intention with an ID", "intention:write", "", ANY_OBJECT, _BODY, of=given("destination")
+            create,
+            "Creates an intention with an ID",
+            "intention:write",
+            "",
+            ANY_OBJECT,
+            _BODY,
+            resource=body_field("destination"),
         ),
     ),
     Route(
         "/v1/connect/intentions/exact",
         GET=BlockingRead(exact, "The intention for a source and a destination", "intention:read", _PAIR, ANY_OBJECT),
         PUT=PrimaryWrite(
-            upsert, "Creates or replaces an intention", "intention:write", _PAIR, DONE, _BODY, of=_destination
+            upsert, "Creates or replaces an intention", "intention:write", _PAIR, DONE, _BODY, resource=_destination
         ),
-        DELETE=PrimaryWrite(delete_exact, "Deletes an intention", "intention:write", _PAIR, DONE, of=_destination),
+        DELETE=PrimaryWrite(
+            delete_exact, "Deletes an intention", "intention:write", _PAIR, DONE, resource=_destination
+        ),
     ),
     Route(
         "/v1/connect/intentions/match",
@@ -379,7 +397,7 @@ ROUTES = (
     Route(
         "/v1/connect/intentions/check",
         GET=BlockingRead(
-            check, "Whether a service may connect to another", "service:read", _PAIR, ANY_OBJECT, of=_destination
+            check, "Whether a service may connect to another", "service:read", _PAIR, ANY_OBJECT, resource=_destination
         ),
     ),
     Route(
@@ -390,7 +408,7 @@ ROUTES = (
             "intention:read",
             "",
             ANY_OBJECT,
-            others={404: "Unknown ID"},
+            statuses={404: "Unknown ID"},
         ),
         PUT=PrimaryWrite(
             update, "Replaces an intention", "intention:write", "", ANY_OBJECT, _BODY, guard=_may_change_id
@@ -399,14 +417,14 @@ ROUTES = (
     ),
     Route(
         "/v1/agent/connect/authorize",
-        POST=OwnRead(
+        POST=LocalDatacenterRead(
             authorize,
             "Whether the service with a certificate may connect to another",
             "service:write",
             "",
             ANY_OBJECT,
             Body(_AUTHORIZE),
-            of=given("target"),
+            resource=body_field("target"),
         ),
     ),
 )

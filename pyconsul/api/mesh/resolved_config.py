@@ -50,7 +50,7 @@ class Upstream(NamedTuple):
     peer: str = ""
 
 
-class Asking(NamedTuple):
+class ProxyRequest(NamedTuple):
     """The proxy to resolve for, with the settings from its registration."""
 
     service: str
@@ -59,7 +59,7 @@ class Asking(NamedTuple):
     upstreams: Sequence[Upstream] = ()
 
 
-class Resolved(NamedTuple):
+class ResolvedConfig(NamedTuple):
     """``fields``: the settings by name. ``config``: the opaque proxy config.
 
     ``upstreams``: the opaque config of each upstream; ``*`` stands for all that are not named.
@@ -70,7 +70,7 @@ class Resolved(NamedTuple):
     upstreams: dict[Upstream, Fields]
 
 
-def resolved(find: Find, request: Asking) -> Resolved:
+def resolve_config(find: Find, request: ProxyRequest) -> ResolvedConfig:
     proxy_defaults, own = find("proxy-defaults", "global") or {}, find("service-defaults", request.service) or {}
     fields = {name: proxy_defaults[name] for name in _FROM_PROXY_DEFAULTS if proxy_defaults.get(name)}
     fields |= {name: own[name] for name in _FROM_SERVICE_DEFAULTS if own.get(name)}
@@ -82,11 +82,11 @@ def resolved(find: Find, request: Asking) -> Resolved:
         fields["EnvoyExtensions"] = [*fields.get("EnvoyExtensions", ()), *own["EnvoyExtensions"]]
     config = {**(proxy_defaults.get("Config") or {}), **_renamed(_CONFIG, own)}
     if not request.upstreams and TRANSPARENT not in (request.mode, fields.get("Mode")):
-        return Resolved(fields, config, {})
-    return Resolved(fields, config, _upstreams(find, request, fields.get("MeshGateway", {})))
+        return ResolvedConfig(fields, config, {})
+    return ResolvedConfig(fields, config, _upstreams(find, request, fields.get("MeshGateway", {})))
 
 
-def _upstreams(find: Find, request: Asking, gateway: Fields) -> dict[Upstream, Fields]:
+def _upstreams(find: Find, request: ProxyRequest, gateway: Fields) -> dict[Upstream, Fields]:
     proxy_defaults, own = find("proxy-defaults", "global") or {}, find("service-defaults", request.service) or {}
     protocol = str((proxy_defaults.get("Config") or {}).get("protocol") or "").lower()
     own_gateway = {"mesh_gateway": request.gateway} if (request.gateway or {}).get("Mode") else {}

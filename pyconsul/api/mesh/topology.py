@@ -8,17 +8,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
+from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.ui import SOURCE, Summaries, Summary, UiRead, with_health
+from pyconsul.api.catalog.ui import SOURCE, Summaries, Summary, UiQuery, with_health
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, Route, needs
+from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.chain import protocol_of
+from pyconsul.api.mesh.chain_compiler import protocol_of
 from pyconsul.api.mesh.gateways import links, links_of
-from pyconsul.api.mesh.intention_rules import deciding, verdict
+from pyconsul.api.mesh.intention_match import decide, deciding_intention
 from pyconsul.api.mesh.lookup import find_in
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.sight import SeenStore
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
@@ -35,7 +35,7 @@ REGISTERED = "proxy-registration"
 Decision = dict[str, Any]
 
 
-class Connections(NamedTuple):
+class Topology(NamedTuple):
     """``upstreams``, ``downstreams``: the intention decision for each, by service name."""
 
     protocol: str
@@ -58,18 +58,18 @@ def check_kind(call: Call) -> None:
     _kind(call)
 
 
-def connections(call: Call) -> Callable[[Store], Connections]:
+def topology_finder(call: Call) -> Callable[[Store], Topology]:
     """Returns the function that computes the topology of the requested service. Raises CallerError."""
     name, kind = call.argument_text, _kind(call)
     if not call.api.config.connect.enabled:
         chain = f'failed to fetch discovery chain for "{name}": no cluster ca config setup'
         raise CallerError(f'failed to get sources for discovery chain target "{name}": {chain}', 500)
 
-    def find(store: Store) -> Connections:
+    def find(store: Store) -> Topology:
         upstreams = {link["Service"]["Name"] for link in links_of(store, name)} if kind else _upstreams(store, name)
         downstreams = set() if kind else _downstreams(store, name)
         proxies = [each for each in store.catalog.connect_instances(name) if each.kind == CONNECT_PROXY]
-        return Connections(
+        return Topology(
             protocol_of(find_in(store.config_entries), name),
             bool(proxies) and all(_proxy(each).get("Mode") == "transparent" for each in proxies),
             {each: _decision(call.api, name, each) for each in upstreams},
@@ -79,9 +79,9 @@ def connections(call: Call) -> Callable[[Store], Connections]:
     return find
 
 
-def topology(call: Call) -> UiRead:
+def topology(call: Call) -> UiQuery:
     check_kind(call)
-    find = connections(call)
+    find = topology_finder(call)
 
     def body(store: Store) -> bytes:
         found = find(store)
@@ -90,11 +90,11 @@ def topology(call: Call) -> UiRead:
             "TransparentProxy": found.is_transparent,
             "Upstreams": _summaries(store, found.upstreams),
             "Downstreams": _summaries(store, found.downstreams),
-            "FilteredByACLs": isinstance(store, SeenStore) and store.has_hidden,
+            "FilteredByACLs": isinstance(store, FilteredStore) and store.filtered_by_acls,
         }
         return json.encode(fields)
 
-    return UiRead(body)
+    return UiQuery(body)
 
 
 def _upstreams(store: Store, name: str) -> set[str]:
@@ -135,17 +135,17 @@ def _summaries(store: Store, decisions: dict[str, Decision]) -> list[dict[str, A
     services = [each for each in store.catalog.services() if each.service in decisions]
     return [
         {**summary, "Source": REGISTERED, "Intention": decisions[summary["Name"]]}
-        for summary in map(Summary.shown, Summaries(with_health(store, services)).sorted())
+        for summary in map(Summary.serialize, Summaries(with_health(store, services)).sorted())
         if summary["Name"] in decisions
     ]
 
 
 def _decision(api: Api, source: str, destination: str) -> Decision:
-    rule = deciding(api.consensus.store, source, destination)
+    rule = deciding_intention(api.consensus.store, source, destination)
     entry, fields = rule if rule is not None else (None, {})
     return {
         "DefaultAllow": api.config.acl.policy_in_force == "allow",
-        "Allowed": verdict(api, source, destination)[0],
+        "Allowed": decide(api, source, destination)[0],
         "HasPermissions": bool(fields.get("Permissions")),
         "ExternalSource": ((entry.fields.get("Meta") if entry is not None else None) or {}).get(SOURCE, ""),
         "HasExact": entry is not None and "*" not in (entry.name, fields["Name"]),
@@ -161,8 +161,8 @@ ROUTES = (
             "service:read",
             "kind",
             ANY_OBJECT,
-            of=argument,
-            check=needs("Missing service name"),
+            resource=argument,
+            check=require_argument("Missing service name"),
         ),
     ),
 )

@@ -6,7 +6,7 @@ import socket
 
 from pyconsul.client.http.errors import Failure
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.net.silence import end_when_silent
+from pyconsul.net.keepalive import set_user_timeout
 from pyconsul.system.oserrors import errno_text
 
 LOST_S = 150
@@ -43,6 +43,6 @@ def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.
             )
             continue
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        end_when_silent(connection, LOST_S)
+        set_user_timeout(connection, LOST_S)
         return connection
     raise failure

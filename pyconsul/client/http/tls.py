@@ -67,7 +67,7 @@ def _load_ca_certificates(made: ssl.SSLContext, settings: Settings) -> None:
         made.load_default_certs()
     for path in files:
         try:
-            pem.trust(made, path)
+            pem.load_ca_file(made, path)
         except (ConfigError, OSError) as error:
             raise SettingsError(f"Error loading CA File: Couldn't parse PEM in: {path}") from error
 

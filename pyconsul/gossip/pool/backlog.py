@@ -7,7 +7,7 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from pyconsul.system.clock import Clock
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 T = TypeVar("T")
 
@@ -16,7 +16,7 @@ class Backlog(Generic[T]):
     """``add`` calls ``handle`` at once while the time slice lasts. ``size_max``: the most bytes in the queue."""
 
     def __init__(self, clock: Clock, handle: Callable[[T], None], size_max: int) -> None:
-        self._time_slices = Turns(clock)
+        self._time_slices = TimeSlices(clock)
         self._handle = handle
         self._size_max = size_max
         self._working = False

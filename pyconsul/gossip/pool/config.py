@@ -44,7 +44,7 @@ class GossipConfig(msgspec.Struct, kw_only=True):
     - ``default_port``: for addresses to join that have none; 0 for our own port.
     - ``keyring``: None for no encryption. ``save_keyring`` is called in a thread after the keys changed.
     - ``snapshot_path``: the file of known members; None to forget them at a restart.
-    - ``scarecrow``: as in SwimConfig.
+    - ``sentinel``: as in SwimConfig.
     - ``allowed_networks``: in CIDR notation; empty allows all.
     """
 
@@ -64,7 +64,7 @@ class GossipConfig(msgspec.Struct, kw_only=True):
     snapshot_path: Path | None = None
     rejoin_after_leave: bool = False
     merge_check: MergeCheck | None = None
-    scarecrow: tuple[str, bytes] | None = None
+    sentinel: tuple[str, bytes] | None = None
     reconnect_timeout_of: Callable[[Member, float], float] | None = reconnect_timeout_by_tag
     allowed_networks: Sequence[str] = ()
     save_keyring: Callable[[Sequence[bytes]], None] | None = None
@@ -93,7 +93,7 @@ def address_filter(networks: Sequence[str]) -> Callable[[bytes], bool] | None:
     return allowed
 
 
-def scarecrow() -> tuple[str, bytes]:
+def sentinel_member() -> tuple[str, bytes]:
     """The sentinel member, which keeps Consul's servers from merging with this cluster.
 
     Consul's client agents may join our servers, but the servers of the two cannot work together. Consul refuses to

@@ -21,22 +21,22 @@ from pyconsul.gossip.context import (
     KeyringChanged,
     Log,
     OpenStream,
-    QueryAnswer,
     QueryDone,
+    QueryReply,
     Record,
 )
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.keyring import NO_KEY
 from pyconsul.gossip.member import address_text
-from pyconsul.gossip.pool.answers import QueryResult, Waiting
 from pyconsul.gossip.pool.backlog import Backlog
 from pyconsul.gossip.pool.config import GossipConfig
 from pyconsul.gossip.pool.exchanges import Exchanges
 from pyconsul.gossip.pool.pool_log import PoolLog
-from pyconsul.gossip.pool.records import RecordWriter
+from pyconsul.gossip.pool.query_results import PendingQuery, QueryResult
+from pyconsul.gossip.pool.snapshot_writer import RecordWriter
 from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.net.udp import UdpEndpoint
-from pyconsul.storage.in_order import in_order
+from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import Clock
 from pyconsul.system.tasks import Tasks
 
@@ -76,7 +76,7 @@ class CoreDriver:
         self._flushing = False
         self._tasks = Tasks()
         self._broadcasts: dict[int, asyncio.Future[None]] = {}
-        self._queries: dict[int, Waiting] = {}
+        self._queries: dict[int, PendingQuery] = {}
         self._datagrams = Backlog(clock, self._handle, DATAGRAMS_MAX)
         self._events = Backlog(clock, self._deliver, EVENTS_MAX)
 
@@ -122,7 +122,7 @@ class CoreDriver:
 
     async def responses(self, query_id: int, enough: int) -> QueryResult:
         """Waits until the query's timeout, or until there are ``enough`` responses (0: always the timeout)."""
-        pending = self._queries[query_id] = Waiting(enough)
+        pending = self._queries[query_id] = PendingQuery(enough)
         self.flush()
         try:
             await pending.done
@@ -205,7 +205,7 @@ class CoreDriver:
             future = self._broadcasts.get(effect.token)
             if future is not None and not future.done():
                 future.set_result(None)
-        elif isinstance(effect, QueryAnswer):
+        elif isinstance(effect, QueryReply):
             pending = self._queries.get(effect.query_id)
             if pending is not None:
                 pending.take(effect)
@@ -230,6 +230,6 @@ class CoreDriver:
         if save is None:
             return
         try:
-            await in_order(lambda: save(keys))
+            await run_in_file_queue(lambda: save(keys))
         except StorageError as error:
             self._log.write("serf", logging.ERROR, f"serf: failed to write the keyring file: {error}")

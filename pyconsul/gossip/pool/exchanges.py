@@ -18,7 +18,7 @@ from pyconsul.gossip.stream_codec import StreamError
 from pyconsul.net.admission import peer_of
 from pyconsul.net.stream import exchange
 from pyconsul.system.clock import Clock
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 
 class Exchanges:
@@ -39,7 +39,7 @@ class Exchanges:
         self._timeout = timeout
         self._log = log
         self._flush = flush
-        self._time_slices = Turns(clock)
+        self._time_slices = TimeSlices(clock)
 
     async def request(self, effect: OpenStream) -> None:
         """Sends the message and passes the reply to the core. Raises PeerError."""

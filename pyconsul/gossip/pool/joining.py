@@ -12,7 +12,7 @@ from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.config import is_ours
 from pyconsul.gossip.pool.exchanges import Exchanges
 from pyconsul.gossip.pool.pool_log import PoolLog
-from pyconsul.gossip.pool.resolve import Resolved, resolve
+from pyconsul.gossip.pool.resolve import ResolvedAddress, resolve
 from pyconsul.system.clock import Clock, Random
 
 MISSING_MAX = 8
@@ -86,7 +86,7 @@ class Joining:
             self._write_log(logging.WARNING, "Failed to re-join any previously known node")
         return joined
 
-    async def _join_one(self, target: Resolved, ignore_old_events: bool, is_known: bool = False) -> str | None:
+    async def _join_one(self, target: ResolvedAddress, ignore_old_events: bool, is_known: bool = False) -> str | None:
         core = self._enter()
         effect = core.open_join(self._clock.monotonic(), target.packed, target.port, ignore_old_events, is_known)
         try:

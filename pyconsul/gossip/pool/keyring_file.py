@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyconsul.codec.json_text import parse_json
-from pyconsul.codec.text import text_of
+from pyconsul.codec.text import decode_text
 from pyconsul.errors import ConfigError, StorageError
 from pyconsul.gossip.keyring import format_key, parse_key
 from pyconsul.storage.files import Files, read_part
@@ -25,7 +25,7 @@ def load_keyring(path: Path) -> list[bytes] | None:
     except OSError as error:
         raise StorageError(f"cannot read {path}: {error.strerror}") from error
     try:
-        texts, where = parse_json(text_of(data)), ""
+        texts, where = parse_json(decode_text(data)), ""
     except ConfigError as error:
         texts, where = None, str(error).partition("\n\t")[2]  # the first line may reveal a character of a key
     if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):

@@ -20,14 +20,14 @@ from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.keyring import format_key
 from pyconsul.gossip.member import FAILED, LEFT, Member, endpoint_text
 from pyconsul.gossip.packet import Security
-from pyconsul.gossip.pool.answers import QueryResult
 from pyconsul.gossip.pool.config import GossipConfig, address_filter
 from pyconsul.gossip.pool.driver import NOT_RUNNING, CoreDriver
 from pyconsul.gossip.pool.joining import Joining
 from pyconsul.gossip.pool.keys import KeyOperation, KeyringReport, run_key_query
-from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
 from pyconsul.gossip.pool.pool_log import PoolLog
-from pyconsul.gossip.pool.records import GATHER_SECONDS, RecordWriter
+from pyconsul.gossip.pool.query_results import QueryResult
+from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
+from pyconsul.gossip.pool.snapshot_writer import BATCH_SECONDS, RecordWriter
 from pyconsul.gossip.pool.sockets import bind_both
 from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.gossip.queries import TO_ALL, QueryOptions
@@ -89,7 +89,7 @@ class GossipPool:
         lines: list[str] | None = None
         if config.snapshot_path is not None:
             file, lines = await asyncio.to_thread(MemberSnapshotFile.open, config.snapshot_path)
-            self._records = RecordWriter(file, GATHER_SECONDS, self._snapshot_failed)
+            self._records = RecordWriter(file, BATCH_SECONDS, self._snapshot_failed)
         try:
             udp, tcp = bind_both(config.bind_address, config.bind_port)
         except ConfigError:
@@ -127,7 +127,7 @@ class GossipPool:
             security=self._security,
             compression=config.compression,
             allowed=address_filter(config.allowed_networks),
-            scarecrow=config.scarecrow,
+            sentinel=config.sentinel,
         )
         serf = SerfConfig(
             tags=dict(config.tags),
@@ -199,14 +199,16 @@ class GossipPool:
     def member(self, name: str) -> Member | None:
         return None if self._driver is None else self._driver.core.serf.members.get(name)
 
-    def rivals(self) -> dict[str, tuple[str, str]]:
+    def name_conflicts(self) -> dict[str, tuple[str, str]]:
         """The node names that two agents claim, each with the member's address and that of the rejected agent."""
         serf = None if self._driver is None else self._driver.core.serf
-        if serf is None or not serf.rivals:
+        if serf is None or not serf.name_conflicts:
             return {}
         addresses = {name: endpoint_text(member.address, member.port) for name, member in serf.members.items()}
         found = {
-            name: (addresses[name], other) for name, other in serf.rivals.items() if other not in addresses.values()
+            name: (addresses[name], other)
+            for name, other in serf.name_conflicts.items()
+            if other not in addresses.values()
         }
         return {name: (self._short(one), self._short(other)) for name, (one, other) in found.items()}
 

@@ -6,7 +6,7 @@ import logging
 from functools import partial
 
 from pyconsul.gossip.context import Log
-from pyconsul.gossip.pool.bounded_log import BoundedLog, printable
+from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
 from pyconsul.system.clock import Clock
 
 LINES_MAX = 5000
@@ -19,8 +19,8 @@ class PoolLog:
     def __init__(self, clock: Clock, logger: logging.Logger, pool: str) -> None:
         self._clock = clock
         self._loggers = {part: logger.getChild(f"{part}.{pool}") for part in ("serf", "memberlist")}
-        self._lines: dict[tuple[str, int], BoundedLog] = {}
-        self.bad = BoundedLog(clock, partial(self.write, "memberlist", logging.ERROR))
+        self._lines: dict[tuple[str, int], RateLimitedLog] = {}
+        self.bad = RateLimitedLog(clock, partial(self.write, "memberlist", logging.ERROR))
         """The rate-limited log for invalid messages from peers."""
 
     def write(self, part: str, level: int, text: str) -> None:
@@ -30,5 +30,5 @@ class PoolLog:
         """Writes a line of the core. Nearly all of them are about something that a peer sent."""
         kind = (line.logger, line.level)
         if kind not in self._lines:
-            self._lines[kind] = BoundedLog(self._clock, partial(self.write, *kind), burst=LINES_MAX)
+            self._lines[kind] = RateLimitedLog(self._clock, partial(self.write, *kind), burst=LINES_MAX)
         self._lines[kind](line.text)

@@ -11,7 +11,7 @@ import msgspec
 from pyconsul.errors import PeerError
 
 
-class Resolved(msgspec.Struct, frozen=True):
+class ResolvedAddress(msgspec.Struct, frozen=True):
     host: str
     packed: bytes
     port: int
@@ -38,11 +38,11 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
     return host, int(port)
 
 
-async def resolve(text: str, default_port: int) -> list[Resolved]:
+async def resolve(text: str, default_port: int) -> list[ResolvedAddress]:
     """All IP addresses of a host. Raises PeerError."""
     host, port = split_host_port(text, default_port)
     try:
-        return [Resolved(host, ipaddress.ip_address(host).packed, port)]
+        return [ResolvedAddress(host, ipaddress.ip_address(host).packed, port)]
     except ValueError:
         pass  # a host name
     try:
@@ -50,4 +50,4 @@ async def resolve(text: str, default_port: int) -> list[Resolved]:
     except (OSError, UnicodeError):
         raise PeerError(f"lookup {host}: no such host") from None
     hosts = dict.fromkeys(str(entry[4][0]).partition("%")[0] for entry in found)
-    return [Resolved(name, ipaddress.ip_address(name).packed, port) for name in hosts]
+    return [ResolvedAddress(name, ipaddress.ip_address(name).packed, port) for name in hosts]

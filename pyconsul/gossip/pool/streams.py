@@ -22,8 +22,8 @@ CHUNK = 64 * 1024
 SHORT = 2 * 1024
 """Messages up to this size are processed on the event loop."""
 PAUSE_SECONDS = 0.001
-HELD_MAX = 32 * 1024 * 1024
-HELD_ALWAYS = 256 * 1024
+BUFFERED_MAX = 32 * 1024 * 1024
+BUFFERED_GUARANTEED = 256 * 1024
 """Bytes that a stream may buffer even when others have used up the limit: the state of a thousand members."""
 
 
@@ -67,7 +67,7 @@ class GossipStream:
     def _reserve(self, size: int) -> None:
         self._buffered += size
         self._streams.buffered += size
-        if self._buffered > max(HELD_ALWAYS, HELD_MAX - self._streams.buffered):
+        if self._buffered > max(BUFFERED_GUARANTEED, BUFFERED_MAX - self._streams.buffered):
             raise StreamError("the streams of this pool use too much memory", silent=True)
 
     async def read(self, reader: asyncio.StreamReader) -> StreamMessage:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Protocol
 
-from pyconsul.net.http.head import FIELD_LINES, Refused
+from pyconsul.net.http.head import FIELD_LINES, InvalidRequest
 
 SIZE_LINE_MAX = 256
 TRAILER_MAX = 8192
@@ -72,13 +72,13 @@ class ChunkedBody:
                 if self._left > 2 or len(data) - at < 2:
                     return b"".join(pieces), at
                 if data[at : at + 2] != b"\r\n":
-                    raise Refused(400, b": malformed chunk")
+                    raise InvalidRequest(400, b": malformed chunk")
                 at += 2
             line = _size_line(data, at)
             if line is None:
                 self._left = 0
                 if len(data) - at > SIZE_LINE_MAX or data.find(b"\n", at) >= 0:
-                    raise Refused(400, b": malformed chunk")
+                    raise InvalidRequest(400, b": malformed chunk")
                 return b"".join(pieces), at
             size, at = int(line[1], 16), line.end()
             self._in_trailer = not size
@@ -96,5 +96,5 @@ class ChunkedBody:
             self.complete = True
             return trailer.end()
         if len(data) - at > TRAILER_MAX or data.find(b"\r\n\r\n", at) >= 0 or data.startswith(b"\r\n", at):
-            raise Refused(400, b": malformed trailer")
+            raise InvalidRequest(400, b": malformed trailer")
         return at

@@ -27,8 +27,8 @@ from typing import Protocol
 
 from pyconsul.codec.percent import PERCENT, escape_beyond_ascii, is_malformed
 from pyconsul.net.http.body import Body, ChunkedBody, SizedBody
-from pyconsul.net.http.encoder import AnswerEncoder
-from pyconsul.net.http.head import Refused, Tail, begins_well, read_head
+from pyconsul.net.http.encoder import ResponseEncoder
+from pyconsul.net.http.head import HeaderBlock, InvalidRequest, has_request_line, read_head
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
 
@@ -40,7 +40,7 @@ HEAD_CACHED_MAX = 2048
 BODY_UNCOUNTED_MAX = 524_288
 """A larger body counts against the buffer budget until its response is sent."""
 
-NO_TAIL = Tail(b" HTTP/1.0\r\n\r\n")
+NO_TAIL = HeaderBlock(b" HTTP/1.0\r\n\r\n")
 NO_REQUEST = Request(b"", b"")
 
 
@@ -55,12 +55,12 @@ class State(Enum):
 HEAD, BODY, RESPOND, UPLOAD, CLOSED = State
 
 
-class Rules(Protocol):
+class ConnectionSettings(Protocol):
     """The settings that apply to all connections."""
 
     head_bytes_max: int
     body_max: int
-    encoder: AnswerEncoder
+    encoder: ResponseEncoder
 
     def streams_body(self, request: Request) -> bool:
         """Whether the application reads the body of this request as a stream."""
@@ -74,17 +74,35 @@ class Connection:
     """
 
     __slots__ = (
-        "_at", "_body", "_chunked", "_collected", "_data", "_encode", "_expects_continue", "_left",
-        "_line_seen", "_partial", "_rules", "_size", "_tail", "_tail_bytes", "all_read", "cut_short", "ends",
-        "large_bytes", "peer", "request", "state",
+        "_at",
+        "_body",
+        "_chunked",
+        "_collected",
+        "_data",
+        "_encode",
+        "_expects_continue",
+        "_left",
+        "_line_seen",
+        "_partial",
+        "_rules",
+        "_size",
+        "_tail",
+        "_tail_bytes",
+        "all_read",
+        "large_bytes",
+        "must_close",
+        "must_linger",
+        "peer",
+        "request",
+        "state",
     )  # fmt: skip
 
-    def __init__(self, rules: Rules, peer: str = "") -> None:
+    def __init__(self, rules: ConnectionSettings, peer: str = "") -> None:
         self._rules = rules
         self._encode = rules.encoder.encode
         self.peer = peer
         self.state = HEAD
-        self.ends = self.cut_short = False
+        self.must_close = self.must_linger = False
         self.all_read = True
         self.large_bytes = 0
         """The size of the current request's head and body, if they are large: they are released as early as
@@ -125,7 +143,7 @@ class Connection:
         return len(self._data) - self._at
 
     @property
-    def held_bytes(self) -> int:
+    def buffered_bytes(self) -> int:
         """The bytes buffered for incomplete or pipelined requests."""
         return self.large_bytes + self._size + len(self._partial) + len(self._data) - self._at
 
@@ -147,9 +165,9 @@ class Connection:
                 return self._read_head()
             if self.state is BODY:
                 return self._read_body()
-        except Refused as refused:
+        except InvalidRequest as refused:
             self.state = CLOSED
-            self.cut_short = True
+            self.must_linger = True
             return refused.response
         return None
 
@@ -166,20 +184,20 @@ class Connection:
             if data[at] in b"\r\n":  # empty lines in front of a request are skipped
                 self._data, self._at = data[at:].lstrip(b"\r\n"), 0
                 return self._read_head() if self._data else None
-            raise Refused(400)
+            raise InvalidRequest(400)
         if end - at > HEAD_CACHED_MAX:
             if end - at > self._rules.head_bytes_max:
-                raise Refused(431)
+                raise InvalidRequest(431)
             self.large_bytes = end - at
         method, target, tail_bytes = head.groups()
         tail = self._tail
         if tail_bytes != self._tail_bytes:
-            tail = self._tail = Tail(tail_bytes)
+            tail = self._tail = HeaderBlock(tail_bytes)
             self._tail_bytes = tail_bytes if len(tail_bytes) <= HEAD_CACHED_MAX else b""
         if not target.isascii():
             target = escape_beyond_ascii(target)
         if PERCENT in target and is_malformed(target.partition(b"?")[0]):
-            raise Refused(400)
+            raise InvalidRequest(400)
         length = tail.length
         request = self.request = Request(method, target, tail.headers, b"", length, self.peer, tail.from_page)
         if length == 0:
@@ -206,25 +224,25 @@ class Connection:
             self._line_seen = False
             return True
         if len(partial) > self._rules.head_bytes_max:
-            raise Refused(431)
+            raise InvalidRequest(431)
         if not self._line_seen and b"\n" in partial:
-            if not begins_well(partial):  # garbage may never be followed by an empty line
-                raise Refused(400)
+            if not has_request_line(partial):  # garbage may never be followed by an empty line
+                raise InvalidRequest(400)
             self._line_seen = True
         return False
 
     def _begin_body(self, request: Request, length: int | None) -> Request | bytes | None:
         self._body = ChunkedBody() if length is None else SizedBody(length)
-        self._expects_continue = self._tail.continues
+        self._expects_continue = self._tail.expects_continue
         if self._rules.streams_body(request):
             self.state = UPLOAD
             return request
         if length is not None and length > self._rules.body_max:
             return self._skip_body(request)
         self.state = BODY
-        return self.invite() or self._read_body()
+        return self.continue_response() or self._read_body()
 
-    def invite(self) -> bytes:
+    def continue_response(self) -> bytes:
         """``100 Continue``, if the client waits for it before it sends the body."""
         waits, self._expects_continue = self._expects_continue and self._at == len(self._data), False
         return CONTINUE if waits else b""
@@ -271,7 +289,7 @@ class Connection:
     def respond(self, response: Response) -> bytes:
         """The response to the current request, as bytes to send."""
         tail = self._tail
-        if tail.keep_alive and self.state is RESPOND and not self.ends:
+        if tail.keep_alive and self.state is RESPOND and not self.must_close:
             self.state = HEAD
             return self._encode(self.request, response, True, tail.http_1_0)
         self._close()
@@ -287,14 +305,14 @@ class Connection:
         if self.all_read:
             self._data, self._at = b"", 0
 
-    def begin_answer(self, response: StreamedResponse) -> bytes:
+    def begin_response(self, response: StreamedResponse) -> bytes:
         """The headers of a streamed response."""
         http_1_0, self._left = self._tail.http_1_0, response.size
         close_delimited = response.size is None and http_1_0
         self._chunked = response.size is None and not http_1_0
         if close_delimited or not self._tail.keep_alive or self.state is not RESPOND:
-            self.ends = True
-        return self._rules.encoder.stream_head(self.request, response, not self.ends, http_1_0)
+            self.must_close = True
+        return self._rules.encoder.stream_head(self.request, response, not self.must_close, http_1_0)
 
     def piece(self, data: bytes) -> bytes:
         """Encodes one chunk of a streamed response. It must not be empty."""
@@ -302,16 +320,16 @@ class Connection:
             self._left -= len(data)
         return b"%x\r\n%b\r\n" % (len(data), data) if self._chunked else data
 
-    def end_answer(self) -> bytes:
+    def end_response(self) -> bytes:
         """The end of a streamed response. Raises ValueError if it was shorter than its Content-Length."""
         if self._left:
             raise ValueError(f"{self._left} bytes are missing in the response")
-        if self.ends:
+        if self.must_close:
             self._close()
         else:
             self.state = HEAD
         return b"0\r\n\r\n" if self._chunked else b""
 
     def _close(self) -> None:
-        self.cut_short = self.state is UPLOAD
+        self.must_linger = self.state is UPLOAD
         self.state = CLOSED

@@ -6,9 +6,9 @@ import gzip
 
 from pyconsul.codec import json
 from pyconsul.net.http.date import DateLine
-from pyconsul.net.http.large_answers import GZIP_LEVEL, compressed, in_pieces, one_value
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.streaming import GZIP_LEVEL, compressed, in_pieces, join_json
 from pyconsul.system.clock import Clock
 
 GZIP_BODY_MIN = 1400
@@ -17,7 +17,7 @@ ARCHIVE = b"Content-Type: application/x-gzip"
 GZIPPED = b"Content-Encoding: gzip\r\n"
 
 
-class AnswerEncoder:
+class ResponseEncoder:
     """Encodes the responses of all connections."""
 
     def __init__(self, clock: Clock) -> None:
@@ -73,7 +73,7 @@ def as_stream(request: Request, response: Response) -> StreamedResponse:
         body = _rendered_body(request, response)
         pieces, size = in_pieces(body), len(body)
     elif response.is_json:
-        pieces = one_value(response.pieces, request.style.indents)
+        pieces = join_json(response.pieces, request.style.indents)
     else:
         return response
     if _may_compress(request, response):

@@ -33,7 +33,7 @@ _ONCE = (b"host", b"content-length")
 _LISTS = (b"connection", b"transfer-encoding")
 
 
-class Refused(Exception):
+class InvalidRequest(Exception):
     """The input is not a valid request. Send ``response``, then close the connection."""
 
     def __init__(self, status: int, text: bytes = b"") -> None:
@@ -46,43 +46,43 @@ class Refused(Exception):
         )
 
 
-class Tail:
+class HeaderBlock:
     """The rest of the request line after the target, and the headers.
 
     ``headers``: values by lower-case name; the first one counts if a header is repeated. ``length``: Content-Length,
     None for a chunked body. ``expects_continue``: it has ``Expect: 100-continue``. ``from_page``: a browser sent it.
     """
 
-    __slots__ = ("continues", "from_page", "headers", "http_1_0", "keep_alive", "length")
+    __slots__ = ("expects_continue", "from_page", "headers", "http_1_0", "keep_alive", "length")
 
     def __init__(self, data: bytes) -> None:
         """Raises Refused."""
         if data.count(b"\n") > HEADER_LINES_MAX:
-            raise Refused(431)
+            raise InvalidRequest(431)
         found = _tail_of(data)
         if found is None:
-            raise Refused(400)
+            raise InvalidRequest(400)
         version, lines = found.groups()
         if version not in (b"1.1", b"1.0"):
-            raise Refused(505)
+            raise InvalidRequest(505)
         self.http_1_0 = version == b"1.0"
         self.headers = headers = _read_fields(lines)
         if b"host" not in headers and not self.http_1_0:
-            raise Refused(400, b": missing required Host header")
-        self.from_page = is_from_page(headers)
+            raise InvalidRequest(400, b": missing required Host header")
+        self.from_page = is_from_browser(headers)
         self.length = _length_of_body(headers, self.http_1_0)
         connection = headers.get(b"connection")
         options = connection.lower().translate(None, b" \t").split(b",") if connection is not None else ()
         self.keep_alive = b"keep-alive" in options if self.http_1_0 else b"close" not in options
-        self.continues = False
+        self.expects_continue = False
         expectation = headers.get(b"expect")
         if expectation is not None and not self.http_1_0:
             if expectation.lower() != b"100-continue":
-                raise Refused(417)
-            self.continues = self.length != 0
+                raise InvalidRequest(417)
+            self.expects_continue = self.length != 0
 
 
-def begins_well(data: bytearray) -> bool:
+def has_request_line(data: bytearray) -> bool:
     """Whether the first line, which must be complete, is a request line."""
     return _first_line_of(data) is not None
 
@@ -94,7 +94,7 @@ def _read_fields(lines: bytes) -> dict[bytes, bytes]:
         if name not in headers:
             headers[name] = value
         elif name in _ONCE:
-            raise Refused(400, b": too many %b headers" % name.title())
+            raise InvalidRequest(400, b": too many %b headers" % name.title())
         elif name in _LISTS:
             headers[name] += b"," + value
     return headers
@@ -106,16 +106,16 @@ def _length_of_body(headers: dict[bytes, bytes], http_1_0: bool) -> int | None:
         if length is None:
             return 0
         if _is_length(length) is None:
-            raise Refused(400)
+            raise InvalidRequest(400)
         return int(length)
     if length is not None or http_1_0:
-        raise Refused(400)
+        raise InvalidRequest(400)
     if coding.lower() != b"chunked":
-        raise Refused(501, b": unsupported transfer encoding")
+        raise InvalidRequest(501, b": unsupported transfer encoding")
     return None
 
 
-def is_from_page(headers: Mapping[bytes, bytes]) -> bool:
+def is_from_browser(headers: Mapping[bytes, bytes]) -> bool:
     """Whether a browser sent the request. Consul's clients, curl and Docker send none of these headers."""
     if b"sec-fetch-site" in headers or b"origin" in headers:
         return True

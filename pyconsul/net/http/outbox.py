@@ -18,7 +18,7 @@ from pyconsul.net.http.request import Request, without_token
 BATCH_MAX = 64
 """The most connections in one batch, so that the first response does not wait long for the last."""
 
-Answered = list[tuple[Request, float, str]]
+FinishedRequests = list[tuple[Request, float, str]]
 """Requests, each with its start time and client address."""
 
 log = logging.getLogger("agent.http")
@@ -37,12 +37,15 @@ class Outbox:
     ``finished``: the requests whose responses are in this batch. ``measure`` gets them after the write, with the time.
     """
 
-    __slots__ = ("_due", "_loop", "_measure", "_now", "answered")
+    __slots__ = ("_due", "_loop", "_measure", "_now", "finished")
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, now: Callable[[], float], measure: Callable[[Answered, float], None]
+        self,
+        loop: asyncio.AbstractEventLoop,
+        now: Callable[[], float],
+        measure: Callable[[FinishedRequests, float], None],
     ) -> None:
-        self.answered: Answered = []
+        self.finished: FinishedRequests = []
         self._now = now
         self._loop = loop
         self._measure = measure
@@ -61,15 +64,15 @@ class Outbox:
         due, self._due = self._due, []
         for writer in due:
             writer.write_out()
-        if self.answered:
-            finished, self.answered = self.answered, []
+        if self.finished:
+            finished, self.finished = self.finished, []
             now = self._now()
             self._measure(finished, now)
             if log.isEnabledFor(logging.DEBUG):
                 _log(finished, now)
 
 
-def _log(finished: Answered, now: float) -> None:
+def _log(finished: FinishedRequests, now: float) -> None:
     for request, began, origin in finished:
         log.debug(
             "Request finished: method=%s url=%s from=%s latency=%s",

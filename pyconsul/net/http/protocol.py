@@ -9,12 +9,12 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, cast
 
 from pyconsul.errors import PyconsulError
-from pyconsul.net.direct import DirectWriter
+from pyconsul.net.direct_write import DirectWriter
 from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, Connection
 from pyconsul.net.http.encoder import as_stream
-from pyconsul.net.http.large_answers import LARGE_BYTES
 from pyconsul.net.http.request import READ_METHODS, without_token
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.net.http.upload import Upload
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class HttpProtocol(asyncio.Protocol):
         self._outbox = server.outbox
         self._app = server.app
         self._loop = server.loop
-        self._time_slices = server.app.turns
+        self._time_slices = server.app.time_slices
         self._http = Connection(server.app)
         self._transport: asyncio.Transport | None = None
         self._send: Callable[[bytes], None]
@@ -212,7 +212,7 @@ class HttpProtocol(asyncio.Protocol):
                 self._deferred = result
                 result.then(self._respond)
                 if self._deferred is not None:
-                    if http.ends:  # the server is stopping
+                    if http.must_close:  # the server is stopping
                         self._deferred.hurry()
                     break
             if not http.all_read:
@@ -244,7 +244,7 @@ class HttpProtocol(asyncio.Protocol):
         if (http.unread_bytes <= READ_AHEAD_BYTES) is not self._reads:
             self._set_reading(not self._reads)
         self._buffers = True
-        self._server.unfinished.update(self, 0, http.held_bytes, self._loop.time())
+        self._server.unfinished.update(self, 0, http.buffered_bytes, self._loop.time())
 
     def _set_reading(self, reads: bool) -> None:
         self._reads = reads
@@ -257,7 +257,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def _want_more(self) -> None:
         """Called when the handler of an upload waits for more of the body."""
-        interim = self._http.invite()
+        interim = self._http.continue_response()
         if interim:
             self._out.append(interim)
         self._settle()
@@ -296,7 +296,7 @@ class HttpProtocol(asyncio.Protocol):
         http = self._http
         if type(response) is not Response or (len(response.body) > LARGE_BYTES and http.request.method != b"HEAD"):
             response = self._stream = as_stream(http.request, response)
-            self._out.append(http.begin_answer(response))
+            self._out.append(http.begin_response(response))
             self._outbox.add(self)  # the first chunk may take long
             self._task = self._loop.create_task(self._send_pieces(response))
             return
@@ -317,7 +317,7 @@ class HttpProtocol(asyncio.Protocol):
                     if self._full:
                         self._drained = self._loop.create_future()
                         await self._drained
-            self._out.append(http.end_answer())
+            self._out.append(http.end_response())
         except Exception as error:
             trace = None if isinstance(error, PyconsulError) else error  # a lost server is not a bug
             log.error("Response aborted: url=%s error=%r", without_token(http.request.target), error, exc_info=trace)
@@ -337,7 +337,7 @@ class HttpProtocol(asyncio.Protocol):
     def _finished(self) -> None:
         http = self._http
         request = http.request
-        self._outbox.answered.append((request, self._began_s, self._from))
+        self._outbox.finished.append((request, self._began_s, self._from))
         if request.body or http.large_bytes:
             http.forget()
         self._began_s = 0.0
@@ -365,7 +365,7 @@ class HttpProtocol(asyncio.Protocol):
         self._ended = True
         self._stop_waiting()
         self.write_out()
-        if not self._http.cut_short:
+        if not self._http.must_linger:
             transport.close()
             return
         if not self._reads:
@@ -377,7 +377,7 @@ class HttpProtocol(asyncio.Protocol):
     def finish(self) -> None:
         """Drains: closes the connection after the response in progress. Blocking queries return now."""
         http = self._http
-        http.ends = True
+        http.must_close = True
         if http.state is HEAD:
             if not (self._queued or http.in_head or http.unread_bytes):
                 self._close()
@@ -386,16 +386,16 @@ class HttpProtocol(asyncio.Protocol):
         elif self._stream is not None and self._stream.hurry is not None:
             self._stream.hurry()
 
-    def turn_away(self, response: bytes) -> None:
+    def reject(self, response: bytes) -> None:
         """Sends ``response`` and closes the connection, without reading a request."""
-        self._http.cut_short = True
+        self._http.must_linger = True
         self._out.append(response)
         self._close()
 
     def refuse(self, why: str) -> None:
         """Closes the connection at once, and logs the reason."""
         if self._transport is not None:
-            self._server.refusals.tell(self._transport, why)
+            self._server.refusals.log(self._transport, why)
         self.abort()
 
     def abort(self) -> None:

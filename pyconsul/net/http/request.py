@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import msgspec
 
 from pyconsul.codec.utf8 import to_text
-from pyconsul.net.http.style import PLAIN, Style
+from pyconsul.net.http.style import PLAIN, ResponseStyle
 
 READ_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 
@@ -37,7 +37,7 @@ class Request(msgspec.Struct, eq=False):
     peer: str = ""
     from_page: bool = False
     stream: AsyncIterator[bytes] | None = None
-    style: Style = PLAIN
+    style: ResponseStyle = PLAIN
     subject: object = None
 
 

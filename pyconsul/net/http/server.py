@@ -11,18 +11,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, Refusals, are_descriptors_short
-from pyconsul.net.held_bytes import HeldBytes
-from pyconsul.net.http.connection import Rules
-from pyconsul.net.http.outbox import Answered, Outbox
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, are_descriptors_short
+from pyconsul.net.buffer_budget import BufferBudget
+from pyconsul.net.http.connection import ConnectionSettings
+from pyconsul.net.http.outbox import FinishedRequests, Outbox
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred, Response
 from pyconsul.net.http.settings import ServerSettings
-from pyconsul.net.silence import keep_alive
+from pyconsul.net.keepalive import keep_alive
 from pyconsul.net.tls import TlsServer
 from pyconsul.system.clock import Clock
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 BACKLOG = 1024
 SWEEP_SECONDS = 1.0
@@ -35,7 +35,7 @@ TOO_MANY_CONNECTIONS = (
 )
 
 
-class Application(Rules, Protocol):
+class Application(ConnectionSettings, Protocol):
     """What a server serves."""
 
     clock: Clock
@@ -44,13 +44,13 @@ class Application(Rules, Protocol):
     def settings(self) -> ServerSettings: ...
 
     @property
-    def turns(self) -> Turns:
+    def time_slices(self) -> TimeSlices:
         """The time slices in which requests are handled."""
 
     def handle(self, request: Request) -> Response | Deferred:
         """Handles a request. Must not raise."""
 
-    def measure(self, finished: Answered, now: float) -> None:
+    def measure(self, finished: FinishedRequests, now: float) -> None:
         """Records metrics for requests whose responses were sent ``now``, in monotonic seconds."""
 
 
@@ -69,9 +69,9 @@ class HttpServer:
         self.half_closed: set[HttpProtocol] = set()
         """Connections whose client sends no more, but may read the response."""
         self._clients = ClientLimit(app.settings.http_max_conns_per_client)
-        self.unfinished = HeldBytes("unfinished requests", HttpProtocol.refuse)
-        self.unread = HeldBytes("responses that are not read", HttpProtocol.refuse)
-        self.refusals = Refusals(logging.getLogger("agent.http"), "HTTP connection refused")
+        self.unfinished = BufferBudget("unfinished requests", HttpProtocol.refuse)
+        self.unread = BufferBudget("responses that are not read", HttpProtocol.refuse)
+        self.refusals = RefusalLog(logging.getLogger("agent.http"), "HTTP connection refused")
         self._servers: list[asyncio.Server] = []
         self._sockets: list[str] = []
         self._idle = asyncio.Event()
@@ -147,7 +147,7 @@ class HttpServer:
         self._idle.clear()
         transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH_BYTES)
         if are_descriptors_short(transport):
-            self.refusals.tell(transport, NO_DESCRIPTORS)
+            self.refusals.log(transport, NO_DESCRIPTORS)
             connection.abort()
             return
         raw = transport.get_extra_info("socket")
@@ -161,7 +161,7 @@ class HttpServer:
                 keep_alive(raw, KEEP_ALIVE_SECONDS)
         if not connection.counted:
             text = TOO_MANY_CONNECTIONS % self._clients.maximum
-            connection.turn_away(
+            connection.reject(
                 b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n"
                 b"Connection: close\r\n\r\n%b" % (len(text), text)
             )

@@ -8,7 +8,7 @@ from http import HTTPStatus
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 
-class Style:
+class ResponseStyle:
     """``head``: header lines of every response. ``indents``: JSON is pretty-printed."""
 
     __slots__ = ("indents", "starts")
@@ -31,7 +31,7 @@ class _StatusLines(dict[int, bytes]):
         return start
 
 
-PLAIN = Style()
+PLAIN = ResponseStyle()
 
 
 def header_lines(headers: Mapping[str, str]) -> bytes:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 
 from pyconsul.errors import CallerError
 from pyconsul.net.http.connection import Connection
-from pyconsul.net.http.head import Refused
+from pyconsul.net.http.head import InvalidRequest
 
 
 class Upload(AsyncIterator[bytes]):
@@ -30,7 +30,7 @@ class Upload(AsyncIterator[bytes]):
         while True:
             try:
                 piece = self._http.take_piece()
-            except Refused as refused:
+            except InvalidRequest as refused:
                 raise CallerError(str(refused), 400) from refused
             if piece is None:
                 raise StopAsyncIteration

@@ -14,11 +14,11 @@ from pyconsul.codec.protobuf import each, integer, message, read, sized, text
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import parse_time
 from pyconsul.codec.utf8 import to_text
-from pyconsul.config.introductions import broken_assertion, method_of
+from pyconsul.config.auto_config import failed_assertion, method_of
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import NodeIdentity, Token
-from pyconsul.rpc.consul.signing import certify, requested
+from pyconsul.rpc.consul.signing import certify, parse_csr
 from pyconsul.server.logins import identify
 from pyconsul.server.spiffe import AGENT
 from pyconsul.system.clock import random_uuid
@@ -28,7 +28,7 @@ _VERSIONS = {"TLSv1_0": "tls10", "TLSv1_1": "tls11", "TLSv1_2": "tls12", "TLSv1_
 _unsafe = re.compile(r"[`'\"\s]")
 
 
-class Introduced(NamedTuple):
+class AutoConfigRequest(NamedTuple):
     """An agent's request. ``token``: its intro token, a JWT."""
 
     datacenter: str
@@ -38,15 +38,15 @@ class Introduced(NamedTuple):
     """The CSR, in PEM."""
 
 
-def introduced(message: bytes) -> Introduced:
+def decode_auto_config_request(message: bytes) -> AutoConfigRequest:
     """Raises DecodeError."""
     fields = read(message)
     texts = (fields.get(number, b"") for number in (1, 2, 5, 7))
-    return Introduced(*(to_text(each) if isinstance(each, bytes) else "" for each in texts))
+    return AutoConfigRequest(*(to_text(each) if isinstance(each, bytes) else "" for each in texts))
 
 
 async def initial_configuration(
-    api: Api, given: Introduced, gossip_key: Callable[[], str], ca_roots: Any, roots: list[str]
+    api: Api, given: AutoConfigRequest, gossip_key: Callable[[], str], ca_roots: Any, roots: list[str]
 ) -> bytes:
     """``ca_roots``: the CA's roots as JSON; None without a CA. ``roots``: the servers' CA certificates.
 
@@ -94,7 +94,7 @@ async def _authorize(api: Api, token: str, node: str) -> None:
     settings = api.config.introductions
     claims = await identify(method_of(settings), token, api.clock.wall())
     try:
-        if broken_assertion(settings, claims, node):
+        if failed_assertion(settings, claims, node):
             raise CallerError("Permission denied: Failed JWT claim assertion", 403)
     except DecodeError as error:
         raise CallerError(f"Failed to evaluate a claim assertion: {error}", 500) from error
@@ -136,7 +136,7 @@ def _tls(config: RuntimeConfig) -> dict[str, Any]:
 
 
 async def _certificate(api: Api, request: str, node: str) -> dict[str, Any]:
-    subject, hosts = await requested(request)
+    subject, hosts = await parse_csr(request)
     if subject.kind != AGENT:
         raise CallerError("SPIFFE ID is not an Agent ID", 500)
     if subject.name != node:

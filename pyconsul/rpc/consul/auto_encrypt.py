@@ -8,18 +8,18 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Deferred
-from pyconsul.rpc.consul.answers import Done, answer_later
-from pyconsul.rpc.consul.auto_config import Introduced, initial_configuration, introduced
-from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, whole_body
+from pyconsul.rpc.consul.auto_config import AutoConfigRequest, decode_auto_config_request, initial_configuration
+from pyconsul.rpc.consul.dispatch import Done, reply_later
+from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, error_of, has_value, whole_body
 from pyconsul.rpc.consul.methods.mesh import ROOTS
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.forwarding.agent_certificate import NOT_ALLOWED
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.calls import NOTHING, Call, encode_answer
-from pyconsul.system.time_slices import Turns
+from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
+from pyconsul.system.time_slices import TimeSlices
 
 SIGN, CONFIGURE = "AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"
 WITHOUT_CERTIFICATE = (SIGN, CONFIGURE)
@@ -34,34 +34,38 @@ class AutoEncrypt(msgspec.Struct):
     gossip_key: Callable[[], str] = str
 
 
-class CertificateAnswers:
+class InsecureHandlers:
     """Serves agents without a certificate, which may call no other methods."""
 
     def __init__(self, endpoints: Endpoints, settings: AutoEncrypt) -> None:
         self._endpoints = endpoints
         self._settings = settings
 
-    def begin(self, call: Call, turns: Turns, done: Done) -> Deferred | None:
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
         work: Callable[[], Awaitable[Any]]
         try:
             if call.method == SIGN:
-                work = partial(self._sign, Argument(call.argument), turns)
+                work = partial(self._sign, Argument(call.argument), time_slices)
             elif call.method == CONFIGURE:
-                work = partial(self._configure, introduced(Argument({"Message": call.argument}).data("Message")), turns)
+                work = partial(
+                    self._configure,
+                    decode_auto_config_request(Argument({"Message": call.argument}).data("Message")),
+                    time_slices,
+                )
             else:
                 raise DecodeError(f"rpc: can't find method {call.method}")
         except DecodeError as error:
-            done(encode_answer(call, NOTHING, str(error)))
+            done(encode_reply(call, EMPTY_RESULT, str(error)))
             return None
-        return answer_later(call, work, turns, done)
+        return reply_later(call, work, time_slices, done)
 
-    async def _configure(self, given: Introduced, turns: Turns) -> bytes:
-        settings, api = self._settings, self._endpoints.api(turns)
-        authority = await self._roots(turns) if api.config.connect.enabled else None
+    async def _configure(self, given: AutoConfigRequest, time_slices: TimeSlices) -> bytes:
+        settings, api = self._settings, self._endpoints.api(time_slices)
+        authority = await self._roots(time_slices) if api.config.connect.enabled else None
         return await initial_configuration(api, given, settings.gossip_key, authority, settings.roots)
 
-    async def _sign(self, given: Argument, turns: Turns) -> Any:
-        settings, api = self._settings, self._endpoints.api(turns)
+    async def _sign(self, given: Argument, time_slices: TimeSlices) -> Any:
+        settings, api = self._settings, self._endpoints.api(time_slices)
         if not settings.allowed:
             raise CallerError(NOT_ALLOWED, 500)
         theirs, ours = given.text("Datacenter"), api.backend.datacenter
@@ -73,14 +77,16 @@ class CertificateAnswers:
             )
         return {
             "IssuedCert": await sign(api, given),
-            "ConnectCARoots": ROOTS(await self._roots(turns)),
+            "ConnectCARoots": ROOTS(await self._roots(time_slices)),
             "ManualCARoots": settings.roots,
             "VerifyServerHostname": settings.verify_server_hostname,
         }
 
-    async def _roots(self, turns: Turns) -> Any:
+    async def _roots(self, time_slices: TimeSlices) -> Any:
         """The CA's roots, as JSON."""
-        response = await response_of(self._endpoints.request(turns, Asked("GET /v1/connect/ca/roots"), b"", b""))
+        response = await response_of(
+            self._endpoints.request(time_slices, EndpointRequest("GET /v1/connect/ca/roots"), b"", b"")
+        )
         if not has_value(response):
             raise CallerError(error_of(response), 500)
-        return msgspec.json.decode(await whole_body(response, turns))
+        return msgspec.json.decode(await whole_body(response, time_slices))

@@ -7,7 +7,7 @@ from typing import Any
 from pyconsul.errors import DecodeError
 from pyconsul.model.config_fields import check_kind, from_record, to_record
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.calls import as_sent, pack, unpack_all
+from pyconsul.rpc.wire.calls import as_wire_string, pack, unpack_all
 
 QueryMeta = dict[str, Any]
 
@@ -68,4 +68,6 @@ def argument_of(value: Any) -> Argument:
 
 def packed_argument(fields: dict[str, Any]) -> str:
     """The argument of such a write, as ``argument_of`` reads it."""
-    return as_sent(pack(fields["Kind"]) + pack({name: value for name, value in fields.items() if name != "Kind"}))
+    return as_wire_string(
+        pack(fields["Kind"]) + pack({name: value for name, value in fields.items() if name != "Kind"})
+    )

@@ -8,18 +8,18 @@ from functools import partial
 from typing import Protocol
 
 from pyconsul.errors import DecodeError
-from pyconsul.net.admission import Refusals
-from pyconsul.net.connection import prepared
+from pyconsul.net.admission import RefusalLog
+from pyconsul.net.connection import configure_socket
 from pyconsul.net.http.response import Deferred
-from pyconsul.rpc.consul.answers import Answering, Reply
+from pyconsul.rpc.consul.dispatch import CallHandler, Reply
 from pyconsul.rpc.wire.calls import CallReader
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 UNREAD_BYTES = 1024 * 1024
 """With more unread bytes than this, the connection's calls are paused."""
 
 
-class Streams(Protocol):
+class Multiplexer(Protocol):
     """A stream multiplexer, like yamux.Session."""
 
     unsent_bytes: int
@@ -36,7 +36,7 @@ class Streams(Protocol):
     def to_send(self) -> bytes: ...
 
 
-class OneStream:
+class SingleStream:
     """No multiplexing: the connection is the only stream."""
 
     unsent_bytes = moves = 0
@@ -85,13 +85,15 @@ class CallConnection(asyncio.Protocol):
     While the peer does not read its replies, the connection's time slices are paused, and with them its calls.
     """
 
-    def __init__(self, answers: Answering, streams: Streams, turns: Turns, bytes_max: int, refusals: Refusals) -> None:
+    def __init__(
+        self, answers: CallHandler, streams: Multiplexer, time_slices: TimeSlices, bytes_max: int, refusals: RefusalLog
+    ) -> None:
         self.answers = True
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         self._answers = answers
         self._session = streams
-        self._turns = turns
+        self._turns = time_slices
         self._bytes_max = bytes_max
         self._refusals = refusals
         self._loop = asyncio.get_running_loop()
@@ -105,7 +107,7 @@ class CallConnection(asyncio.Protocol):
         self._full = self._paused = self._flush_scheduled = self._closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = prepared(transport)
+        self._transport = configure_socket(transport)
 
     @property
     def unfinished(self) -> tuple[int, int]:
@@ -129,7 +131,7 @@ class CallConnection(asyncio.Protocol):
                 elif number not in self._refused:
                     self._on_chunk(number, chunk)
         except DecodeError as error:
-            self._refusals.tell(self._transport, str(error))
+            self._refusals.log(self._transport, str(error))
             self._transport.abort()
             return
         self._flush()
@@ -190,7 +192,7 @@ class CallConnection(asyncio.Protocol):
             stream.serving = serving
 
     def _refuse(self, number: int, error: DecodeError) -> None:
-        self._refusals.tell(self._transport, str(error))
+        self._refusals.log(self._transport, str(error))
         self._refused.add(number)
         self._close_stream(number)
         self._session.reset(number)

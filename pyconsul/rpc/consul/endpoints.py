@@ -18,18 +18,18 @@ from pyconsul.codec.json import encode
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import JSON_HEAD, Deferred, Response, StreamedResponse
-from pyconsul.rpc.consul import for_secondaries, mesh_reads, service_config, service_dump, token_resolution
+from pyconsul.rpc.consul import mesh_reads, replication, service_config, service_dump, token_resolution
 from pyconsul.rpc.consul.large_replies import Pause
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import as_bytes
-from pyconsul.rpc.wire.router import Neighbours
-from pyconsul.system.time_slices import PART_ROWS, Turns
+from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.system.time_slices import BATCH_ROWS, TimeSlices
 
 ENDPOINTS = {
     f"{method.decode()} {route.template}": endpoint
     for route in (
         *ROUTES,
-        *for_secondaries.ROUTES,
+        *replication.ROUTES,
         *mesh_reads.ROUTES,
         *token_resolution.ROUTES,
         service_config.ROUTE,
@@ -49,7 +49,7 @@ _MS = 1_000_000
 _rows = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
-class Asked(NamedTuple):
+class EndpointRequest(NamedTuple):
     """A request to an endpoint. ``endpoint``: method and path. ``body``: bytes, or a value for JSON.
 
     ``node``, ``client``: the name of the calling agent and the address of its client, for prepared queries.
@@ -67,19 +67,19 @@ class Asked(NamedTuple):
 class Endpoints:
     """The endpoints of a server."""
 
-    def __init__(self, http: ForwardedHttp, datacenter: str, router: Neighbours | None = None) -> None:
+    def __init__(self, http: ForwardedHttp, datacenter: str, router: WanRouter | None = None) -> None:
         self.router = router
         """Forwards calls for remote datacenters."""
         self._http = http
         self._datacenter = datacenter.encode()
 
-    def api(self, turns: Turns) -> Api:
-        return self._http.api(turns)
+    def api(self, time_slices: TimeSlices) -> Api:
+        return self._http.api(time_slices)
 
     def request(
         self,
-        turns: Turns,
-        request: Asked,
+        time_slices: TimeSlices,
+        request: EndpointRequest,
         secret: bytes,
         datacenter: bytes,
         stream: AsyncIterator[bytes] | None = None,
@@ -88,8 +88,8 @@ class Endpoints:
 
         Raises DecodeError if the body cannot be encoded as JSON.
         """
-        return ENDPOINTS[request.endpoint].ask(
-            self._http.api(turns, request.node),
+        return ENDPOINTS[request.endpoint].invoke(
+            self._http.api(time_slices, request.node),
             request.argument,
             request.options,
             datacenter="" if datacenter == self._datacenter else to_text(datacenter),
@@ -112,7 +112,7 @@ def _json(value: Any) -> bytes:
         raise DecodeError(f"unreadable call: {error}") from error
 
 
-async def pieces_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
+async def chunks_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
     """The body in chunks, with a pause after each. Each chunk of a long JSON list is a list."""
     if not isinstance(response, StreamedResponse):
         yield response.body
@@ -127,18 +127,18 @@ async def pieces_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
 def rows_in(chunk: bytes) -> Iterator[list[msgspec.Raw]]:
     """The items of a list, in batches that fit a time slice."""
     rows = _rows(chunk)
-    for begin in range(0, len(rows), PART_ROWS):
-        yield rows[begin : begin + PART_ROWS]
+    for begin in range(0, len(rows), BATCH_ROWS):
+        yield rows[begin : begin + BATCH_ROWS]
 
 
-async def whole_body(response: Response, turns: Turns) -> bytes:
+async def whole_body(response: Response, time_slices: TimeSlices) -> bytes:
     """The body of a response that is no long list."""
-    return b"".join([chunk async for chunk in pieces_of(response, turns.next)])
+    return b"".join([chunk async for chunk in chunks_of(response, time_slices.next)])
 
 
-async def joined_body(response: Response, turns: Turns) -> bytes:
+async def joined_body(response: Response, time_slices: TimeSlices) -> bytes:
     """The same, also of a long list."""
-    chunks = [chunk async for chunk in pieces_of(response, turns.next)]
+    chunks = [chunk async for chunk in chunks_of(response, time_slices.next)]
     if len(chunks) < 2 or not response.is_json or not all(chunk.startswith(b"[") for chunk in chunks):
         return b"".join(chunks)
     return b"[%b]" % b",".join(chunk[1:-1] for chunk in chunks if len(chunk) > 2)
@@ -157,7 +157,7 @@ def error_of(response: Response) -> str:
     return text or f"status {response.status}"
 
 
-def told_by(head: bytes) -> dict[str, Any]:
+def query_meta(head: bytes) -> dict[str, Any]:
     """Consul's ``QueryMeta``, from the headers of a response."""
     found = {name.lower(): value for name, value in _META_HEADER.findall(head)}
     return {

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from pyconsul.codec.protobuf import PREFIX_BYTES, framed
-from pyconsul.net.admission import Refusals
-from pyconsul.net.connection import prepared
+from pyconsul.net.admission import RefusalLog
+from pyconsul.net.connection import configure_socket
 from pyconsul.rpc.consul.endpoints import Endpoints
-from pyconsul.rpc.consul.single_answers import META, Request, single_answer
+from pyconsul.rpc.consul.grpc_unary import META, UnaryRequest, unary_reply
 from pyconsul.rpc.consul.subscription import SUBSCRIBE, Subscription
-from pyconsul.rpc.wire.grpc_status import INVALID, EndedError
-from pyconsul.system.libraries import load
+from pyconsul.rpc.wire.grpc_status import INVALID, GrpcStatusError
+from pyconsul.system.lazy_import import import_in_thread
 from pyconsul.system.tasks import Tasks
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 if TYPE_CHECKING:
     from h2.connection import H2Connection
@@ -46,12 +46,12 @@ class _Stream:
 class GrpcConnection(asyncio.Protocol):
     """Serves each stream in a task, with flow control."""
 
-    def __init__(self, endpoints: Endpoints, turns: Turns, refusals: Refusals) -> None:
+    def __init__(self, endpoints: Endpoints, time_slices: TimeSlices, refusals: RefusalLog) -> None:
         self.answers = True
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         self._endpoints = endpoints
-        self._turns = turns
+        self._turns = time_slices
         self._refusals = refusals
         self._h2: H2Connection | None = None
         self._buffered = b""
@@ -63,11 +63,11 @@ class GrpcConnection(asyncio.Protocol):
         self._unread = self._moves = self._requests = self._request_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = prepared(transport)
+        self._transport = configure_socket(transport)
         self._tasks.start(self._begin())
 
     async def _begin(self) -> None:
-        await load("h2.connection")
+        await import_in_thread("h2.connection")
         from h2.config import H2Configuration
         from h2.connection import H2Connection
         from h2.settings import SettingCodes
@@ -100,7 +100,7 @@ class GrpcConnection(asyncio.Protocol):
             for event in self._h2.receive_data(data):
                 self._on_event(event)
         except ProtocolError as error:
-            self._refusals.tell(self._transport, repr(error))
+            self._refusals.log(self._transport, repr(error))
             self._flush()
             self._transport.close()
             return
@@ -164,23 +164,23 @@ class GrpcConnection(asyncio.Protocol):
             async with aclosing(self._reply(stream)) as pieces:
                 async for chunk in pieces:
                     await self._send(number, stream, chunk)
-        except EndedError as error:
+        except GrpcStatusError as error:
             code, text = error.code, str(error)
         self._streams.pop(number, None)
         self._h2.send_headers(number, [("grpc-status", str(code)), ("grpc-message", quote(text, " "))], end_stream=True)
         self._flush()
 
     def _reply(self, stream: _Stream) -> AsyncGenerator[bytes, None]:
-        """Framed messages, in chunks of any size. Raises EndedError."""
+        """Framed messages, in chunks of any size. Raises GrpcStatusError."""
         if stream.request[:1] != b"\0" or len(stream.request) < PREFIX_BYTES:
-            raise EndedError(INVALID, "unreadable request")
+            raise GrpcStatusError(INVALID, "unreadable request")
         path, message = stream.headers.get(b":path", b""), stream.request[PREFIX_BYTES:]
         if path == SUBSCRIBE:
             return Subscription(self._endpoints, self._turns, message).pieces()
-        return self._unary(Request(path, stream.headers, message))
+        return self._unary(UnaryRequest(path, stream.headers, message))
 
-    async def _unary(self, request: Request) -> AsyncGenerator[bytes, None]:
-        yield framed(await single_answer(request, self._endpoints, self._turns))
+    async def _unary(self, request: UnaryRequest) -> AsyncGenerator[bytes, None]:
+        yield framed(await unary_reply(request, self._endpoints, self._turns))
 
     async def _send(self, number: int, stream: _Stream, data: bytes) -> None:
         """Returns when flow control has let all of it through."""

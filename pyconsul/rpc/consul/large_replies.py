@@ -1,7 +1,7 @@
 """Bounds the memory of large replies. A MessagePack array begins with its length, so each is built in full.
 
 They are built one at a time, and each waits until enough of the earlier ones has been read. So agents that read get
-backpressure, and only those that do not read lose their connection (``net/held_bytes.py``).
+backpressure, and only those that do not read lose their connection (``net/buffer_budget.py``).
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 
 from pyconsul.errors import CallerError
-from pyconsul.net.held_bytes import BYTES_MAX
-from pyconsul.system.time_slices import Turns
+from pyconsul.net.buffer_budget import BYTES_MAX
+from pyconsul.system.time_slices import TimeSlices
 
 QUEUED_FROM_BYTES = 256 * 1024
 """Smaller replies do not wait for others."""
@@ -33,7 +33,7 @@ class LargeReplies:
         self._bytes_max = bytes_max
         self._building = asyncio.Lock()
 
-    async def build(self, head: bytes, fill: Fill, turns: Turns) -> bytearray:
+    async def build(self, head: bytes, fill: Fill, time_slices: TimeSlices) -> bytearray:
         """Returns when the reply may be sent. Raises CallerError as soon as it is too large."""
         reply, is_queued = bytearray(head), False
 
@@ -43,7 +43,7 @@ class LargeReplies:
             if is_queued:
                 await asyncio.sleep(0)  # a connection's time slices are paused under backpressure
             elif len(reply) < QUEUED_FROM_BYTES:
-                await turns.next()
+                await time_slices.next()
             else:
                 await stack.enter_async_context(self._building)
                 is_queued = True

@@ -10,21 +10,21 @@ from functools import partial
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import show_health
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
-from pyconsul.api.catalog.ui import GatewayRead, UiRead, with_health
+from pyconsul.api.catalog.as_json import serialize_health
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.catalog.ui import GatewayQuery, UiQuery, with_health
+from pyconsul.api.chunked_json import Chunks, encode_rows
 from pyconsul.api.endpoint import BlockingRead, Read, Route
 from pyconsul.api.guards import argument
 from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.api.mesh.gateways import links, links_of
-from pyconsul.api.mesh.intention_rules import allowed_destinations
-from pyconsul.api.mesh.topology import REGISTERED, connections
-from pyconsul.api.steps import Steps, shown
+from pyconsul.api.mesh.intention_match import allowed_destinations
+from pyconsul.api.mesh.topology import REGISTERED, topology_finder
 from pyconsul.codec import json
 from pyconsul.model.catalog import CONSUL_SERVICE, Health
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.store import Store
-from pyconsul.system.time_slices import part_by_part
+from pyconsul.system.time_slices import in_batches
 
 NO_PEERINGS = "this server has no peerings with other clusters"
 
@@ -39,9 +39,9 @@ def _instances(store: Store, name: str) -> list[Health]:
     return list(with_health(store, store.catalog.instances(name)))
 
 
-def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogRead:
+def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogQuery:
     """Reads service names. Check updates do not wake the query: they are frequent, and proxies always watch."""
-    return CatalogRead(
+    return CatalogQuery(
         call.options.mode,
         index=lambda store: max(store.catalog.services_index, store.config_entries.index),
         watch=watch_tables("services", "config"),
@@ -49,15 +49,15 @@ def _read_names(call: Call, body: Callable[[Store], bytes]) -> CatalogRead:
     )
 
 
-def service_names(call: Call) -> CatalogRead:
+def service_names(call: Call) -> CatalogQuery:
     return _read_names(call, lambda store: _named(sorted({each.service for each in store.catalog.services()})))
 
 
-def behind_gateway(call: Call) -> UiRead:
+def gateway_service_dump(call: Call) -> UiQuery:
     """The instances of each service of a gateway, or the service alone while it has none."""
     gateway = call.argument_text
 
-    def show(store: Store, names: list[str]) -> Steps:
+    def show(store: Store, names: list[str]) -> Chunks:
         found: list[tuple[dict[str, Any], Health | None]] = []
 
         def add(some: Sequence[dict[str, Any]]) -> None:
@@ -65,34 +65,34 @@ def behind_gateway(call: Call) -> UiRead:
                 instances: Sequence[Health | None] = _instances(store, link["Service"]["Name"]) or [None]
                 found.extend((link, instance) for instance in instances)
 
-        yield from part_by_part(links_of(store, gateway), add)
-        yield from shown(found, _gateway_row)
+        yield from in_batches(links_of(store, gateway), add)
+        yield from encode_rows(found, _gateway_row)
 
-    return GatewayRead(gateway, show)
+    return GatewayQuery(gateway, show)
 
 
 def _gateway_row(row: tuple[dict[str, Any], Health | None]) -> dict[str, Any]:
     link, instance = row
-    return {**(show_health(instance) if instance is not None else {}), "GatewayService": link}
+    return {**(serialize_health(instance) if instance is not None else {}), "GatewayService": link}
 
 
-def gateways_of(call: Call) -> UiRead:
+def service_gateways(call: Call) -> UiQuery:
     """The instances of the gateways of this kind that route to a service."""
     name, kind = call.argument_text, call.query.get("kind")
 
-    def body(store: Store) -> Steps:
+    def body(store: Store) -> Chunks:
         gateways = [
             entry.name
             for entry in store.config_entries.of_kind(kind)
             if any(link["Service"]["Name"] == name for link in links(store, entry))
         ]
-        return shown([each for gateway in gateways for each in _instances(store, gateway)], show_health)
+        return encode_rows([each for gateway in gateways for each in _instances(store, gateway)], serialize_health)
 
-    return UiRead(body)
+    return UiQuery(body)
 
 
-def _by_intentions(candidates: Names) -> Callable[[Call], CatalogRead]:
-    def upstreams(call: Call) -> CatalogRead:
+def _by_intentions(candidates: Names) -> Callable[[Call], CatalogQuery]:
+    def upstreams(call: Call) -> CatalogQuery:
         check_enabled(call.api)
         name = call.argument_text
 
@@ -114,26 +114,26 @@ def _destinations(store: Store) -> Iterable[str]:
     return (entry.name for entry in store.config_entries.of_kind("service-defaults") if entry.fields.get("Destination"))
 
 
-def topology(call: Call) -> UiRead:
-    found = connections(call)
+def topology(call: Call) -> UiQuery:
+    found = topology_finder(call)
 
-    def body(store: Store) -> Steps:
+    def body(store: Store) -> Chunks:
         about = found(store)
         result: dict[str, Any] = {"MetricsProtocol": about.protocol, "TransparentProxy": about.is_transparent}
         for end, decisions in (("Upstream", about.upstreams), ("Downstream", about.downstreams)):
             instances: list[dict[str, Any]] = []
             add = partial(_add_serialized, instances)
             for name in sorted(decisions):
-                yield from part_by_part(_instances(store, name), add)
+                yield from in_batches(_instances(store, name), add)
             result |= {f"{end}s": instances, f"{end}Decisions": decisions}
             result[f"{end}Sources"] = dict.fromkeys(decisions, REGISTERED)
         yield json.encode(result)
 
-    return UiRead(body)
+    return UiQuery(body)
 
 
 def _add_serialized(to: list[dict[str, Any]], instances: Iterable[Health]) -> None:
-    to.extend(map(show_health, instances))
+    to.extend(map(serialize_health, instances))
 
 
 def virtual_address(call: Call) -> Response:
@@ -141,11 +141,11 @@ def virtual_address(call: Call) -> Response:
     return json_response("")
 
 
-def of_peers(empty: Any) -> Callable[[Call], CatalogRead]:
+def empty_peering_read(empty: Any) -> Callable[[Call], CatalogQuery]:
     """A read of imported or exported services. There are no peerings, so a blocking query always times out."""
 
-    def read(call: Call) -> CatalogRead:
-        return CatalogRead(
+    def read(call: Call) -> CatalogQuery:
+        return CatalogQuery(
             call.options.mode, lambda store: 1, watch_tables("peerings"), lambda store: json.encode(empty)
         )
 
@@ -166,11 +166,13 @@ ROUTES = (
     Route(SERVICE_NAMES, GET=BlockingRead(service_names, "The names of all services", "service:read")),
     Route(
         BEHIND_GATEWAY,
-        GET=BlockingRead(behind_gateway, "The instances behind a gateway", "service:read", of=argument),
+        GET=BlockingRead(gateway_service_dump, "The instances behind a gateway", "service:read", resource=argument),
     ),
     Route(
         GATEWAYS_OF,
-        GET=BlockingRead(gateways_of, "The gateways that lead to a service", "service:read", "kind", of=argument),
+        GET=BlockingRead(
+            service_gateways, "The gateways that lead to a service", "service:read", "kind", resource=argument
+        ),
     ),
     Route(UPSTREAMS, GET=BlockingRead(_by_intentions(_services), "What a service may connect to", "service:read")),
     Route(
@@ -180,13 +182,13 @@ ROUTES = (
     Route(
         TOPOLOGY,
         GET=BlockingRead(
-            topology, "The instances that a service is connected with", "service:read", "kind", of=argument
+            topology, "The instances that a service is connected with", "service:read", "kind", resource=argument
         ),
     ),
     Route(
         VIRTUAL_ADDRESS,
-        GET=Read(virtual_address, "The address for transparent proxies", "service:read", of=argument),
+        GET=Read(virtual_address, "The address for transparent proxies", "service:read", resource=argument),
     ),
-    Route(FROM_PEERS, GET=BlockingRead(of_peers(None), "Services of other clusters", "")),
-    Route(FOR_PEERS, GET=BlockingRead(of_peers({}), "Services that other clusters get", "")),
+    Route(FROM_PEERS, GET=BlockingRead(empty_peering_read(None), "Services of other clusters", "")),
+    Route(FOR_PEERS, GET=BlockingRead(empty_peering_read({}), "Services that other clusters get", "")),
 )

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from pyconsul.net.admission import Refusals
+from pyconsul.net.admission import RefusalLog
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL
 from pyconsul.net.listener import Acceptor
-from pyconsul.rpc.consul.answers import Answering, Answers
-from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, CertificateAnswers
-from pyconsul.rpc.consul.connection import CallConnection, OneStream, Streams
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, InsecureHandlers
+from pyconsul.rpc.consul.connection import CallConnection, Multiplexer, SingleStream
+from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.grpc import GrpcConnection
 from pyconsul.rpc.consul.large_replies import LargeReplies
@@ -18,7 +18,7 @@ from pyconsul.rpc.consul.snapshots import SnapshotConnection
 from pyconsul.rpc.wire.grpc_status import GRPC
 from pyconsul.rpc.wire.yamux import Session
 from pyconsul.system.clock import Clock
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 CALLS, MULTIPLEXED_CALLS, SNAPSHOT = 0, 4, 5
 
@@ -32,18 +32,18 @@ def protocols(
     endpoints: Endpoints, clock: Clock, auto_encrypt: AutoEncrypt, large: LargeReplies
 ) -> dict[int, Acceptor]:
     """The acceptor of each protocol, by its first byte."""
-    common = Turns(clock)
-    refusals = Refusals(logging.getLogger("agent.server"), "RPC connection or stream closed")
+    common = TimeSlices(clock)
+    refusals = RefusalLog(logging.getLogger("agent.server"), "RPC connection or stream closed")
 
-    def calls(streams: Callable[[], Streams], answers: Answering, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:
-        return lambda: CallConnection(answers, streams(), Turns(clock, common), bytes_max, refusals)
+    def calls(streams: Callable[[], Multiplexer], answers: CallHandler, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:
+        return lambda: CallConnection(answers, streams(), TimeSlices(clock, common), bytes_max, refusals)
 
-    answers = Answers(endpoints, large)
+    answers = RpcDispatcher(endpoints, large)
 
     return {
-        CALLS: calls(OneStream, answers),
+        CALLS: calls(SingleStream, answers),
         MULTIPLEXED_CALLS: calls(Session, answers),
-        CERTIFICATE_PROTOCOL: calls(OneStream, CertificateAnswers(endpoints, auto_encrypt), ANONYMOUS_BYTES_MAX),
-        SNAPSHOT: lambda: SnapshotConnection(endpoints, Turns(clock, common)),
-        GRPC: lambda: GrpcConnection(endpoints, Turns(clock, common), refusals),
+        CERTIFICATE_PROTOCOL: calls(SingleStream, InsecureHandlers(endpoints, auto_encrypt), ANONYMOUS_BYTES_MAX),
+        SNAPSHOT: lambda: SnapshotConnection(endpoints, TimeSlices(clock, common)),
+        GRPC: lambda: GrpcConnection(endpoints, TimeSlices(clock, common), refusals),
     }

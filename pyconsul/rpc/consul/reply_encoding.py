@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.net.http.large_answers import LARGE_BYTES
 from pyconsul.net.http.response import Response
-from pyconsul.rpc.consul.endpoints import has_value, pieces_of, rows_in, told_by
+from pyconsul.net.http.streaming import LARGE_BYTES
+from pyconsul.rpc.consul.endpoints import chunks_of, has_value, query_meta, rows_in
 from pyconsul.rpc.consul.large_replies import Pause
 from pyconsul.rpc.consul.methods import RpcBinding
 from pyconsul.rpc.wire.calls import pack, pack_list_head, pack_map_head
@@ -25,11 +25,11 @@ def encode_result(binding: RpcBinding, response: Response) -> bytes:
     """All at once, for a small response."""
     value = response.body if has_value(response) and response.body else b"null"  # a few responses have no body
     if binding.join is not None:
-        return pack(binding.join(_decode(value), told_by(response.head)))
+        return pack(binding.join(_decode(value), query_meta(response.head)))
     if binding.field is None:
         return pack(binding.shape(_decode(value)))
     if not binding.field:
-        return pack({**told_by(response.head), **(binding.shape(_decode(value)) or {})})
+        return pack({**query_meta(response.head), **(binding.shape(_decode(value)) or {})})
     if not value.startswith(b"["):
         return _prefix(response.head, binding.field) + pack(binding.shape(_decode(value)))
     return _prefix(response.head, binding.field) + pack([binding.shape(row) for row in _decode(value)])
@@ -38,7 +38,7 @@ def encode_result(binding: RpcBinding, response: Response) -> bytes:
 async def append_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
     """The same in time slices: a list row by row. A value of another kind is collected as JSON first."""
     begin, head, count = len(reply), 0, 0
-    async for piece in pieces_of(response, pause):
+    async for piece in chunks_of(response, pause):
         if len(reply) == begin and binding.field and piece.startswith(b"["):
             reply += _prefix(response.head, binding.field) + bytes(_LIST.size)
             head = len(reply) - _LIST.size
@@ -81,6 +81,6 @@ async def _append_items(items: Iterable[Any], reply: bytearray, pause: Pause) ->
 @lru_cache(maxsize=256)
 def _prefix(head: bytes, field: str) -> bytes:
     """The query meta, and the name of the field with the value. Most reads between two writes have the same."""
-    meta = told_by(head)
+    meta = query_meta(head)
     fields = pack(meta)[1:]  # the first byte is the size of the map, which has one field more
     return pack_map_head(len(meta) + 1) + fields + pack(field)

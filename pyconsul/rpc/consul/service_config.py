@@ -6,31 +6,31 @@ It is an internal endpoint, so that it supports blocking queries; HTTP has no pa
 from __future__ import annotations
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import CatalogRead, watch_tables
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import argument
 from pyconsul.api.mesh.lookup import find_in
-from pyconsul.api.mesh.resolved_config import Asking, Upstream, resolved
+from pyconsul.api.mesh.resolved_config import ProxyRequest, Upstream, resolve_config
 from pyconsul.codec import json
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store
 
 
-def found(call: Call) -> CatalogRead:
+def resolve_service_config(call: Call) -> CatalogQuery:
     """Only the service is authorized: the config entries are not ACL-filtered."""
     mode, gateway, upstreams = json.decode(call.body or b"")
-    asking = Asking(call.argument_text, mode, {"Mode": gateway}, [Upstream(*each) for each in upstreams])
+    asking = ProxyRequest(call.argument_text, mode, {"Mode": gateway}, [Upstream(*each) for each in upstreams])
 
     def body(store: Store) -> bytes:
-        fields, config, configs = resolved(find_in(call.api.consensus.store.config_entries), asking)
+        fields, config, configs = resolve_config(find_in(call.api.consensus.store.config_entries), asking)
         upstream_configs = [
             {"Upstream": {"ServiceName": {"Name": name}, "Peer": peer}, "Config": config_}
             for (name, peer), config_ in configs.items()
         ]
         return json.encode({**fields, "ProxyConfig": config or None, "UpstreamConfigs": upstream_configs or None})
 
-    return CatalogRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
+    return CatalogQuery(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
 
 
 def about(given: Argument) -> tuple[str, str, list[tuple[str, str]]]:
@@ -42,4 +42,9 @@ def about(given: Argument) -> tuple[str, str, list[tuple[str, str]]]:
 
 
 PATH = "/resolved-config/{service}"
-ROUTE = Route(PATH, GET=BlockingRead(found, "What config entries say of a service", "service:read", "", of=argument))
+ROUTE = Route(
+    PATH,
+    GET=BlockingRead(
+        resolve_service_config, "What config entries say of a service", "service:read", "", resource=argument
+    ),
+)

@@ -5,9 +5,9 @@ instances at an address, for its DNS; prepared queries of other datacenters (``P
 from __future__ import annotations
 
 from pyconsul.api.bodies import Body
-from pyconsul.api.catalog.health import everything
+from pyconsul.api.catalog.health import service_dump
 from pyconsul.api.catalog.lists import at_address
-from pyconsul.api.catalog.prepared_queries import FIELDS, ExecutionForOthers, PreparedRead
+from pyconsul.api.catalog.prepared_queries import FIELDS, ExecuteRemoteQuery, PreparedRead
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import filtered
 from pyconsul.codec.filters import Filters
@@ -17,7 +17,7 @@ PATH = "/service-dump"
 ROUTE = Route(
     PATH,
     GET=BlockingRead(
-        everything, "All instances of services", "service:read node:read", "kind", filters=Filters(HEALTH)
+        service_dump, "All instances of services", "service:read node:read", "kind", filters=Filters(HEALTH)
     ),
 )
 AT_ADDRESS_PATH = "/services-at/{address}"
@@ -31,7 +31,7 @@ FOR_OTHERS_PATH = "/query-of-others"
 FOR_OTHERS = Route(
     FOR_OTHERS_PATH,
     POST=PreparedRead(
-        ExecutionForOthers,
+        ExecuteRemoteQuery,
         "What a query of another datacenter finds here",
         "service:read node:read",
         body=Body(FIELDS),

@@ -10,7 +10,7 @@ from typing import Any
 
 from pyconsul.codec.field_table import json_to_msgpack
 from pyconsul.codec.fields import DURATION
-from pyconsul.model import acl, authority, autopilot, catalog, replies, session
+from pyconsul.model import acl, autopilot, ca, catalog, replies, session
 from pyconsul.model.common import time_to_msgpack
 from pyconsul.model.config_fields import to_record
 from pyconsul.model.kv import KV_ENTRY
@@ -70,7 +70,7 @@ NODE_SERVICES = record(Node=NODE, Services=by_name(SERVICE))
 NODE_SERVICE_LIST = record(Node=NODE, Services=each(SERVICE))
 NODE_DUMP = record(Services=each(SERVICE), Checks=each(CHECK))
 AUTOPILOT = json_to_msgpack(autopilot.AUTOPILOT)
-ROOT = json_to_msgpack(authority.ROOT)
+ROOT = json_to_msgpack(ca.ROOT)
 POLICY = json_to_msgpack(acl.POLICY)
 ROLE = json_to_msgpack(acl.ROLE)
 TOKEN = json_to_msgpack(acl.TOKEN)

@@ -10,11 +10,11 @@ from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.times import pack_time
 from pyconsul.errors import CallerError
-from pyconsul.model.authority import Certificate
+from pyconsul.model.ca import Certificate
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.server.authority import computed
+from pyconsul.server.ca import in_x509_thread
 from pyconsul.server.spiffe import AGENT, MESH_GATEWAY, SERVICE, Host, SpiffeId
-from pyconsul.server.tokens import judged
+from pyconsul.server.tokens import resolve_token
 from pyconsul.system.log import pairs
 
 _PERMISSIONS = {SERVICE: "service:write", AGENT: "node:write", MESH_GATEWAY: "mesh:write"}
@@ -28,9 +28,9 @@ async def sign(api: Api, given: Argument) -> dict[str, Any]:
     """``ConnectCA.Sign``. Agents also renew their own certificate with it. Raises PyconsulError."""
     check_enabled(api)
     request = given.text("CSR")
-    subject, hosts = await requested(request)
+    subject, hosts = await parse_csr(request)
     if api.resolver is not None:
-        (await judged(api.resolver, given.token)).require(_PERMISSIONS[subject.kind], subject.name)
+        (await resolve_token(api.resolver, given.token)).require(_PERMISSIONS[subject.kind], subject.name)
     own = api.backend.datacenter
     if subject.kind != AGENT and subject.datacenter != own:
         raise CallerError(f"SPIFFE ID in CSR from a different datacenter: {subject.datacenter}, we are {own}", 500)
@@ -47,9 +47,9 @@ async def sign(api: Api, given: Argument) -> dict[str, Any]:
     }
 
 
-async def requested(request: str) -> tuple[SpiffeId, list[Host]]:
+async def parse_csr(request: str) -> tuple[SpiffeId, list[Host]]:
     """The SPIFFE ID of a CSR, and its DNS and IP SANs. Raises CallerError."""
-    uri, hosts = await computed(lambda certificates: certificates.names_in(request))
+    uri, hosts = await in_x509_thread(lambda certificates: certificates.names_in(request))
     return SpiffeId.parse(uri), hosts
 
 

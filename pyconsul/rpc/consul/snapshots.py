@@ -12,17 +12,17 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from typing import cast
 
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.errors import DecodeError
-from pyconsul.net.connection import SILENT_SECONDS_MAX
+from pyconsul.net.connection import USER_TIMEOUT_SECONDS
 from pyconsul.net.http.response import Response, StreamedResponse
-from pyconsul.net.silence import keep_alive
-from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, told_by
+from pyconsul.net.keepalive import keep_alive
+from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, error_of, has_value, query_meta
 from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.system.tasks import Tasks
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 REQUEST_BYTES_MAX = 65_536
 DRAIN_SECONDS_MAX = 10.0
@@ -36,12 +36,12 @@ SAVE, RESTORE = 0, 1
 class SnapshotConnection(asyncio.Protocol):
     """Serves one save or restore."""
 
-    def __init__(self, endpoints: Endpoints, turns: Turns) -> None:
+    def __init__(self, endpoints: Endpoints, time_slices: TimeSlices) -> None:
         self.answers = True
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         self._endpoints = endpoints
-        self._turns = turns
+        self._turns = time_slices
         self._request: ValueReader | None = ValueReader(REQUEST_BYTES_MAX)
         self._archive: deque[bytes] = deque()
         self._archive_bytes = 0
@@ -58,7 +58,7 @@ class SnapshotConnection(asyncio.Protocol):
         sock = transport.get_extra_info("socket")
         if sock is not None:
             with suppress(OSError):
-                keep_alive(sock, SILENT_SECONDS_MAX)
+                keep_alive(sock, USER_TIMEOUT_SECONDS)
 
     @property
     def unfinished(self) -> tuple[int, int]:
@@ -81,8 +81,10 @@ class SnapshotConnection(asyncio.Protocol):
             given = Argument(value)
             operation = given.number("Op")
             asked = {
-                SAVE: Asked("GET /v1/snapshot", options=read_options(given)),
-                RESTORE: Asked("PUT /v1/snapshot", query=(("stale", ""),) if given.flag("AllowStale") else ()),
+                SAVE: EndpointRequest("GET /v1/snapshot", options=read_options(given)),
+                RESTORE: EndpointRequest(
+                    "PUT /v1/snapshot", query=(("stale", ""),) if given.flag("AllowStale") else ()
+                ),
             }.get(operation)
             if asked is None:
                 raise DecodeError(f"unrecognized snapshot op {operation}")
@@ -121,12 +123,12 @@ class SnapshotConnection(asyncio.Protocol):
                 self._transport.resume_reading()
             yield chunk
 
-    async def _serve(self, asked: Asked, secret: bytes, datacenter: bytes) -> None:
+    async def _serve(self, asked: EndpointRequest, secret: bytes, datacenter: bytes) -> None:
         response = await response_of(
             self._endpoints.request(self._turns, asked, secret, datacenter, stream=self._chunks())
         )
         error = "" if has_value(response) else error_of(response)
-        meta = told_by(response.head)
+        meta = query_meta(response.head)
         self._transport.write(pack({"Error": error, **meta}))
         if not error:
             await self._send(response)

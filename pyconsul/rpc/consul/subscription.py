@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.acl.authorizer import MANAGE_ALL
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec import protobuf
 from pyconsul.codec.duration import SECOND
@@ -19,12 +19,20 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.catalog import write_health
 from pyconsul.net.http.response import Response
-from pyconsul.rpc.consul.endpoints import Asked, Endpoints, error_of, has_value, pieces_of, rows_in, told_by
-from pyconsul.rpc.wire.grpc_status import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.consul.endpoints import (
+    EndpointRequest,
+    Endpoints,
+    chunks_of,
+    error_of,
+    has_value,
+    query_meta,
+    rows_in,
+)
+from pyconsul.rpc.wire.grpc_status import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, GrpcStatusError
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.tokens import judged
-from pyconsul.system.time_slices import Turns
+from pyconsul.server.tokens import resolve_token
+from pyconsul.system.time_slices import TimeSlices
 
 SUBSCRIBE = b"/subscribe.StateChangeSubscription/Subscribe"
 
@@ -37,7 +45,7 @@ EVENT_BYTES_MAX = 4 * 1024 * 1024
 BATCH_BYTES = 256 * 1024
 """The snapshot is sent in batches of about this size."""
 
-LOOK_SECONDS = 5.0
+RECHECK_SECONDS = 5.0
 """How often to check for revoked permissions and restored snapshots. ACL changes wake no blocking query, and agents
 serve from their materialized view.
 """
@@ -67,26 +75,26 @@ Key = tuple[str, str]
 
 
 class Subscription:
-    """``pieces`` yields the events: all instances, the end of the snapshot, then changes. It ends with EndedError."""
+    """``pieces`` yields the events: all instances, the end of the snapshot, then changes. It ends with an error."""
 
-    def __init__(self, endpoints: Endpoints, turns: Turns, request: bytes) -> None:
+    def __init__(self, endpoints: Endpoints, time_slices: TimeSlices, request: bytes) -> None:
         try:
             fields = protobuf.read(request)
             subject = protobuf.read(_bytes(fields, 10))
             name, peer = _bytes(subject, 1) or _bytes(fields, 2), _bytes(subject, 4) or _bytes(fields, 8)
             self._secret, self._datacenter = _bytes(fields, 3), _bytes(fields, 5)
         except DecodeError as error:
-            raise EndedError(INVALID, str(error)) from error
+            raise GrpcStatusError(INVALID, str(error)) from error
         topic = fields.get(1)
         if topic not in TOPICS:
-            raise EndedError(UNIMPLEMENTED, f"this server does not tell changes of topic {topic!r}")
+            raise GrpcStatusError(UNIMPLEMENTED, f"this server does not tell changes of topic {topic!r}")
         if not name:
-            raise EndedError(INVALID, "a subscription needs the name of a service")
+            raise GrpcStatusError(INVALID, "a subscription needs the name of a service")
         self._topic, self._name, self._peer = int(topic), name, peer
         self._index = index if isinstance(index := fields.get(4, 0), int) else 0
         """The last index that the subscriber has received."""
         self._endpoints = endpoints
-        self._turns = turns
+        self._turns = time_slices
         self._sent: dict[Key, int] = {}
         """Hash of each instance as last sent to the subscriber."""
         self._basis: object = None
@@ -95,11 +103,11 @@ class Subscription:
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         """The framed events."""
-        neighbours, datacenter = self._endpoints.router, to_text(self._datacenter)
-        if neighbours is not None and datacenter not in ("", neighbours.datacenter):
+        wan_router, datacenter = self._endpoints.router, to_text(self._datacenter)
+        if wan_router is not None and datacenter not in ("", wan_router.datacenter):
             began = False
             try:
-                async with aclosing(neighbours.stream(datacenter, SUBSCRIBE, self._forwarded(neighbours))) as pieces:
+                async with aclosing(wan_router.stream(datacenter, SUBSCRIBE, self._forwarded(wan_router))) as pieces:
                     async for piece in pieces:
                         began = True
                         yield piece
@@ -107,18 +115,18 @@ class Subscription:
                 return
             except PyconsulError as error:
                 if began:
-                    raise EndedError(UNAVAILABLE, str(error)) from error
-            except EndedError as error:
+                    raise GrpcStatusError(UNAVAILABLE, str(error)) from error
+            except GrpcStatusError as error:
                 if began or error.code != UNIMPLEMENTED:
                     raise
             # Its servers do not stream. Only a new query shows that permissions have changed there.
-            self._wait_ns = int(LOOK_SECONDS * SECOND)
+            self._wait_ns = int(RECHECK_SECONDS * SECOND)
         async for event in self._events():
             yield framed(event)
 
-    def _forwarded(self, neighbours: Neighbours) -> bytes:
+    def _forwarded(self, wan_router: WanRouter) -> bytes:
         """The request for the remote datacenter's servers. Older ones read the service name from field 2."""
-        secret = neighbours.forwarded_secret(to_text(self._secret))
+        secret = wan_router.forwarded_secret(to_text(self._secret))
         subject = sized(1, self._name) + sized(4, self._peer)
         return b"".join(
             (
@@ -139,10 +147,10 @@ class Subscription:
             before = index
             response, index = await self._read(before)
             if index < before:
-                raise EndedError(ABORTED, "the state of this server was replaced by an older one")
+                raise GrpcStatusError(ABORTED, "the state of this server was replaced by an older one")
             changes = b"".join([part async for part in self._changes(response, index)])
             if len(changes) > EVENT_BYTES_MAX:
-                raise EndedError(ABORTED, "too much has changed for one event")
+                raise GrpcStatusError(ABORTED, "too much has changed for one event")
             if changes:
                 yield _event(index, changes)
 
@@ -150,30 +158,30 @@ class Subscription:
         """A blocking query for a state newer than ``index``. Also returns the new index."""
         query = (("peer", to_text(self._peer)),) if self._peer else ()
         options = ReadOptions(ReadMode.STALE, index, self._wait_ns)
-        asked = Asked(TOPICS[self._topic], self._name, query, options=options)
+        asked = EndpointRequest(TOPICS[self._topic], self._name, query, options=options)
         reading = asyncio.ensure_future(
             response_of(self._endpoints.request(self._turns, asked, self._secret, self._datacenter))
         )
         try:
             while True:
-                await asyncio.wait([reading], timeout=LOOK_SECONDS)
+                await asyncio.wait([reading], timeout=RECHECK_SECONDS)
                 if await self._basis_now() != self._basis:
-                    raise EndedError(ABORTED, "the rights of the token have changed, or the state was replaced")
+                    raise GrpcStatusError(ABORTED, "the rights of the token have changed, or the state was replaced")
                 if reading.done():
                     break
         finally:
             reading.cancel()
         response = reading.result()
         if not has_value(response):
-            raise EndedError(UNKNOWN, error_of(response))
-        return response, max(1, told_by(response.head)["Index"])
+            raise GrpcStatusError(UNKNOWN, error_of(response))
+        return response, max(1, query_meta(response.head)["Index"])
 
     async def _basis_now(self) -> object:
         """The store's epoch, and the token's permissions if ACLs are enabled and it is valid here."""
         api, permissions = self._endpoints.api(self._turns), None
         if api.resolver is not None:
             with suppress(CallerError):
-                access = await judged(api.resolver, to_text(self._secret))
+                access = await resolve_token(api.resolver, to_text(self._secret))
                 permissions = access.accessor_id, access.authorizer is MANAGE_ALL, access.authorizer.rules
         return api.consensus.store.epoch, permissions
 
@@ -181,7 +189,7 @@ class Subscription:
         """The changes since the last response, in batches."""
         gone = set(self._sent)
         batch = bytearray()
-        async for piece in pieces_of(response, self._turns.next):
+        async for piece in chunks_of(response, self._turns.next):
             for rows in rows_in(piece):
                 for row in rows:
                     batch += self._changed(row, gone, index)

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, PERMISSION_DENIED
-from pyconsul.api.acl.as_json import show_policy, show_role, show_token
-from pyconsul.api.acl.shared import AclRead, RecordRead
+from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
+from pyconsul.api.acl.shared import AclQuery, AclRead
 from pyconsul.api.acl.tokens import existing, expansions
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
@@ -26,34 +26,34 @@ def _token_of(call: Call, acl: AclTables, secret: str) -> Token:
     return existing(acl.tokens.get(secret), int(call.api.clock.wall() * SECOND))
 
 
-def _token(call: Call) -> RecordRead:
+def _token(call: Call) -> AclQuery:
     def find(acl: AclTables) -> dict[str, Any]:
         token = _token_of(call, acl, call.argument_text)
         expanded = expansions(call.api, acl, token) if "expanded" in call.query else {}
-        return {**show_token(acl, token), **expanded, "SourceDatacenter": call.api.backend.datacenter}
+        return {**serialize_token(acl, token), **expanded, "SourceDatacenter": call.api.backend.datacenter}
 
-    return RecordRead(TOKENS, find)
+    return AclQuery(TOKENS, find)
 
 
 def _linked(
     table: str,
     links: Callable[[AclTables, Token], Collection[str]],
     serialize: Callable[[AclTables, Any], dict[str, Any]],
-) -> Callable[[Call], RecordRead]:
+) -> Callable[[Call], AclQuery]:
     """Reads policies or roles of the caller's token by their IDs.
 
     Agents cache a missing record as deleted, for all tokens. So a request for one that is not linked to this token is
     denied, which makes them read the token again.
     """
 
-    def read(call: Call) -> RecordRead:
+    def read(call: Call) -> AclQuery:
         def find(acl: AclTables) -> list[dict[str, Any]]:
             wanted = call.query.get("ids").split()
             if not set(wanted).issubset(links(acl, _token_of(call, acl, call.token or ANONYMOUS_SECRET))):
                 raise CallerError(PERMISSION_DENIED, 403)
             return [serialize(acl, record) for record in map(acl.tables[table].get, wanted) if record is not None]
 
-        return RecordRead(table, find)
+        return AclQuery(table, find)
 
     return read
 
@@ -63,8 +63,8 @@ def _policy_ids(acl: AclTables, token: Token) -> list[str]:
     return [*token.policies, *(id_ for role in roles for id_ in role.policies)]
 
 
-_policies = _linked(POLICIES, _policy_ids, lambda acl, policy: show_policy(policy))
-_roles = _linked(ROLES, lambda acl, token: token.roles, show_role)
+_policies = _linked(POLICIES, _policy_ids, lambda acl, policy: serialize_policy(policy))
+_roles = _linked(ROLES, lambda acl, token: token.roles, serialize_role)
 
 ROUTES = (
     Route(TOKEN_PATH, GET=AclRead(_token, "A token by its secret", "", "expanded")),

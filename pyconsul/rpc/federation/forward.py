@@ -4,22 +4,23 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyconsul.api.blocking import in_task
 from pyconsul.api.bodies import read_body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import BlockingRead
 from pyconsul.api.errors import error_response
-from pyconsul.api.waiting import in_task
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response
+from pyconsul.rpc.consul import responses
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
+from pyconsul.rpc.consul.handlers import REQUEST
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
 from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, mode_fields
 from pyconsul.rpc.consul.methods.table import RESTORE_SNAPSHOT, SAVE_SNAPSHOT
-from pyconsul.rpc.consul.own import REQUEST
-from pyconsul.rpc.federation import responses, snapshots
+from pyconsul.rpc.federation import snapshots
 from pyconsul.rpc.wire import hops
-from pyconsul.rpc.wire.calls import as_bytes, as_sent
-from pyconsul.rpc.wire.router import Exchange, Neighbours, seconds_for
+from pyconsul.rpc.wire.calls import as_bytes, as_wire_string
+from pyconsul.rpc.wire.router import RemoteCall, WanRouter, timeout_for
 
 WITH_ADDRESSES = frozenset(
     (
@@ -30,10 +31,10 @@ WITH_ADDRESSES = frozenset(
 """Their replies get WAN addresses if ``translate_wan_addrs`` is set."""
 
 
-class Elsewhere:
+class DatacenterForwarder:
     """Forwards requests to remote datacenters."""
 
-    def __init__(self, router: Neighbours) -> None:
+    def __init__(self, router: WanRouter) -> None:
         self._router = router
         self._bindings = {
             id(endpoint): METHODS.by_endpoint.get(name) or [_whole_request(name)]
@@ -43,14 +44,14 @@ class Elsewhere:
     def __call__(self, call: Call, datacenter: str) -> Deferred:
         """Raises CallerError if the datacenter is unknown, or the request is wrong."""
         self._router.servers(datacenter)
-        secret = self._router.forwarded_secret(call.judged_token)
-        if call.terms is ENDPOINTS[SAVE_SNAPSHOT]:
+        secret = self._router.forwarded_secret(call.effective_token)
+        if call.access_rules is ENDPOINTS[SAVE_SNAPSHOT]:
             return in_task(snapshots.save(self._router, datacenter, secret, call.options.mode))
-        if call.terms is ENDPOINTS[RESTORE_SNAPSHOT]:
+        if call.access_rules is ENDPOINTS[RESTORE_SNAPSHOT]:
             return in_task(snapshots.restore(self._router, datacenter, secret, call.pieces()))
-        binding = next(each for each in self._bindings[id(call.terms)] if each.forwards(call))
+        binding = next(each for each in self._bindings[id(call.access_rules)] if each.forwards(call))
         count = call.query.get(hops.PARAMETER)
-        hop = hops.one_more(int(count) if count.isdecimal() else 0)
+        hop = hops.next_hop(int(count) if count.isdecimal() else 0)
         argument = {**binding.encode_request(call), **_read_options(call), **hop, "Token": secret}
         return _ForwardedCall(self._router, call, binding, {**argument, "Datacenter": datacenter})
 
@@ -59,7 +60,7 @@ def _read_options(call: Call) -> Fields:
     options = call.options
     return {
         **mode_fields(options.mode),
-        "MinQueryIndex": options.index if isinstance(call.terms, BlockingRead) or "index" in call.query else 0,
+        "MinQueryIndex": options.index if isinstance(call.access_rules, BlockingRead) or "index" in call.query else 0,
         "MaxQueryTime": max(0, options.wait_ns),
     }
 
@@ -69,8 +70,13 @@ def _whole_request(endpoint: str) -> RpcBinding:
 
     def encode(call: Call) -> Fields:
         pairs = [pair for pair in call.query.pairs if pair[0] not in (b"dc", b"datacenter", b"token")]
-        query = [as_sent(part) for pair in pairs for part in pair]
-        return {"Endpoint": endpoint, "Argument": as_sent(call.argument), "Query": query, "Body": read_body(call)}
+        query = [as_wire_string(part) for pair in pairs for part in pair]
+        return {
+            "Endpoint": endpoint,
+            "Argument": as_wire_string(call.argument),
+            "Query": query,
+            "Body": read_body(call),
+        }
 
     def respond(call: Call, value: Any, reply: Fields) -> Response:
         return Response(reply["Status"], as_bytes(reply["Body"]), as_bytes(reply["Head"]), bool(reply["IsJson"]))
@@ -88,7 +94,7 @@ class _ForwardedCall(Deferred):
 
     __slots__ = ("_argument", "_binding", "_call", "_exchange", "_router")
 
-    def __init__(self, router: Neighbours, call: Call, binding: RpcBinding, argument: Fields) -> None:
+    def __init__(self, router: WanRouter, call: Call, binding: RpcBinding, argument: Fields) -> None:
         super().__init__(self._cancel_call)
         self._router = router
         self._call = call
@@ -96,9 +102,9 @@ class _ForwardedCall(Deferred):
         self._argument = argument
         self._exchange = self._send()
 
-    def _send(self) -> Exchange:
+    def _send(self) -> RemoteCall:
         binding, argument = self._binding, self._argument
-        datacenter, timeout = argument["Datacenter"], seconds_for(argument)
+        datacenter, timeout = argument["Datacenter"], timeout_for(argument)
         return self._router.begin(
             datacenter, binding.method, binding.pack(argument), self._on_reply, binding.repeatable, timeout
         )

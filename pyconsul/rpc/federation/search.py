@@ -13,10 +13,10 @@ from pyconsul.api.catalog.prepared_queries import NOT_FOUND
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.catalog import Health, Service
 from pyconsul.model.prepared_query import PreparedQuery
-from pyconsul.rpc.federation import responses
-from pyconsul.rpc.wire.router import Neighbours
-from pyconsul.server.backend import KeyringAnswer
-from pyconsul.server.others import FoundElsewhere
+from pyconsul.rpc.consul import responses
+from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.server.backend import KeyringResponse
+from pyconsul.server.remote_datacenters import RemoteResult
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 
@@ -26,13 +26,13 @@ SEARCH_SECONDS = 4.0
 """The timeout of a lookup. By then a DNS client has given up, and a query is better off with the next datacenter."""
 
 
-class FarSearch:
+class RemoteSearch:
     """Implements ``Others``. ``nearest``: all datacenters by distance, the own one first. ``translates``: whether
     their WAN addresses are wanted."""
 
     def __init__(
         self,
-        router: Neighbours,
+        router: WanRouter,
         nearest: Callable[[], list[str]],
         translates: Callable[[], bool],
         logger: logging.Logger,
@@ -47,29 +47,29 @@ class FarSearch:
 
     async def _call(self, datacenter: str, method: str, secret: str, **fields: Any) -> Any:
         argument = {"Token": self._router.forwarded_secret(secret), "AllowStale": True, **fields}
-        found = await self._router.ask(datacenter, method, argument, SEARCH_SECONDS)
+        found = await self._router.call(datacenter, method, argument, SEARCH_SECONDS)
         if not isinstance(found, dict):
             raise DecodeError(f"unreadable answer to {method} from datacenter {datacenter}")
         return await responses.all_over_wan(found) if self._translates() else found
 
-    async def node(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
+    async def node(self, datacenter: str, name: str, secret: str) -> RemoteResult:
         found = (await self._call(datacenter, "Catalog.NodeServices", secret, Node=name)).get("NodeServices")
         if not found or not found.get("Node"):
-            return FoundElsewhere([], datacenter)
+            return RemoteResult([], datacenter)
         health = _health({"Node": found["Node"], "Service": {}, "Checks": []})
-        return FoundElsewhere([health._replace(service=Service(health.node.node, "", ""))], datacenter)
+        return RemoteResult([health._replace(service=Service(health.node.node, "", ""))], datacenter)
 
-    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> FoundElsewhere:
+    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> RemoteResult:
         tags = {"TagFilter": True, "ServiceTags": [tag]} if tag else {}
         result = await self._call(datacenter, "Health.ServiceNodes", secret, ServiceName=name, Connect=connect, **tags)
-        return FoundElsewhere(await _instances(result), datacenter)
+        return RemoteResult(await _instances(result), datacenter)
 
-    async def execute(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
+    async def execute(self, datacenter: str, name: str, secret: str) -> RemoteResult:
         try:
             result = await self._call(datacenter, "PreparedQuery.Execute", secret, QueryIDOrName=name)
         except CallerError as error:
             if NOT_FOUND in str(error):
-                return FoundElsewhere([], datacenter)
+                return RemoteResult([], datacenter)
             raise
         return await _executed(result, datacenter)
 
@@ -77,14 +77,14 @@ class FarSearch:
         """All datacenters at the same time. Raises PyconsulError if one does not reply."""
         argument = {"Token": self._router.forwarded_secret(secret), **fields}
         others = self._router.datacenters()
-        return await asyncio.gather(*(self._router.ask(name, method, argument, FAN_OUT_SECONDS) for name in others))
+        return await asyncio.gather(*(self._router.call(name, method, argument, FAN_OUT_SECONDS) for name in others))
 
-    async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringAnswer]:
+    async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringResponse]:
         results = await self._call_all(
             "Internal.KeyringOperation", secret, Operation=operation, Key=key, RelayFactor=relay_factor, Forwarded=True
         )
         return [
-            KeyringAnswer(
+            KeyringResponse(
                 bool(each["WAN"]), each["Datacenter"] or "", each["Keys"] or {}, each["PrimaryKeys"] or {},
                 each["NumNodes"] or 0, each["Messages"] or {}, each["Error"] or "",
             )
@@ -98,7 +98,7 @@ class FarSearch:
             name: found for result in results for name, found in (responses.readable(result)["Usage"] or {}).items()
         }
 
-    async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> FoundElsewhere | None:
+    async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> RemoteResult | None:
         found, tried = None, 0
         for datacenter in self._candidates(query):
             tried += 1
@@ -117,7 +117,7 @@ class FarSearch:
                 break
         if not tried:
             return None
-        return (found or FoundElsewhere([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
+        return (found or RemoteResult([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
 
     def _candidates(self, query: PreparedQuery) -> Iterator[str]:
         """The nearest ones first, then those that the query names. None twice, and no unknown ones."""
@@ -138,7 +138,7 @@ def _health(value: Any) -> Health:
         raise DecodeError(f"unreadable instance: {error!r}") from error
 
 
-async def _executed(result: Any, datacenter: str) -> FoundElsewhere:
+async def _executed(result: Any, datacenter: str) -> RemoteResult:
     ttl = (result.get("DNS") or {}).get("TTL") or ""
     instances = await _instances(result)
-    return FoundElsewhere(instances, result.get("Datacenter") or datacenter, result.get("Service") or "", ttl)
+    return RemoteResult(instances, result.get("Datacenter") or datacenter, result.get("Service") or "", ttl)

@@ -12,25 +12,25 @@ from typing import Any
 
 from pyconsul.api.cluster.snapshot import HEAD
 from pyconsul.errors import RpcError
-from pyconsul.net.connection import Dialled, prepared
+from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.rpc.consul.methods.mappings import mode_fields
 from pyconsul.rpc.consul.snapshots import RESTORE, SAVE
 from pyconsul.rpc.wire.calls import ValueReader, pack
-from pyconsul.rpc.wire.client import refusal
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.wire.client import remote_error
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import ReadMode
 
 SNAPSHOT_PROTOCOL = b"\x05"
 REPLY_BYTES_MAX = 65_536
 """The limit for the reply that precedes an archive."""
-PIECE_BYTES = 64 * 1024
-ANSWER_SECONDS = 60.0
+CHUNK_BYTES = 64 * 1024
+REPLY_SECONDS = 60.0
 """The timeout for that reply, which takes a while with a large state."""
 
 
-class _Connection(Dialled):
+class _Connection(OutboundProtocol):
     """The client side. Its reader applies backpressure.
 
     It handles TLS itself, because asyncio's cannot half-close. ``server_name``: the name that the certificate must
@@ -54,7 +54,7 @@ class _Connection(Dialled):
         return self._closed
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = prepared(transport)
+        self._transport = configure_socket(transport)
         self.reader.set_transport(transport)
         self._writable.set()
         if self._tls is None:
@@ -77,7 +77,7 @@ class _Connection(Dialled):
             if not self._ready.is_set():
                 self._tls.do_handshake()
                 self._ready.set()
-            while chunk := self._tls.read(PIECE_BYTES):
+            while chunk := self._tls.read(CHUNK_BYTES):
                 self.reader.feed_data(chunk)
             self.reader.feed_eof()
         except ssl.SSLWantReadError:
@@ -141,7 +141,7 @@ class _Connection(Dialled):
             self._transport.abort()
 
 
-async def save(router: Neighbours, datacenter: str, secret: str, mode: ReadMode) -> Response:
+async def save(router: WanRouter, datacenter: str, secret: str, mode: ReadMode) -> Response:
     """Streams the archive, as fast as it is read. Raises CallerError or RpcError."""
     request = {"Token": secret, "Op": SAVE, **mode_fields(mode)}
     connection, reply, rest = await _begin(router, datacenter, request, None)
@@ -150,7 +150,7 @@ async def save(router: Neighbours, datacenter: str, secret: str, mode: ReadMode)
     return StreamedResponse(pieces=_chunks(connection, rest), head=HEAD + head)
 
 
-async def restore(router: Neighbours, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
+async def restore(router: WanRouter, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
     """Replaces that datacenter's state. Raises CallerError or RpcError."""
     connection, _, _ = await _begin(router, datacenter, {"Token": secret, "Op": RESTORE}, archive)
     connection.close()
@@ -158,7 +158,7 @@ async def restore(router: Neighbours, datacenter: str, secret: str, archive: Asy
 
 
 async def _begin(
-    router: Neighbours, datacenter: str, request: dict[str, Any], archive: AsyncIterator[bytes] | None
+    router: WanRouter, datacenter: str, request: dict[str, Any], archive: AsyncIterator[bytes] | None
 ) -> tuple[_Connection, dict[str, Any], bytes]:
     """Returns the connection, the server's reply, and the bytes read after that."""
     server = router.servers(datacenter).current
@@ -179,15 +179,15 @@ async def _begin(
         raise
     if reply.get("Error"):
         connection.close()
-        raise refusal(str(reply["Error"]))
+        raise remote_error(str(reply["Error"]))
     return connection, reply, rest
 
 
 async def _read_reply(connection: _Connection) -> tuple[dict[str, Any], bytes]:
     reader = ValueReader(REPLY_BYTES_MAX)
-    async with asyncio.timeout(ANSWER_SECONDS):
+    async with asyncio.timeout(REPLY_SECONDS):
         while not reader.is_complete():
-            chunk = await connection.reader.read(PIECE_BYTES)
+            chunk = await connection.reader.read(CHUNK_BYTES)
             if not chunk:
                 raise ConnectionResetError("the server closed the connection")
             reader.feed(chunk)
@@ -197,9 +197,9 @@ async def _read_reply(connection: _Connection) -> tuple[dict[str, Any], bytes]:
 
 async def _chunks(connection: _Connection, first: bytes) -> AsyncGenerator[bytes, None]:
     try:
-        chunk = first or await connection.reader.read(PIECE_BYTES)
+        chunk = first or await connection.reader.read(CHUNK_BYTES)
         while chunk:
             yield chunk
-            chunk = await connection.reader.read(PIECE_BYTES)
+            chunk = await connection.reader.read(CHUNK_BYTES)
     finally:
         connection.close()

@@ -13,19 +13,19 @@ from collections.abc import Callable
 from pyconsul.acl.resolver import Resolver
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.formats import SECOND
-from pyconsul.local.certificates import until_due
-from pyconsul.model.authority import Certificate
+from pyconsul.local.leaf_certificates import until_due
+from pyconsul.model.ca import Certificate
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.server.answering import Answering
-from pyconsul.server.authority import AuthorityApi, computed
+from pyconsul.server.ca import CaApi, in_x509_thread
+from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import AGENT
-from pyconsul.server.tokens import judged
+from pyconsul.server.tokens import resolve_token
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 
@@ -36,33 +36,33 @@ NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoin
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.5, 30.0
 
 
-class AgentCertificates:
+class AutoEncryptHandlers:
     """The server's side. ``allowed``: ``auto_encrypt.allow_tls``."""
 
-    def __init__(self, authority: AuthorityApi, resolver: Resolver | None) -> None:
+    def __init__(self, authority: CaApi, resolver: Resolver | None) -> None:
         self.allowed = False
         self._ca = authority
         self._resolver = resolver
         self._rpc = RpcServer()
         self._rpc.register_for_clients(CERTIFY_AGENT, self._on_certify)
-        self._answering = Answering()
+        self._answering = ReplyTasks()
         self.stop = self._answering.stop
 
     def accept(self) -> FrameConnection:
         return self._rpc.accept()
 
     def _on_certify(self, argument: tuple[str, str, str], reply: Reply) -> None:
-        self._answering.answer(self._certify(*argument), reply)
+        self._answering.start(self._certify(*argument), reply)
 
     async def _certify(self, secret: str, node: str, request: str) -> Certificate:
         if not self.allowed:
             raise CallerError(NOT_ALLOWED, 500)
         if self._resolver is not None:
-            (await judged(self._resolver, secret)).require("node:write", node)
+            (await resolve_token(self._resolver, secret)).require("node:write", node)
         return await self._ca.certify(node, request, AGENT)
 
 
-class OwnCertificate:
+class AutoEncryptClient:
     """The client agent's side: keeps a valid certificate while ``run`` runs.
 
     ``pem``: certificate and key, empty until a server has signed one. ``changed`` is called after each renewal.
@@ -72,7 +72,7 @@ class OwnCertificate:
         self,
         node: str,
         servers: ServerList,
-        authority: AuthorityApi,
+        authority: CaApi,
         secret: Callable[[], str],
         changed: Callable[[], None],
         clock: Clock,
@@ -80,7 +80,7 @@ class OwnCertificate:
         logger: logging.Logger,
     ) -> None:
         self.pem = ""
-        self.dialler = Dialler()
+        self.dialer = Dialer()
         """Dials servers without a client certificate."""
         self._node = node
         self._servers = servers
@@ -110,12 +110,12 @@ class OwnCertificate:
 
     async def _obtain(self) -> Certificate:
         """Tries the servers in random order. Raises PyconsulError."""
-        private_key, request = await computed(lambda x509: x509.new_request())
+        private_key, request = await in_x509_thread(lambda x509: x509.new_csr())
         error: PyconsulError = CallerError("No known Consul servers", 500)
         for address in sorted(self._servers.addresses(), key=lambda _: self._random.random()):
-            client = RpcClient(address, self.dialler, CERTIFY_PROTOCOL)
+            client = RpcClient(address, self.dialer, CERTIFY_PROTOCOL)
             try:
-                certificate = await client.ask(CERTIFY_AGENT, (self._secret(), self._node, request))
+                certificate = await client.invoke(CERTIFY_AGENT, (self._secret(), self._node, request))
             except PyconsulError as failed:
                 error = failed
             else:

@@ -15,14 +15,14 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import Done, RpcClient
-from pyconsul.rpc.forwarding.answer_body import AnswerBody, tell_end
 from pyconsul.rpc.forwarding.first_release import OLDER
-from pyconsul.rpc.forwarding.http_messages import HTTP_BODY, HTTP_CALL, PIECE_BYTES, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HTTP_BODY, HTTP_CALL, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
@@ -37,7 +37,7 @@ NO_SERVERS = "No known Consul servers"
 
 BACKOFF_SECONDS = 0.25
 
-OnResponse = Callable[[HttpAnswer | PyconsulError, AnswerBody | None], None]
+OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
 """Takes the response, and its body if that is streamed."""
 
 
@@ -55,8 +55,8 @@ class ClientRpc:
         metrics = metrics or Metrics()
         self.sent, self.failed = metrics.count(CLIENT_RPC), metrics.count(CLIENT_RPC_FAILED)
         self.servers = servers
-        self.dialler = Dialler()
-        self.pool = rpc_methods.RpcPool(self.dialler, OLDER)
+        self.dialer = Dialer()
+        self.pool = rpc_methods.RpcPool(self.dialer, OLDER)
         self.clock = clock
         self.hold_seconds = hold_seconds
         self._random = random
@@ -85,11 +85,11 @@ class ClientRpc:
 
     async def request(self, node: str, method: bytes, target: bytes, body: bytes = b"", secret: str = "") -> HttpAnswer:
         """Sends a request of the agent itself. Raises PyconsulError if no server replies."""
-        future: asyncio.Future[tuple[HttpAnswer | PyconsulError, AnswerBody | None]] = (
+        future: asyncio.Future[tuple[HttpAnswer | PyconsulError, ResponseBody | None]] = (
             asyncio.get_running_loop().create_future()
         )
 
-        def on_response(result: HttpAnswer | PyconsulError, pieces: AnswerBody | None) -> None:
+        def on_response(result: HttpAnswer | PyconsulError, pieces: ResponseBody | None) -> None:
             if not future.done():
                 future.set_result((result, pieces))
 
@@ -198,7 +198,7 @@ class _RetriedRequest:
             self.attempt()
 
 
-def _no_callback(result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+def _no_callback(result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
     """Replaces a callback that is no longer needed, to break its reference cycle with the exchange."""
 
 
@@ -224,7 +224,7 @@ class HttpExchange(_RetriedRequest):
     def end(self, error: PyconsulError) -> None:
         self._respond(error, None)
 
-    def _respond(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    def _respond(self, result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         on_response, self._on_response = self._on_response, _no_callback
         on_response(result, body)
 
@@ -251,7 +251,7 @@ class HttpExchange(_RetriedRequest):
 
     def _send_end(self, hurry: bool) -> None:
         if self.client is not None:
-            tell_end(self.client, self._call.id, hurry)
+            send_end(self.client, self._call.id, hurry)
 
     async def _upload(self, body: AsyncIterator[bytes]) -> None:
         """Sends the body, one chunk each time the server is ready. Errors are ignored here: the response reports
@@ -260,18 +260,18 @@ class HttpExchange(_RetriedRequest):
         client, number = self.client, self._call.id
         assert client is not None
         with suppress(RpcError):
-            await client.ask(HTTP_BODY, (number, b"", False), None)
+            await client.invoke(HTTP_BODY, (number, b"", False), None)
             try:
                 async for piece in body:
-                    for begin in range(0, len(piece), PIECE_BYTES):
-                        part = piece[begin : begin + PIECE_BYTES]
-                        await client.ask(HTTP_BODY, (number, part, False), None)
+                    for begin in range(0, len(piece), CHUNK_BYTES):
+                        part = piece[begin : begin + CHUNK_BYTES]
+                        await client.invoke(HTTP_BODY, (number, part, False), None)
             except CallerError as error:  # the client sent a malformed body
                 self._send_end(hurry=False)
                 self._uploading = None
                 self.fail(error)
                 return
-            await client.ask(HTTP_BODY, (number, b"", True), None)
+            await client.invoke(HTTP_BODY, (number, b"", True), None)
 
     def _on_reply(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if self.finished:
@@ -286,7 +286,7 @@ class HttpExchange(_RetriedRequest):
             self.fail(error)
             return
         assert self.client is not None
-        body = AnswerBody(self.client, self._call.id) if answer.streamed else None
+        body = ResponseBody(self.client, self._call.id) if answer.streamed else None
         self.stop()
         self._respond(answer, body)
 
@@ -339,6 +339,6 @@ def call_server(
     _RetriedCall(rpc, method, argument, done, repeatable).attempt()
 
 
-async def ask_server(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:
+async def await_server_call(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:
     """Like ``call_server``, but awaitable. Raises PyconsulError."""
     return await result_of(lambda done: call_server(rpc, method, argument, done))

@@ -7,8 +7,8 @@ from typing import Any
 
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError
 from pyconsul.model.session import Session
+from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
-from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import Command, R

@@ -7,19 +7,19 @@ from functools import partial
 
 import msgspec
 
-from pyconsul.dns.directory import Asked, Directory, Done
+from pyconsul.dns.backend import DnsBackend, DnsRequest, Done
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply
 from pyconsul.formats import SECOND
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
-from pyconsul.server.answering import send
+from pyconsul.server.rpc_replies import send_reply
 
-CLIENT_DNS = Method[Asked, Reply]("client.dns", SECOND)
+CLIENT_DNS = Method[DnsRequest, Reply]("client.dns", SECOND)
 
 
-class ServersDirectory:
+class RemoteDirectory:
     """The DNS directory of the client agent on ``node``. ``secret`` gives the token for lookups."""
 
     def __init__(self, rpc: ClientRpc, node: str, secret: Callable[[], str] = str) -> None:
@@ -30,11 +30,11 @@ class ServersDirectory:
     def version_of_nodes(self, settings: DnsSettings) -> None:
         return None
 
-    def ask(self, asked: Asked, done: Done) -> None:
+    def ask(self, asked: DnsRequest, done: Done) -> None:
         asked = msgspec.structs.replace(asked, secret=self._secret(), node=self._node)
         call_server(self._rpc, CLIENT_DNS, asked, done)
 
 
-def answer_clients(server: RpcServer, directory: Directory) -> None:
+def register_dns_handler(server: RpcServer, directory: DnsBackend) -> None:
     """Registers the method on a server."""
-    server.register_for_clients(CLIENT_DNS, lambda asked, reply: directory.ask(asked, partial(send, reply)))
+    server.register_for_clients(CLIENT_DNS, lambda asked, reply: directory.ask(asked, partial(send_reply, reply)))

@@ -16,9 +16,9 @@ from pyconsul.net.connection import FrameConnection
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcFailure, RpcServer
 from pyconsul.net.rpc_client import RpcClient
+from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, AntiEntropyHandlers, CatalogSlice
 from pyconsul.rpc.forwarding.http_messages import HTTP, HTTP_BODY, HTTP_CALL, HTTP_END, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.http_service import HttpService
-from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice, ClientAnswers
 from pyconsul.server.backend import ReadMode
 
 PART_BYTES = 1024 * 1024
@@ -56,17 +56,17 @@ APPLY = Method[bytes, bytes](CLIENT_APPLY.name, FIRST)
 CATALOG = Method[tuple[str, ReadMode], CatalogSlice](CLIENT_CATALOG.name, FIRST)
 
 
-class FirstClients:
+class FirstReleaseHandlers:
     """Serves client agents of the first release."""
 
-    def __init__(self, rpc: RpcServer, http: HttpService, own: ClientAnswers) -> None:
+    def __init__(self, rpc: RpcServer, http: HttpService, own: AntiEntropyHandlers) -> None:
         self._http = http
         self._bodies: dict[FrameConnection, dict[int, bytes]] = {}
         """Response bodies with parts left to fetch."""
-        rpc.register_older(CALL, self._on_call)
-        rpc.register_older(PART, self._on_part)
-        rpc.register_older(APPLY, lambda _, command, reply: own.on_apply(("", command), reply))
-        rpc.register_older(CATALOG, lambda _, asked, reply: own.on_catalog(("", *asked), reply))
+        rpc.register_legacy(CALL, self._on_call)
+        rpc.register_legacy(PART, self._on_part)
+        rpc.register_legacy(APPLY, lambda _, command, reply: own.on_apply(("", command), reply))
+        rpc.register_legacy(CATALOG, lambda _, asked, reply: own.on_catalog(("", *asked), reply))
         rpc.register_connected(HTTP_END, self._on_end)
         rpc.on_close(self._on_close)
 
@@ -123,7 +123,7 @@ class FirstClients:
         self._http.on_end(connection, argument, reply)
 
 
-class FirstServer:
+class FirstReleaseAdapter:
     """Translates calls for a server of the first release. Implements ``Older`` (net/rpc_client.py)."""
 
     def __init__(self, client: RpcClient) -> None:
@@ -138,7 +138,7 @@ class FirstServer:
             CLIENT_CATALOG.name: self._catalog,
         }
 
-    def takes(self, number: int, name: str, argument: bytes) -> bool:
+    def handles(self, number: int, name: str, argument: bytes) -> bool:
         translate = self._translators.get(name)
         if translate is None:
             return False
@@ -155,39 +155,39 @@ class FirstServer:
     def _body(self, number: int, argument: bytes) -> None:
         id_, piece, is_last = HTTP_BODY.read(argument)
         if id_ not in self._uploads:
-            self._client.answered(number, RpcFailure("other", "nobody reads this body any more"), b"")
+            self._client.complete(number, RpcFailure("other", "nobody reads this body any more"), b"")
             return
         asked, call, body = self._uploads[id_]
         body += piece
         if len(body) > REQUEST_BYTES_MAX:
             del self._uploads[id_]
             text = f"the server {self._client.address} takes no requests of more than {REQUEST_BYTES_MAX} bytes"
-            self._client.answered(asked, RpcFailure("other", f"{text}: upgrade it"), b"")
+            self._client.complete(asked, RpcFailure("other", f"{text}: upgrade it"), b"")
         elif is_last:
             del self._uploads[id_]
             self._send(asked, call, bytes(body))
-        self._client.answered(number, None, b"")
+        self._client.complete(number, None, b"")
 
     def _end(self, number: int, argument: bytes) -> None:
         asked = HTTP_END.read(argument)
         self._uploads.pop(asked[0], None)
-        self._client.send_older(HTTP_END, asked, partial(self._client.answered, number))
+        self._client.send_legacy(HTTP_END, asked, partial(self._client.complete, number))
 
     def _apply(self, number: int, argument: bytes) -> None:
         _, command = CLIENT_APPLY.read(argument)
-        self._client.send_older(APPLY, command, partial(self._client.answered, number))
+        self._client.send_legacy(APPLY, command, partial(self._client.complete, number))
 
     def _catalog(self, number: int, argument: bytes) -> None:
         _, node, mode = CLIENT_CATALOG.read(argument)
-        self._client.send_older(CATALOG, (node, mode), partial(self._client.answered, number))
+        self._client.send_legacy(CATALOG, (node, mode), partial(self._client.complete, number))
 
     def _send(self, number: int, call: HttpCall, body: bytes | None) -> None:
         first = FirstCall(call.id, call.node, call.method, call.target, call.headers, body, call.announced)
-        self._client.send_older(CALL, first, partial(self._on_reply, number, call.id))
+        self._client.send_legacy(CALL, first, partial(self._on_reply, number, call.id))
 
     def _on_reply(self, number: int, id_: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if failure is not None:
-            self._client.answered(number, failure, b"")
+            self._client.complete(number, failure, b"")
             return
         answer = CALL.read_result(result)
         body = bytearray()
@@ -195,15 +195,15 @@ class FirstServer:
         def collect(failure: RpcFailure | RpcError | None, part: bytes) -> None:
             body.extend(part)
             if failure is not None:
-                self._client.answered(number, failure, b"")
+                self._client.complete(number, failure, b"")
             elif len(body) < answer.size:
-                self._client.send_older(PART, (id_, len(body)), collect)
+                self._client.send_legacy(PART, (id_, len(body)), collect)
             else:
                 whole = HttpAnswer(answer.status, answer.head, answer.is_json, bytes(body))
-                self._client.answered(number, None, encode(whole))
+                self._client.complete(number, None, encode(whole))
 
         collect(None, answer.body)
 
 
-OLDER = {FIRST: FirstServer}
+OLDER = {FIRST: FirstReleaseAdapter}
 """For ``RpcClient``."""

@@ -21,7 +21,7 @@ from pyconsul.net.method import Method
 
 HTTP = "http"
 
-PIECE_BYTES = 256 * 1024
+CHUNK_BYTES = 256 * 1024
 
 CLIENT_HEADER = b"x-pyconsul-client"
 """The address of the HTTP client whose write is forwarded, for the KV history. Older servers ignore it."""

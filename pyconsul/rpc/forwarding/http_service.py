@@ -22,14 +22,14 @@ from pyconsul.rpc.forwarding.http_messages import (
 from pyconsul.server.rpc_methods import failure_of
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 CALLS_MAX = 65_536
 """The limit of requests in flight per client agent."""
 
 log = logging.getLogger("agent.server")
 
-Pieces = AsyncGenerator[bytes, None]
+Chunks = AsyncGenerator[bytes, None]
 
 
 class RequestHandle(Protocol):
@@ -42,10 +42,10 @@ class RequestHandle(Protocol):
         """Ends a blocking query now, as if it had timed out."""
 
 
-Done = Callable[[HttpAnswer, Pieces | None], None]
+Done = Callable[[HttpAnswer, Chunks | None], None]
 """Takes the response, and its body if that is streamed. Called at most once, possibly before ``serve`` returns."""
 
-Serve = Callable[[HttpCall, Turns, AsyncIterator[bytes] | None, Done], RequestHandle]
+Serve = Callable[[HttpCall, TimeSlices, AsyncIterator[bytes] | None, Done], RequestHandle]
 """Gets the request, the time slices of the client agent's connection, and the request body if that is streamed."""
 
 
@@ -86,13 +86,13 @@ class ReceivedBody(AsyncIterator[bytes]):
 class _InFlight:
     """A request, from its arrival until its response was fetched completely."""
 
-    __slots__ = ("body", "chunks", "fetching", "handle", "hurried", "turns")
+    __slots__ = ("body", "chunks", "fetching", "handle", "hurried", "time_slices")
 
-    def __init__(self, body: ReceivedBody | None, turns: Turns) -> None:
+    def __init__(self, body: ReceivedBody | None, time_slices: TimeSlices) -> None:
         self.body = body
-        self.turns = turns
+        self.time_slices = time_slices
         self.handle: RequestHandle | None = None
-        self.chunks: Pieces | None = None
+        self.chunks: Chunks | None = None
         self.fetching: asyncio.Task[None] | None = None
         self.hurried = False
 
@@ -121,7 +121,7 @@ class HttpService:
     def __init__(self, serve: Serve, clock: Clock) -> None:
         self._serve = serve
         self._clock = clock
-        self._turns = Turns(clock)
+        self._turns = TimeSlices(clock)
         """The parent of all connections' time slices."""
         self._in_flight: dict[FrameConnection, dict[int, _InFlight]] = {}
 
@@ -141,11 +141,11 @@ class HttpService:
         if len(running) >= CALLS_MAX:
             reply(failure_of(OverloadedError("too many requests of this client agent in progress")), b"")
             return
-        if connection.turns is None:
-            connection.turns = Turns(self._clock, self._turns)
-        request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.turns)
+        if connection.time_slices is None:
+            connection.time_slices = TimeSlices(self._clock, self._turns)
+        request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.time_slices)
 
-        def done(answer: HttpAnswer, chunks: Pieces | None) -> None:
+        def done(answer: HttpAnswer, chunks: Chunks | None) -> None:
             request.chunks = chunks
             if chunks is None:
                 _forget(running, call.id)
@@ -156,14 +156,14 @@ class HttpService:
         def begin() -> None:
             if self._in_flight.get(connection) is not running or running.get(call.id) is not request:
                 return  # cancelled meanwhile
-            handle = self._serve(call, request.turns, request.body, done)
+            handle = self._serve(call, request.time_slices, request.body, done)
             if call.id in running:
                 request.handle = handle
                 if request.hurried:
                     handle.hurry()
 
-        if request.turns.is_over():
-            request.turns.later(begin)
+        if request.time_slices.is_over():
+            request.time_slices.later(begin)
         else:
             begin()
 
@@ -186,10 +186,10 @@ class HttpService:
         )
 
     async def _fetch(
-        self, running: dict[int, _InFlight], number: int, request: _InFlight, chunks: Pieces, reply: Reply
+        self, running: dict[int, _InFlight], number: int, request: _InFlight, chunks: Chunks, reply: Reply
     ) -> None:
         try:
-            await request.turns.next()
+            await request.time_slices.next()
             chunk = b""
             async for chunk in chunks:
                 if chunk:

@@ -6,17 +6,17 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, Resolved, Resolver
+from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, ResolvedToken, Resolver
 from pyconsul.acl.rules import policy_from_msgpack, rules_of
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, DecodeError, RpcError
 from pyconsul.model.acl import TOKEN
-from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
+from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.tokens import policies_in
 from pyconsul.system.log import pairs
 
-ASK_SECONDS = 4.0
+TIMEOUT_SECONDS = 4.0
 """Short, because a request waits for the reply."""
 
 _NOT_FOUND = "ACL not found"
@@ -31,27 +31,27 @@ class SecondaryResolver:
     ``all_local``: whether all tokens that are valid here are stored here.
     """
 
-    def __init__(self, local: Resolver, remote: RemoteTokens, all_local: Callable[[], bool]) -> None:
+    def __init__(self, local: Resolver, remote: RemoteResolver, all_local: Callable[[], bool]) -> None:
         self._local = local
         self._remote = remote
         self._all_local = all_local
 
-    def resolve(self, secret: str) -> Resolved:
+    def resolve(self, secret: str) -> ResolvedToken:
         return (self._local if self._all_local() else self._remote).resolve(secret)
 
-    def learn(self, secret: str) -> Callable[[Callable[[Any], None]], None] | None:
-        return None if self._all_local() else self._remote.learn(secret)
+    def prefetch(self, secret: str) -> Callable[[Callable[[Any], None]], None] | None:
+        return None if self._all_local() else self._remote.prefetch(secret)
 
 
-async def ask_primary(primary: Primary, datacenter: str, secret: str) -> TokenRules:
+async def query_primary(primary: Primary, datacenter: str, secret: str) -> TokenRules:
     """Resolves a token in the primary datacenter, to its rules for ``datacenter``.
 
     Raises LocalTokenError for a local token of the primary, RpcError if there is no usable reply.
     """
     secret = secret or ANONYMOUS_SECRET
     try:
-        found = await primary.ask(
-            "ACL.TokenRead", seconds_max=ASK_SECONDS, Token=secret, TokenID=secret, TokenIDType="secret",
+        found = await primary.call(
+            "ACL.TokenRead", seconds_max=TIMEOUT_SECONDS, Token=secret, TokenID=secret, TokenIDType="secret",
             Expanded=True, AllowStale=True,
         )  # fmt: skip
         return _rules(found, datacenter, primary.datacenter)

@@ -7,21 +7,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from pyconsul.api.blocking import in_task
 from pyconsul.api.call import Call, token_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import Query
-from pyconsul.api.waiting import in_task
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
-from pyconsul.rpc.forwarding.answer_body import AnswerBody
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
+from pyconsul.rpc.forwarding.response_body import ResponseBody
 
 
-class ForwardedAnswer(Deferred):
+class ForwardedResponse(Deferred):
     """The response to a forwarded request."""
 
     __slots__ = ("_exchange", "_sends_body")
@@ -41,7 +41,7 @@ class ForwardedAnswer(Deferred):
         self._exchange.cancel()
         super().cancel()
 
-    def _on_response(self, result: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    def _on_response(self, result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         if isinstance(result, PyconsulError):
             self.resolve(error_response(result))
         elif body is None:
@@ -52,12 +52,12 @@ class ForwardedAnswer(Deferred):
             in_task(_buffered(result, body)).then(self.resolve)
 
 
-async def _buffered(answer: HttpAnswer, body: AnswerBody) -> Response:
+async def _buffered(answer: HttpAnswer, body: ResponseBody) -> Response:
     """Reads the whole body. For HEAD requests, whose response needs the length."""
     return Response(answer.status, b"".join([piece async for piece in body]), answer.head)
 
 
-class ForwardedWait(ForwardedAnswer):
+class ForwardedBlockingQuery(ForwardedResponse):
     """A forwarded blocking query."""
 
     __slots__ = ()
@@ -73,14 +73,14 @@ class ForwardedWait(ForwardedAnswer):
 Forward = Callable[[Api, Request, Query], Answer]
 
 
-class Forwarded(Endpoint):
+class ForwardedEndpoint(Endpoint):
     """An endpoint that forwards requests to a server, which validates and authorizes them."""
 
-    passed_on = True
+    forwarded_to_server = True
 
     def __init__(self, endpoint: Endpoint, forward: Forward) -> None:
-        super().__init__(_refuse, endpoint.summary, endpoint.right, guard=endpoint.guard)
-        self.failed_head = endpoint.failed_head
+        super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
+        self.error_head = endpoint.error_head
         self.body = endpoint.body
         self._forward = forward
 
@@ -101,13 +101,13 @@ def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Ro
         if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
             request.headers = {b"x-forwarded-for": request.peer.encode(), **request.headers}
         blocks = request.method == b"GET" and query.get("index") not in ("", "0")
-        return (ForwardedWait if blocks else ForwardedAnswer)(rpc, node, request)
+        return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, node, request)
 
     return [
         type(route)(
             route.template,
             **{
-                method.decode(): endpoint if endpoint.by_agent else Forwarded(endpoint, forward)
+                method.decode(): endpoint if endpoint.agent_local else ForwardedEndpoint(endpoint, forward)
                 for method, endpoint in route.endpoints.items()
             },
         )

@@ -11,29 +11,29 @@ import msgspec
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.api.app import App
-from pyconsul.api.context import KEPT_BYTES_MAX, AgentBackend, Api, KeptBody
+from pyconsul.api.context import CACHE_BYTES_MAX, AgentBackend, Api, CachedBody
 from pyconsul.api.endpoint import Read, Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoLeaderError, PyconsulError
-from pyconsul.local.certificates import ServiceCertificates
 from pyconsul.local.events import EventBuffer
+from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.local.services import LocalServices
 from pyconsul.model.session import Session
 from pyconsul.net.http.encoder import as_stream
-from pyconsul.net.http.large_answers import LARGE_BYTES
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.http_service import Done
-from pyconsul.server.authority import AuthorityApi
 from pyconsul.server.backend import AgentApi, ConsensusApi, OperatorApi, RaftPeer, ReadMeta, ReadMode
-from pyconsul.server.others import Others
+from pyconsul.server.ca import CaApi
+from pyconsul.server.remote_datacenters import RemoteDatacenters
+from pyconsul.state.cache import Cache
 from pyconsul.state.fsm.commands import Command, R
-from pyconsul.state.kept import Kept
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_QUERY
 
@@ -133,11 +133,11 @@ class ForwardedBackend:
         return self._inner.agent
 
     @property
-    def authority(self) -> AuthorityApi:
+    def authority(self) -> CaApi:
         return self._inner.authority
 
     @property
-    def certificates(self) -> ServiceCertificates:
+    def certificates(self) -> LeafCertificateCache:
         return self._inner.certificates
 
     @property
@@ -151,9 +151,9 @@ class ForwardedBackend:
 class ForwardedApi(Api):
     """The handlers' context for forwarded requests. Errors found here are marked as coming from another server."""
 
-    def pass_on(self, call: Any, datacenter: str) -> Answer:
+    def forward(self, call: Any, datacenter: str) -> Answer:
         try:
-            return super().pass_on(call, datacenter)
+            return super().forward(call, datacenter)
         except PyconsulError as error:
             raise _forwarded(error)  # noqa: B904 - the same error
 
@@ -176,18 +176,18 @@ class ForwardedHttp:
         resolver: Resolver | None = None,
     ) -> None:
         self.elsewhere: Callable[[Any, str], Answer] | None = None
-        self.others: Others | None = None
+        self.others: RemoteDatacenters | None = None
         """Copied to each Api."""
         self._resolver = resolver
         self._metrics = metrics
         self._queries = metrics.count(RPC_QUERY)
-        self._cache: Kept[KeptBody] = Kept(KEPT_BYTES_MAX)
+        self._cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
         """Shared by all client agents."""
         self._backend = backend
-        self._routes = [route for route in routes if not any(each.by_agent for each in route.endpoints.values())]
+        self._routes = [route for route in routes if not any(each.agent_local for each in route.endpoints.values())]
         self._clock = clock
         self._random = random
-        self._apps: OrderedDict[tuple[str, Turns], App] = OrderedDict()
+        self._apps: OrderedDict[tuple[str, TimeSlices], App] = OrderedDict()
         self.configure(config)
 
     def configure(self, config: RuntimeConfig) -> None:
@@ -201,41 +201,43 @@ class ForwardedHttp:
         )
         self._apps.clear()
 
-    def serve(self, call: HttpCall, turns: Turns, body: AsyncIterator[bytes] | None, done: Done) -> Serving:
+    def serve(
+        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done
+    ) -> ForwardedRequest:
         given = b"" if call.method in READ_METHODS else call.body  # a blocking query would retain it
         peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
         request = Request(call.method, call.target, call.headers, given, call.announced, peer)
         request.stream = body
-        serving = Serving(self._app(call.node, turns), request, done)
+        serving = ForwardedRequest(self._app(call.node, time_slices), request, done)
         if isinstance(request.subject, Read):
             self._queries.total += 1
         return serving
 
-    def api(self, turns: Turns, node: str = "") -> Api:
+    def api(self, time_slices: TimeSlices, node: str = "") -> Api:
         """For callers other than HTTP. ``node``: what ``_agent`` stands for."""
-        return self._app(node, turns).api
+        return self._app(node, time_slices).api
 
-    def _app(self, node: str, turns: Turns) -> App:
-        app = self._apps.get((node, turns))
+    def _app(self, node: str, time_slices: TimeSlices) -> App:
+        app = self._apps.get((node, time_slices))
         if app is None:
             backend = ForwardedBackend(self._backend, node)
             api = ForwardedApi(backend, self._config, EventBuffer(), self._clock, self._random, self._metrics)
             api.resolver = self._resolver
-            api.learn = self._resolver.learn if self._resolver is not None else None
-            api.elsewhere = self.elsewhere
-            api.others = self.others
-            api.kept = self._cache
-            api.turns = turns
+            api.prefetch = self._resolver.prefetch if self._resolver is not None else None
+            api.forward_dc = self.elsewhere
+            api.remote_datacenters = self.others
+            api.cache = self._cache
+            api.time_slices = time_slices
             app = App(api, self._routes)
-            self._apps[node, turns] = app
+            self._apps[node, time_slices] = app
             if len(self._apps) > APPS_MAX:
                 self._apps.popitem(last=False)
         else:
-            self._apps.move_to_end((node, turns))
+            self._apps.move_to_end((node, time_slices))
         return app
 
 
-class Serving:
+class ForwardedRequest:
     """A forwarded request that is being handled."""
 
     __slots__ = ("_deferred", "_done", "_request", "_stream")

@@ -8,29 +8,29 @@ from functools import partial
 import msgspec
 
 from pyconsul.acl.authorizer import ALLOW_ALL, DENY_ALL, MANAGE_ALL, Authorizer
-from pyconsul.acl.resolver import Resolved, Resolver, UnknownTokenError
+from pyconsul.acl.resolver import ResolvedToken, Resolver, UnknownTokenError
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.formats import SECOND
 from pyconsul.model.acl import Rule
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc, ask_server
-from pyconsul.server.answering import Answering
+from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc, await_server_call
 from pyconsul.server.backend import ConsensusApi, ReadMode
-from pyconsul.server.tokens import judged
+from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.tokens import resolve_token
 from pyconsul.system.clock import Clock
 from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.telemetry.names import ACL_ASKED, ACL_KNOWN, ACL_RESOLVE
+from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 
-KEPT_MAX = 4096
+CACHE_ENTRIES_MAX = 4096
 SECRET_MAX = 1024
 """Real secrets have 36 characters."""
-AGAIN_SECONDS = 5.0
+RETRY_SECONDS = 5.0
 """The retry interval when no server has replied."""
-SPARED_SECONDS = 30.0
+GRACE_SECONDS = 30.0
 """For this long after that, requests with a cached token do not wait for the refresh either."""
-UNASKED = "unknown"
+UNRESOLVED = "unknown"
 """The accessor ID of tokens that no server has resolved."""
 
 Done = Callable[[PyconsulError | None], None]
@@ -39,7 +39,7 @@ Done = Callable[[PyconsulError | None], None]
 class TokenRules(msgspec.Struct, array_like=True):
     """A token as a server resolved it. An empty accessor: not found. ``rules`` None: it may do everything.
 
-    ``expires``: as in ``Resolved``.
+    ``expires``: as in ``ResolvedToken``.
     """
 
     accessor: str
@@ -51,7 +51,7 @@ CLIENT_TOKEN = Method[str, TokenRules]("client.token", SECOND)
 """Argument: a token secret."""
 
 
-class TokenAnswers:
+class TokenHandlers:
     """Registers the RPC method on a server.
 
     ``resolver`` None: ACLs are disabled and everything is allowed. Client agents may have enabled them already.
@@ -60,19 +60,19 @@ class TokenAnswers:
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
         self._resolver = resolver
-        self._answering = Answering()
+        self._answering = ReplyTasks()
         self.stop = self._answering.stop
         rpc.register_for_clients(CLIENT_TOKEN, self._on_token)
 
     def _on_token(self, secret: str, reply: Reply) -> None:
-        self._answering.answer(self._rules(secret), reply)
+        self._answering.start(self._rules(secret), reply)
 
     async def _rules(self, secret: str) -> TokenRules:
         if self._resolver is None:
             return TokenRules("unchecked", None)
         await self._consensus.read(ReadMode.DEFAULT)
         try:
-            resolved = await judged(self._resolver, secret)
+            resolved = await resolve_token(self._resolver, secret)
         except UnknownTokenError:
             return TokenRules("", [])
         authorizer = resolved.authorizer
@@ -86,7 +86,7 @@ class _CacheEntry(msgspec.Struct):
     ``grace_until``: until then, requests use the expired entry while it is refreshed.
     """
 
-    resolved: Resolved | None
+    resolved: ResolvedToken | None
     until: float
     grace_until: float = 0.0
     refusal: str = ""
@@ -94,11 +94,11 @@ class _CacheEntry(msgspec.Struct):
     @property
     def is_resolved(self) -> bool:
         """Whether a server has resolved the token."""
-        return self.resolved is not None and self.resolved.accessor_id != UNASKED
+        return self.resolved is not None and self.resolved.accessor_id != UNRESOLVED
 
 
-class RemoteTokens:
-    """A caching ``Resolver`` for a client agent: call ``learn`` before ``resolve``.
+class RemoteResolver:
+    """A caching ``Resolver`` for a client agent: call ``prefetch`` before ``resolve``.
 
     ``ask`` resolves a token on a server. ``default``: whether the default policy is to allow. ``down_policy``: applies
     while no server replies.
@@ -114,7 +114,7 @@ class RemoteTokens:
         default: bool,
         metrics: Metrics,
     ) -> None:
-        self._hits, self._misses = metrics.count(ACL_KNOWN), metrics.count(ACL_ASKED)
+        self._hits, self._misses = metrics.count(ACL_CACHE_HIT), metrics.count(ACL_CACHE_MISS)
         self._times = metrics.sample(ACL_RESOLVE)
         self._resolve_remotely = ask
         self._clock = clock
@@ -126,7 +126,7 @@ class RemoteTokens:
         self._tasks = Tasks()
         self.stop = self._tasks.stop
 
-    def resolve(self, secret: str) -> Resolved:
+    def resolve(self, secret: str) -> ResolvedToken:
         entry = self._cache.get(secret)
         if entry is not None and entry.refusal:
             raise CallerError(entry.refusal, 403)
@@ -135,7 +135,7 @@ class RemoteTokens:
             raise UnknownTokenError
         return resolved
 
-    def learn(self, secret: str) -> Callable[[Done], None] | None:
+    def prefetch(self, secret: str) -> Callable[[Done], None] | None:
         """None if the cache suffices. Otherwise a function that fetches the token and calls back when ``resolve`` is
         ready.
         """
@@ -164,7 +164,7 @@ class RemoteTokens:
             found = await self._resolve_remotely(secret)
             rules = found.rules
             authorizer = MANAGE_ALL if rules is None else Authorizer(rules, default=self._default)
-            resolved = Resolved(found.accessor, authorizer, found.expires) if found.accessor else None
+            resolved = ResolvedToken(found.accessor, authorizer, found.expires) if found.accessor else None
             self._store(secret, resolved, self._ttl_seconds)
         except PyconsulError as failure:
             if not isinstance(failure, CallerError) or str(failure) == NO_SERVERS:
@@ -179,9 +179,9 @@ class RemoteTokens:
             done(error)
 
     def _store(
-        self, secret: str, resolved: Resolved | None, seconds: float, grace_seconds: float = 0.0, refusal: str = ""
+        self, secret: str, resolved: ResolvedToken | None, seconds: float, grace_seconds: float = 0.0, refusal: str = ""
     ) -> None:
-        if len(self._cache) >= KEPT_MAX and secret not in self._cache:
+        if len(self._cache) >= CACHE_ENTRIES_MAX and secret not in self._cache:
             self._evict()
         until = self._clock.monotonic() + seconds
         entry = _CacheEntry(resolved, until, refusal=refusal)
@@ -194,18 +194,18 @@ class RemoteTokens:
         entries.
         """
         invalid = [secret for secret, entry in self._cache.items() if not entry.is_resolved]
-        for secret in invalid or list(self._cache)[: KEPT_MAX // 4]:
+        for secret in invalid or list(self._cache)[: CACHE_ENTRIES_MAX // 4]:
             del self._cache[secret]
 
     def _apply_down_policy(self, secret: str) -> None:
         entry = self._cache.get(secret)
         if entry is not None and (entry.refusal or self._down_policy in ("extend-cache", "async-cache")):
-            self._store(secret, entry.resolved, AGAIN_SECONDS, SPARED_SECONDS, entry.refusal)
+            self._store(secret, entry.resolved, RETRY_SECONDS, GRACE_SECONDS, entry.refusal)
         else:
-            unresolved = Resolved(UNASKED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
-            self._store(secret, unresolved, AGAIN_SECONDS, SPARED_SECONDS)
+            unresolved = ResolvedToken(UNRESOLVED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
+            self._store(secret, unresolved, RETRY_SECONDS, GRACE_SECONDS)
 
 
-async def ask_for_rules(rpc: ClientRpc, secret: str) -> TokenRules:
+async def fetch_rules(rpc: ClientRpc, secret: str) -> TokenRules:
     """Raises PyconsulError."""
-    return await ask_server(rpc, CLIENT_TOKEN, secret)
+    return await await_server_call(rpc, CLIENT_TOKEN, secret)

@@ -21,7 +21,7 @@ SMALL_BYTES = 2048
 """Input up to this size is decoded without counting its values first."""
 
 
-class Call(NamedTuple):
+class RpcCall(NamedTuple):
     """``argument``: its strings are decoded with ``surrogateescape``, since they may be binary."""
 
     method: str
@@ -61,7 +61,7 @@ def as_bytes(text: str) -> bytes:
     return text.encode("utf-8", "surrogateescape")
 
 
-def as_sent(data: bytes) -> str:
+def as_wire_string(data: bytes) -> str:
     """The string that represents these bytes in a call."""
     return data.decode("utf-8", "surrogateescape")
 
@@ -189,17 +189,17 @@ class CallReader(ValueReader):
     def __init__(self, bytes_max: int) -> None:
         super().__init__(bytes_max, 2)
 
-    def next(self) -> Call:
+    def next(self) -> RpcCall:
         """Raises DecodeError for a malformed call."""
         head, argument = self.take()
         method, number = (head.get("ServiceMethod"), head.get("Seq")) if isinstance(head, dict) else (None, None)
         if not isinstance(method, str) or not isinstance(number, int):
             raise DecodeError("a call without a method or a number")
-        return Call(method, number, argument)
+        return RpcCall(method, number, argument)
 
 
 _packer = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape")
-NOTHING = b"\x80"
+EMPTY_RESULT = b"\x80"
 """The result of a call that failed, or has none."""
 
 
@@ -220,6 +220,6 @@ def pack_map_head(size: int) -> bytes:
     return head
 
 
-def encode_answer(call: Call, result: bytes, error: str = "") -> bytes:
+def encode_reply(call: RpcCall, result: bytes, error: str = "") -> bytes:
     """``result``: already packed."""
     return pack({"ServiceMethod": call.method, "Seq": call.number, "Error": error}) + result

@@ -10,15 +10,15 @@ from typing import Any
 import msgpack
 
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
-from pyconsul.net.connection import UNSENT_BYTES_MAX, Dialled, prepared
-from pyconsul.net.dial import Dialler
+from pyconsul.net.connection import UNSENT_BYTES_MAX, OutboundProtocol, configure_socket
+from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire.calls import ValueReader, pack
-from pyconsul.rpc.wire.grpc_client import GrpcCaller
-from pyconsul.rpc.wire.yamux import STREAM_IDS, OpeningSession
+from pyconsul.rpc.wire.grpc_client import GrpcClient
+from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession
 
 MULTIPLEXED = b"\x04"
-ANSWER_BYTES_MAX = 64 * 1024 * 1024
-FIRST_BYTES = 4096
+REPLY_BYTES_MAX = 64 * 1024 * 1024
+INITIAL_BUFFER_BYTES = 4096
 """The initial buffer of each call, held while it waits, too."""
 
 Done = Callable[[Any], None]
@@ -28,7 +28,7 @@ _DENIED = ("Permission denied", "ACL not found")
 _RATE_LIMITED = "rate limit"
 
 
-def refusal(text: str) -> CallerError:
+def remote_error(text: str) -> CallerError:
     """The error for a server's error reply, with the status that the same error has over HTTP."""
     status = 403 if any(each in text for each in _DENIED) else 429 if _RATE_LIMITED in text else 500
     error = CallerError(text, status)
@@ -59,17 +59,17 @@ class _PartialReply:
     def __init__(self) -> None:
         self._received = 0
         self._values: list[Any] = []
-        self._sizes = _SizeScanner(ANSWER_BYTES_MAX, 2)
+        self._sizes = _SizeScanner(REPLY_BYTES_MAX, 2)
         self._unpacker = msgpack.Unpacker(
-            raw=False, unicode_errors="surrogateescape", strict_map_key=False, max_buffer_size=ANSWER_BYTES_MAX,
-            read_size=FIRST_BYTES,
+            raw=False, unicode_errors="surrogateescape", strict_map_key=False, max_buffer_size=REPLY_BYTES_MAX,
+            read_size=INITIAL_BUFFER_BYTES,
         )  # fmt: skip
 
     def feed(self, chunk: bytes) -> bool:
         """Whether it is complete. Raises DecodeError."""
         self._received += len(chunk)
-        if self._received > ANSWER_BYTES_MAX:
-            raise DecodeError(f"an answer of more than {ANSWER_BYTES_MAX} bytes")
+        if self._received > REPLY_BYTES_MAX:
+            raise DecodeError(f"an answer of more than {REPLY_BYTES_MAX} bytes")
         complete = self._sizes.scan(chunk)
         try:
             self._unpacker.feed(chunk)
@@ -82,22 +82,22 @@ class _PartialReply:
         head, result = self._values[:2]
         if not isinstance(head, dict):
             return DecodeError("unreadable answer: it has no head")
-        return refusal(str(head["Error"])) if head.get("Error") else result
+        return remote_error(str(head["Error"])) if head.get("Error") else result
 
 
-class Caller:
+class ConsulRpcClient:
     """This agent's calls to one server. Dials when there is no connection, or when that has no stream IDs left.
 
     ``server_name``: the name that its certificate must have, if hostnames are verified.
     """
 
-    def __init__(self, address: str, dialler: Dialler, server_name: str = "") -> None:
+    def __init__(self, address: str, dialer: Dialer, server_name: str = "") -> None:
         self.address = address
-        self._dialler = dialler
+        self._dialler = dialer
         self._server_name = server_name
-        self.grpc = GrpcCaller(address, dialler, server_name)
-        self._connection: CallingConnection | None = None
-        self._exhausted: list[CallingConnection] = []
+        self.grpc = GrpcClient(address, dialer, server_name)
+        self._connection: ClientConnection | None = None
+        self._exhausted: list[ClientConnection] = []
         """Earlier connections, until their calls are complete."""
         self._dialling: asyncio.Task[None] | None = None
         self._queued: dict[int, tuple[bytes, Done]] = {}
@@ -128,11 +128,11 @@ class Caller:
         self._close_if_finished()
 
     @property
-    def _connections(self) -> list[CallingConnection]:
+    def _connections(self) -> list[ClientConnection]:
         return self._exhausted if self._connection is None else [*self._exhausted, self._connection]
 
     async def _dial(self) -> None:
-        connection = CallingConnection(self._close_if_finished)
+        connection = ClientConnection(self._close_if_finished)
         try:
             await self._dialler.reach(self.address, connection, self._server_name)
         except RpcError as error:
@@ -174,7 +174,7 @@ class Caller:
             connection.close(reason)
 
 
-class CallingConnection(Dialled):
+class ClientConnection(OutboundProtocol):
     """The client side of a connection. ``waiting``: the pending calls, by number."""
 
     def __init__(self, on_idle: Callable[[], None]) -> None:
@@ -182,7 +182,7 @@ class CallingConnection(Dialled):
         self.waiting: dict[int, Done] = {}
         self.calls_left = STREAM_IDS
         self._on_idle = on_idle
-        self._session = OpeningSession()
+        self._session = ClientSession()
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._streams: dict[int, tuple[int, _PartialReply]] = {}
@@ -193,7 +193,7 @@ class CallingConnection(Dialled):
         self._flush_scheduled = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = prepared(transport)
+        self._transport = configure_socket(transport)
         self._transport.write(MULTIPLEXED)
 
     @property

@@ -10,10 +10,10 @@ from urllib.parse import unquote
 from pyconsul.codec.protobuf import framed
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import RpcError
-from pyconsul.net.connection import Dialled, prepared
-from pyconsul.net.dial import Dialler
-from pyconsul.rpc.wire.grpc_status import GRPC, INVALID, UNKNOWN, EndedError
-from pyconsul.system.libraries import load
+from pyconsul.net.connection import OutboundProtocol, configure_socket
+from pyconsul.net.dial import Dialer
+from pyconsul.rpc.wire.grpc_status import GRPC, INVALID, UNKNOWN, GrpcStatusError
+from pyconsul.system.lazy_import import import_in_thread
 
 if TYPE_CHECKING:
     from h2.events import Event
@@ -25,12 +25,12 @@ REQUEST_BYTES_MAX = 16_384
 """One HTTP/2 frame of the size that every server accepts."""
 
 
-class GrpcCaller:
+class GrpcClient:
     """``server_name``: the name that the server's certificate must have, if hostnames are verified."""
 
-    def __init__(self, address: str, dialler: Dialler, server_name: str = "") -> None:
+    def __init__(self, address: str, dialer: Dialer, server_name: str = "") -> None:
         self._address = address
-        self._dialler = dialler
+        self._dialler = dialer
         self._server_name = server_name
         self._connections: list[_Connection] = []
 
@@ -38,12 +38,12 @@ class GrpcCaller:
         """The framed messages of the reply, in chunks as they arrive. A slow consumer applies backpressure to the
         server.
 
-        Raises EndedError with the server's status unless that is OK, RpcError if the connection fails.
+        Raises GrpcStatusError with the server's status unless that is OK, RpcError if the connection fails.
         """
         data = framed(request)
         if len(data) > REQUEST_BYTES_MAX:
-            raise EndedError(INVALID, f"a request for another datacenter has at most {REQUEST_BYTES_MAX} bytes")
-        await load("h2.connection")
+            raise GrpcStatusError(INVALID, f"a request for another datacenter has at most {REQUEST_BYTES_MAX} bytes")
+        await import_in_thread("h2.connection")
         connection = self._with_room(len(data))
         number, stream = connection.open(path, data)
         try:
@@ -84,13 +84,13 @@ class _Stream:
         self.arrived = asyncio.Event()
         self.data = bytearray()
         self.size = 0
-        self.error: EndedError | RpcError | None = None
+        self.error: GrpcStatusError | RpcError | None = None
 
 
-class _Connection(Dialled):
+class _Connection(OutboundProtocol):
     """Accepts streams while it is still dialling, and closes after the last one. ``streams``: the open ones."""
 
-    def __init__(self, address: str, dialler: Dialler, server_name: str) -> None:
+    def __init__(self, address: str, dialer: Dialer, server_name: str) -> None:
         from h2.config import H2Configuration
         from h2.connection import H2Connection
 
@@ -100,11 +100,11 @@ class _Connection(Dialled):
         self._h2.initiate_connection()
         self._transport: asyncio.Transport | None = None
         self._closed = False
-        self._dialling = asyncio.get_running_loop().create_task(self._dial(dialler, server_name))
+        self._dialling = asyncio.get_running_loop().create_task(self._dial(dialer, server_name))
 
-    async def _dial(self, dialler: Dialler, server_name: str) -> None:
+    async def _dial(self, dialer: Dialer, server_name: str) -> None:
         try:
-            await dialler.reach(self._address, self, server_name)
+            await dialer.reach(self._address, self, server_name)
         except RpcError as error:
             self.close(str(error))
 
@@ -144,7 +144,7 @@ class _Connection(Dialled):
             self.close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = prepared(transport)
+        self._transport = configure_socket(transport)
         if self._closed:
             self._transport.abort()
             return
@@ -177,7 +177,7 @@ class _Connection(Dialled):
         elif isinstance(event, events.ConnectionTerminated):
             self.close("the server closed the connection")
 
-    def _end(self, number: int, error: EndedError | RpcError | None) -> None:
+    def _end(self, number: int, error: GrpcStatusError | RpcError | None) -> None:
         if (stream := self.streams.pop(number, None)) is not None:
             stream.error = error
             stream.arrived.set()
@@ -197,9 +197,9 @@ class _Connection(Dialled):
             self._end(number, RpcError(reason, sent=True))
 
 
-def _error_in(trailers: dict[bytes, bytes]) -> EndedError | None:
+def _error_in(trailers: dict[bytes, bytes]) -> GrpcStatusError | None:
     status = trailers.get(b"grpc-status", b"")
     if status == b"0":
         return None
     code = int(status) if status.isdigit() and len(status) <= 2 else UNKNOWN
-    return EndedError(code, unquote(to_text(trailers.get(b"grpc-message", b""))))
+    return GrpcStatusError(code, unquote(to_text(trailers.get(b"grpc-message", b""))))

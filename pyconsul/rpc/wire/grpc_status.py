@@ -8,7 +8,7 @@ GRPC = 8
 UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 2, 3, 10, 12, 14
 
 
-class EndedError(Exception):
+class GrpcStatusError(Exception):
     """Ends a stream with this gRPC status. After ABORTED, a client agent subscribes again at once."""
 
     def __init__(self, code: int, text: str) -> None:

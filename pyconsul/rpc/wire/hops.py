@@ -8,13 +8,13 @@ FIELD = "Hops"
 """The hop count's field in a call's argument. Consul's servers ignore it."""
 PARAMETER = "hops"
 """Its query parameter for endpoints."""
-MOST = 3
+HOPS_MAX = 3
 """The longest valid route: the secondary datacenter that got the request, the one named in it, the primary."""
 
 
-def one_more(hops: int) -> dict[str, int]:
+def next_hop(hops: int) -> dict[str, int]:
     """The field to send to the next server. Raises CallerError at the limit."""
-    if hops >= MOST:
+    if hops >= HOPS_MAX:
         raise CallerError(
             "datacenters pass this on to each other: set the same primary_datacenter on the servers of all", 500
         )

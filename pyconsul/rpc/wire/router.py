@@ -13,17 +13,17 @@ from pyconsul.api.context import NO_PATH
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, PyconsulError, RpcError
 from pyconsul.gossip.member import ALIVE, LEFT
-from pyconsul.net.connection import Dialled
-from pyconsul.net.dial import Dialler
+from pyconsul.net.connection import OutboundProtocol
+from pyconsul.net.dial import Dialer
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.wire.client import Caller, Done
+from pyconsul.rpc.wire.client import ConsulRpcClient, Done
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_CROSS_DC
 
-Conn = TypeVar("Conn", bound=Dialled)
+Conn = TypeVar("Conn", bound=OutboundProtocol)
 
 CALL_SECONDS = 60.0
 """The default timeout of a call."""
@@ -38,7 +38,7 @@ GONE = "the server has failed or left"
 NONE_REACHABLE = "Remote DC has no server currently reachable"
 
 
-def seconds_for(argument: dict[str, Any]) -> float:
+def timeout_for(argument: dict[str, Any]) -> float:
     """The timeout of a call. Servers add up to a sixteenth of jitter to the wait of a blocking query."""
     if not argument.get("MinQueryIndex"):
         return CALL_SECONDS
@@ -48,28 +48,28 @@ def seconds_for(argument: dict[str, Any]) -> float:
 log = logging.getLogger("agent.server.rpc")
 
 
-class Neighbours:
+class WanRouter:
     """``server_name`` gives the name in the certificates of a datacenter's servers, such as ``server.dc2.consul``."""
 
     def __init__(
         self,
         datacenter: str,
         server_name: Callable[[str], str],
-        dialler: Dialler,
+        dialer: Dialer,
         random: Random,
         metrics: Metrics | None = None,
     ) -> None:
         self._metrics = metrics or Metrics()
         self.datacenter = datacenter
         self.server_name = server_name
-        self.dialler = dialler
+        self.dialer = dialer
         self._random = random
-        self.server_came: Callable[[str], None] = lambda datacenter: None
+        self.on_server_added: Callable[[str], None] = lambda datacenter: None
         """Called when a datacenter gains a live server."""
         self.forwarded_secret: Callable[[str], str] = str
         """Gives the token secret with which a request is forwarded to another datacenter."""
         self._servers: dict[str, ServerList] = {}
-        self._callers: dict[str, Caller] = {}
+        self._callers: dict[str, ConsulRpcClient] = {}
         """By address."""
         self._logged_at: dict[str, float] = {}
         """When a failed call was last logged, by datacenter."""
@@ -89,7 +89,7 @@ class Neighbours:
         addresses = {server.rpc_address for alive in found.values() for server in alive}
         for name, alive in found.items():
             if len(alive) > before.get(name, 0):
-                self.server_came(name)
+                self.on_server_added(name)
         for address in self._callers.keys() - addresses:
             self._callers.pop(address).close(GONE)  # its pending calls fail over
 
@@ -106,22 +106,22 @@ class Neighbours:
             raise CallerError(f"{NONE_REACHABLE}: {datacenter}", 500)
         return servers
 
-    def caller(self, server: ServerInfo) -> Caller:
+    def caller(self, server: ServerInfo) -> ConsulRpcClient:
         address = server.rpc_address
         caller = self._callers.get(address)
         if caller is None:
-            caller = self._callers[address] = Caller(address, self.dialler, self._name_of(server))
+            caller = self._callers[address] = ConsulRpcClient(address, self.dialer, self._name_of(server))
         return caller
 
     async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
         """Dials a connection of another protocol than calls, which handles TLS itself. Raises RpcError."""
-        connection = make(self.dialler.context, self._name_of(server))
-        await self.dialler.reach(server.rpc_address, connection, "", own_tls=True)
+        connection = make(self.dialer.context, self._name_of(server))
+        await self.dialer.reach(server.rpc_address, connection, "", own_tls=True)
         return connection
 
     def _name_of(self, server: ServerInfo) -> str:
         """The name that its certificate must have; empty if hostnames are not verified."""
-        return self.server_name(server.datacenter) if self.dialler.server_name else ""
+        return self.server_name(server.datacenter) if self.dialer.server_name else ""
 
     def begin(
         self,
@@ -131,17 +131,17 @@ class Neighbours:
         done: Done,
         repeatable: bool = True,
         seconds_max: float = CALL_SECONDS,
-    ) -> Exchange:
+    ) -> RemoteCall:
         """Starts a call to a datacenter. ``argument`` includes ``Datacenter``.
 
         ``repeatable``: retry even if a server may have executed it. Raises CallerError if no server is reachable.
         """
-        exchange = Exchange(self, datacenter, method, argument, done, repeatable)
+        exchange = RemoteCall(self, datacenter, method, argument, done, repeatable)
         exchange.begin(seconds_max)
         self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
         return exchange
 
-    async def ask(
+    async def call(
         self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0, repeatable: bool = True
     ) -> Any:
         """Calls a method in a datacenter and returns its result. Adds ``Datacenter`` to the argument.
@@ -164,7 +164,7 @@ class Neighbours:
         return result
 
     async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
-        """Like ``GrpcCaller.stream``. Until data has arrived, each server is tried once.
+        """Like ``GrpcClient.stream``. Until data has arrived, each server is tried once.
 
         Also raises CallerError if no server is reachable.
         """
@@ -212,7 +212,7 @@ class Neighbours:
             caller.close()
 
 
-class Exchange:
+class RemoteCall:
     """A cross-datacenter call in flight. Each server is tried once."""
 
     __slots__ = (
@@ -230,7 +230,7 @@ class Exchange:
     )  # fmt: skip
 
     def __init__(
-        self, router: Neighbours, datacenter: str, method: str, argument: Any, done: Done, repeatable: bool
+        self, router: WanRouter, datacenter: str, method: str, argument: Any, done: Done, repeatable: bool
     ) -> None:
         self._router = router
         self._servers = router.servers(datacenter)
@@ -239,7 +239,7 @@ class Exchange:
         self._argument = argument
         self._done: Done | None = done
         self._repeatable = repeatable
-        self._caller: Caller | None = None
+        self._caller: ConsulRpcClient | None = None
         self._number = 0
         self._tried: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None

@@ -191,7 +191,7 @@ class Session:
         return data
 
 
-class OpeningSession(Session):
+class ClientSession(Session):
     """The client side, which opens a stream for each call."""
 
     UNCONFIRMED_MAX = 128

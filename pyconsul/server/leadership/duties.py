@@ -11,21 +11,21 @@ from collections.abc import Callable, Iterable, Sequence
 from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.replication import ReplicationStatus
-from pyconsul.server.authority import CertificateAuthority
-from pyconsul.server.bootstrap_work import BootstrapWork
+from pyconsul.server.bootstrapper import Bootstrapper
+from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.leadership.access_work import AccessWork
+from pyconsul.server.leadership.acl_duties import AclDuties
+from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.leadership.first_entries import write_first_entries
-from pyconsul.server.leadership.history_work import HistoryWork
+from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.server.leadership.leader_loop import LeaderLoop
-from pyconsul.server.leadership.patience import Patience
 from pyconsul.server.leadership.reconcile import MemberView
+from pyconsul.server.leadership.retry import Retry
 from pyconsul.server.membership import Membership
 from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
-from pyconsul.server.secondary.own_data_work import examine_own_data, record_secondary
-from pyconsul.server.secondary.work import SecondaryWork
+from pyconsul.server.secondary.own_data_duties import examine_own_data, record_secondary
+from pyconsul.server.secondary.replication import SecondaryReplication
 from pyconsul.state.effects import Effect, StateReplaced
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
@@ -41,7 +41,7 @@ class LeaderDuties:
         consensus: Consensus,
         expiry: Expiry,
         ca: CertificateAuthority,
-        bootstrap: BootstrapWork,
+        bootstrap: Bootstrapper,
         membership: Callable[[], Membership | None],
         clock: Clock,
         tasks: Tasks,
@@ -58,12 +58,12 @@ class LeaderDuties:
         self._logger = logger
         self._loop: LeaderLoop | None = None
         self._running: list[asyncio.Task[None]] = []
-        self.replication: SecondaryWork | None = None
+        self.replication: SecondaryReplication | None = None
         """None unless the configuration names another datacenter as the primary."""
-        self._started_as: SecondaryWork | None = None
+        self._started_as: SecondaryReplication | None = None
 
     @property
-    def secondary(self) -> SecondaryWork | None:
+    def secondary(self) -> SecondaryReplication | None:
         """None where this datacenter is its own primary."""
         return self.replication if primary_of(self._config, self._consensus.store) else None
 
@@ -90,7 +90,7 @@ class LeaderDuties:
         for effect in effects:
             if isinstance(effect, StateReplaced):
                 if effect.before.authority.current is not None:
-                    self._ca.at_once = True  # leaves are in use, and their owners wait for new ones
+                    self._ca.eager = True  # leaves are in use, and their owners wait for new ones
                 self._restart()
 
     def restart_if_primary_changed(self) -> None:
@@ -110,10 +110,10 @@ class LeaderDuties:
         logger.info("cluster leadership acquired")
         logger.info("New leader elected", extra=pairs(payload=config.node_name))
         self._expiry.start()
-        consensus.holding.wake()  # lock requests were held until now
+        consensus.held_requests.wake()  # lock requests were held until now
         self._loop = LeaderLoop(
             config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._bootstrap.may_join,
-            consensus.readers.format_of, since,
+            consensus.format_gate.format_of, since,
         )  # fmt: skip
         secondary = self._started_as = self.secondary
         keeps = keeps_own_data(config, consensus.store)
@@ -123,29 +123,29 @@ class LeaderDuties:
         if secondary is not None:
             work.append(self._replicate(secondary))
         else:
-            work.append(write_first_entries(consensus, config.first_entries, logger))
+            work.append(write_bootstrap_entries(consensus, config.bootstrap_entries, logger))
         if keeps and self.replication is not None:
             work.append(examine_own_data(consensus, self.replication, self._ca, logger))
         if config.initial_management is not None:
-            acls = AccessWork(
+            acls = AclDuties(
                 consensus, self._clock, logger.getChild("acl"), config.initial_management, secondary is not None
             )
             work.append(self._lead_own_acls(acls) if keeps else acls.lead())
         # The key history raises the format. From then on, only a CA root marks the data as this datacenter's own.
-        history = HistoryWork(
-            consensus, self._clock, logger, config.key_history, consensus.readers.oldest,
+        history = HistoryRetention(
+            consensus, self._clock, logger, config.key_history, consensus.format_gate.oldest,
             self._ca.begin if keeps else None,
         )  # fmt: skip
         work.append(history.lead())
         self._running = [self._tasks.start(each) for each in work]
 
-    async def _replicate(self, secondary: SecondaryWork) -> None:
+    async def _replicate(self, secondary: SecondaryReplication) -> None:
         await record_secondary(self._consensus, self._logger)
         self._running += map(self._tasks.start, secondary.duties())
 
-    async def _lead_own_acls(self, acls: AccessWork) -> None:
+    async def _lead_own_acls(self, acls: AclDuties) -> None:
         """The anonymous token comes first: policies without it look like those of a secondary datacenter."""
-        retry = Patience(self._logger, "the duties for access control wait")
+        retry = Retry(self._logger, "the duties for access control wait")
         while True:
             try:
                 await acls.make_anonymous_token()

@@ -14,7 +14,7 @@ from pyconsul.errors import LeadershipLostError, PyconsulError
 from pyconsul.model.session import Session
 from pyconsul.server.leadership.lock_delays import LockDelays
 from pyconsul.server.leadership.session_timers import SessionTimers
-from pyconsul.state.effects import Effect, SessionCreated, SessionEnded, TombstonesLeft
+from pyconsul.state.effects import Effect, SessionCreated, SessionEnded, TombstonesCreated
 from pyconsul.state.fsm.commands import Command, RestoreEnd, SessionDestroy, TombstoneReap
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock
@@ -100,7 +100,7 @@ class Expiry:
             elif self.active:
                 if isinstance(effect, SessionCreated):
                     self.timers.start(effect.session, now)
-                elif isinstance(effect, TombstonesLeft):
+                elif isinstance(effect, TombstonesCreated):
                     due = self._tombstone_due(now)
                     if self._tombstones and self._tombstones[-1][0] == due:
                         self._tombstones.pop()

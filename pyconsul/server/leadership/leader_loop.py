@@ -13,16 +13,16 @@ from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.raft.config import AddNonVoter, AddVoter
 from pyconsul.raft.config import RemoveServer as RemovePeer
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.leadership.autopilot_work import FIRST_LOOK_SECONDS, NEWCOMER_LOOK_SECONDS, AutopilotWork
+from pyconsul.server.leadership.autopilot_runner import FIRST_UPDATE_SECONDS, NEWCOMER_UPDATE_SECONDS, AutopilotRunner
 from pyconsul.server.leadership.reconcile import (
     Action,
     AddServer,
     MemberView,
     RemoveServer,
-    beside_actions,
     gone_actions,
     holder_of,
     member_actions,
+    raft_only_actions,
     reaped_actions,
 )
 from pyconsul.server.membership import Membership
@@ -67,7 +67,7 @@ class LeaderLoop:
     ) -> None:
         """``may_join``: whether a server may be added to the Raft configuration. ``format_of``: the data format of a
         server there, by its ID. ``since``: when this server became the leader, unless it is now."""
-        self.autopilot = AutopilotWork(
+        self.autopilot = AutopilotRunner(
             raft, clock, logger.getChild("autopilot"), config.tick_seconds, membership, format_of
         )  # fmt: skip
         self._config = config
@@ -97,14 +97,14 @@ class LeaderLoop:
         membership = self._membership()
         if membership is not None:
             membership.leader_elected(self._config.node_name)
-        update_at = self._clock.monotonic() + FIRST_LOOK_SECONDS
+        update_at = self._clock.monotonic() + FIRST_UPDATE_SECONDS
         while True:
             now = self._clock.monotonic()
             if self._wanted.is_set() or now >= self._full_reconcile_at:
                 self._wanted.clear()
                 await self._init_autopilot()
                 await self._reconcile()
-                update_at = min(update_at, now + NEWCOMER_LOOK_SECONDS)
+                update_at = min(update_at, now + NEWCOMER_UPDATE_SECONDS)
             if now >= update_at:
                 update_at = now + await self.autopilot.update()
             pause = max(0.0, min(update_at, self._full_reconcile_at) - self._clock.monotonic())
@@ -125,7 +125,7 @@ class LeaderLoop:
             if holder is None:
                 actions = reaped_actions(member, store, core.configuration, core.id)
             else:
-                actions = beside_actions(member, holder, store, core.configuration, core.id)
+                actions = raft_only_actions(member, holder, store, core.configuration, core.id)
             for action in actions:
                 await self._act(action, "")
 
@@ -172,7 +172,7 @@ class LeaderLoop:
                     if member.host == holder.host:  # renamed: the other will be gone in a moment
                         self._changed[member.name] = None
                 elif member.status == LEFT:
-                    for action in beside_actions(member, holder, store, core.configuration, core.id):
+                    for action in raft_only_actions(member, holder, store, core.configuration, core.id):
                         await self._act(action, member.name)
                 continue
             actions = member_actions(member, store, core.configuration, core.id, self._config.datacenter)

@@ -84,7 +84,7 @@ def holder_of(member: MemberView, store: Store, view: Callable[[str], MemberView
     return None
 
 
-def beside_actions(
+def raft_only_actions(
     member: MemberView, holder: MemberView, store: Store, configuration: Configuration, own_id: str
 ) -> list[Action]:
     """The changes for a member that has left while ``holder`` owns its catalog node: only Raft's."""

@@ -46,7 +46,7 @@ class FullDisk:
         self._logger.error(FULL_LEADER if self._raft.is_leader else FULL_FOLLOWER, extra=pairs(below=self._data_dir))
 
     def register(self, server: RpcServer) -> None:
-        server.register(rpc_methods.HAS_ROOM, self._on_has_room)
+        server.register(rpc_methods.HAS_DISK_SPACE, self._on_has_room)
 
     def _on_has_room(self, argument: None, reply: Reply) -> None:
         reply(None, rpc_methods.encode_result(not self._raft.disk_full))
@@ -83,7 +83,7 @@ class FullDisk:
 
     async def _has_room(self, server: Server) -> bool:
         try:
-            return await self._pool.client(server.address).ask(rpc_methods.HAS_ROOM, None, CALL_SECONDS_MAX)
+            return await self._pool.client(server.address).invoke(rpc_methods.HAS_DISK_SPACE, None, CALL_SECONDS_MAX)
         except PyconsulError as error:
             self._logger.debug("no response about free disk space", extra=pairs(id=server.id, error=error))
             return False

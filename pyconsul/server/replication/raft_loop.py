@@ -36,12 +36,12 @@ from pyconsul.raft.messages import (
 )
 from pyconsul.raft.role import LEADER
 from pyconsul.server.read_rounds import ReadDone, ReadRounds
-from pyconsul.server.replication import parts_first
+from pyconsul.server.replication import cascading_deletes
+from pyconsul.server.replication.apply import apply_entry
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
-from pyconsul.server.replication.entries import apply_entry
 from pyconsul.server.replication.peers import Peers
-from pyconsul.server.replication.raft_times import RaftTimes
-from pyconsul.server.replication.snapshot_work import SnapshotWork
+from pyconsul.server.replication.raft_metrics import RaftMetrics
+from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.replication.ticks import Ticks
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, R, encode
@@ -95,7 +95,7 @@ class RaftLoop:
         machine: StateMachine,
         writer: DiskWriter,
         transport: RaftTransport,
-        snapshots: SnapshotWork,
+        snapshots: Snapshotter,
         clock: Clock,
         logger: logging.Logger,
         tick_seconds: float,
@@ -123,7 +123,7 @@ class RaftLoop:
         self._loop = asyncio.get_running_loop()
         self._tick_seconds = tick_seconds
         self.proposals_max = PROPOSALS_MAX
-        self.times = RaftTimes(metrics or Metrics(), clock.monotonic)
+        self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
         self._proposals: list[_Proposal[Any]] = []
         self._pending: dict[int, _Proposal[Any]] = {}
         self._committed: deque[Entry] = deque()
@@ -214,8 +214,8 @@ class RaftLoop:
         if len(self._proposals) + len(self._pending) >= self.proposals_max:
             self._loop.call_soon(done, OverloadedError(f"more than {self.proposals_max} writes are waiting"))
             return
-        if type(command) in parts_first.ENDING:
-            for part in parts_first.parts_first(command, self.machine.store):
+        if type(command) in cascading_deletes.CASCADING:
+            for part in cascading_deletes.split_cascade(command, self.machine.store):
                 self._proposals.append(_Proposal(part, self.encode(part), _discard_result))
         self._proposals.append(_Proposal(command, data, done))
         if not self._pump_scheduled:
@@ -286,7 +286,7 @@ class RaftLoop:
         if ticks > 1 and self.is_leader:
             # A busy loop is a little late each time, a paused process a lot at once. The lease counts all of it: the
             # followers' clocks have gone on. (A follower waits longer instead: it has not been receiving.)
-            core.stood_still(ticks - 1)
+            core.paused_for(ticks - 1)
         core.tick()
         if self.is_leader and len(core.voters) > 1:
             self.times.contact(core.silent_ticks() * self._tick_seconds)
@@ -368,7 +368,7 @@ class RaftLoop:
             if not self._apply_scheduled:  # else one loop iteration could apply for several time limits
                 self._apply()
         for state in ready.read_states:
-            if self.reads.answered(state):
+            if self.reads.confirmed(state):
                 self.wake()
 
     def _save(self, ready: Ready) -> None:

@@ -12,8 +12,8 @@ from collections.abc import Callable
 
 from pyconsul.errors import ConfigError, DiskFullError
 from pyconsul.raft.messages import Configuration, SnapshotMeta
-from pyconsul.server.replication.entries import apply_entry
-from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.server.replication.apply import apply_entry
+from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.peers_file import PeersFile
 from pyconsul.storage.raft_storage import RaftStorage, Recovered
@@ -92,7 +92,7 @@ def _recover(storage: RaftStorage, configuration: Configuration, peers: PeersFil
     if snapshot is not None and snapshot.index == last_index:
         # The snapshot with the old configuration has the same index. Only the newest two are kept: this pushes it out.
         _write(storage, machine, meta)
-    storage.void_log()  # a server that lags behind would find the old configuration in it
+    storage.discard_log()  # a server that lags behind would find the old configuration in it
 
 
 def _write(storage: RaftStorage, machine: StateMachine, meta: SnapshotMeta) -> None:

@@ -19,7 +19,7 @@ JITTER_SECONDS = 30.0
 class Datacenters(Protocol):
     """Calls to servers of other datacenters."""
 
-    async def ask(
+    async def call(
         self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = CALL_SECONDS
     ) -> Any:
         """The result of a call. Its strings are UTF-8, with surrogate escapes for invalid bytes.
@@ -37,16 +37,16 @@ class Primary:
         self._datacenters = datacenters
         self._server_joined = asyncio.Event()
 
-    async def ask(self, method: str, *, seconds_max: float = CALL_SECONDS, **fields: Any) -> Any:
+    async def call(self, method: str, *, seconds_max: float = CALL_SECONDS, **fields: Any) -> Any:
         argument = {"Token": self.token(), **fields}
-        return await self._datacenters.ask(self.datacenter, method, argument, seconds_max=seconds_max)
+        return await self._datacenters.call(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def follow(self, method: str, index: int, **fields: Any) -> Any:
         """A blocking query after ``index``. 0: the leader replies at once, because another server may be stale."""
         wait = {"AllowStale": index > 0, "MinQueryIndex": index, "MaxQueryTime": int(BLOCKING_SECONDS * SECOND)}
         argument = {"Token": self.token(), **wait, **fields}
         seconds_max = BLOCKING_SECONDS + JITTER_SECONDS
-        return await self._datacenters.ask(self.datacenter, method, argument, seconds_max=seconds_max)
+        return await self._datacenters.call(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def pause(self, seconds: float) -> None:
         """Backoff before a retry: sleeps for ``seconds``, or until another of the primary's servers is reachable."""
@@ -54,6 +54,6 @@ class Primary:
             async with asyncio.timeout(seconds):
                 await self._server_joined.wait()
 
-    def server_came(self) -> None:
+    def on_server_added(self) -> None:
         joined, self._server_joined = self._server_joined, asyncio.Event()
         joined.set()

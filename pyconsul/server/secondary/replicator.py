@@ -15,7 +15,7 @@ from pyconsul.system.log import pairs
 BURST = 5
 """The rate limit's burst; after it there is one round per ``ROUND_SECONDS``."""
 ROUND_SECONDS = 1.0
-AGAIN_SECONDS_MAX = 64.0
+BACKOFF_SECONDS_MAX = 64.0
 """The longest backoff while the primary does not reply. It starts at 2 s and doubles."""
 
 Round = Callable[[int], Awaitable[int]]
@@ -72,7 +72,7 @@ class Replicator:
             except Exception as error:  # an unexpected reply must not stop replication for good
                 if not isinstance(error, PyconsulError):
                     self._logger.exception(f"{self._what} replication cannot read what the primary says")
-                index, backoff_seconds = 0, min(backoff_seconds * 2, AGAIN_SECONDS_MAX)
+                index, backoff_seconds = 0, min(backoff_seconds * 2, BACKOFF_SECONDS_MAX)
                 progress.healthy, progress.failed, progress.error = False, self._clock.wall(), str(error)
                 self._logger.warning(
                     f"{self._what} replication error (will retry if still leader)", extra=pairs(error=error)

@@ -10,7 +10,7 @@ from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.config_fields import ONLY_NAMES, check_kind, from_record, to_record
 
 
-def config_entry_from(kind: str, entry: Any) -> ConfigEntry:
+def config_entry_from_msgpack(kind: str, entry: Any) -> ConfigEntry:
     """``entry``: with bytes for texts. Raises DecodeError."""
     if isinstance(entry, bytes):  # of proxy-defaults
         entry = msgpack.unpackb(entry, raw=True, strict_map_key=False)
@@ -21,7 +21,7 @@ def config_entry_from(kind: str, entry: Any) -> ConfigEntry:
     return ConfigEntry(kind, fields.pop("Name", "") or ONLY_NAMES[kind], fields, create, modify)
 
 
-def config_entry_to(entry: ConfigEntry) -> Any:
+def config_entry_to_msgpack(entry: ConfigEntry) -> Any:
     fields = {
         **to_record(entry.kind, entry.fields),
         "Kind": entry.kind,

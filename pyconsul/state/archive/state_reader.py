@@ -17,8 +17,8 @@ from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.kv import KV_ENTRY
 from pyconsul.state import store as parts
 from pyconsul.state.archive import kinds
-from pyconsul.state.archive.authority_records import authority_from
-from pyconsul.state.archive.config_entry_records import config_entry_from
+from pyconsul.state.archive.ca_records import ca_from_records
+from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
 from pyconsul.state.archive.record_types import RECORD_TYPES
 from pyconsul.state.catalog import CHECKS, NODES, SERVICES, connect_name
 from pyconsul.state.config_entries import CONFIG
@@ -112,12 +112,12 @@ class StateReader:
 
     def end(self) -> Iterator[Row]:
         self._records.end()
-        ca = authority_from(self._ca_records)
+        ca = ca_from_records(self._ca_records)
         if ca is not None:
             yield parts.AUTHORITY, ca
         else:
             yield from ((parts.FOREIGN, (kind, self._pack(value))) for kind, value in self._ca_records)
-        yield from ((parts.MARKS, (name, at)) for name, at in self._largest.items() if name not in self._given)
+        yield from ((parts.INDEX_TABLE, (name, at)) for name, at in self._largest.items() if name not in self._given)
         yield from ((parts.TOMBSTONES, (name, index)) for index, name in sorted(self._tombstones))
 
     def _rows(self, kind: int, value: Any) -> Iterator[Row]:
@@ -138,7 +138,7 @@ class StateReader:
             config = _config_entry(value)
             self._note(CONFIG, config)
             yield parts.CONFIG_ENTRIES, config
-        elif kind in kinds.AUTHORITY:
+        elif kind in kinds.CA_TYPES:
             self._ca_records.append((kind, value))
         elif kind in RECORD_TYPES:
             part, mark, _, from_msgpack = RECORD_TYPES[kind]
@@ -186,7 +186,7 @@ class StateReader:
             name = kinds.mark_name(key)
             self._given.add(name)
             if name:
-                yield parts.MARKS, (name, index)
+                yield parts.INDEX_TABLE, (name, index)
 
 
 def _type(value: Any) -> int:
@@ -199,4 +199,4 @@ def _config_entry(value: bytes) -> ConfigEntry:
     unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
     unpacker.feed(value)
     kind, wrapped = unpacker
-    return config_entry_from(to_text(kind), wrapped[b"Entry"])
+    return config_entry_from_msgpack(to_text(kind), wrapped[b"Entry"])

@@ -16,8 +16,8 @@ from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.kv import KV_ENTRY
 from pyconsul.state import store as parts
 from pyconsul.state.archive import kinds
-from pyconsul.state.archive.authority_records import authority_to
-from pyconsul.state.archive.config_entry_records import config_entry_to
+from pyconsul.state.archive.ca_records import ca_to_records
+from pyconsul.state.archive.config_entry_records import config_entry_to_msgpack
 from pyconsul.state.archive.record_types import RECORD_TYPES
 from pyconsul.state.store import Contents
 
@@ -54,12 +54,12 @@ def _records(contents: Contents) -> Iterator[Record]:
     yield from ((kinds.TOMBSTONE, {"Key": name, "ModifyIndex": at}) for name, at in rows[parts.TOMBSTONES])
     yield from ((kinds.CONFIG_ENTRY, _config_entry(row)) for row in rows[parts.CONFIG_ENTRIES])
     for row in rows[parts.AUTHORITY]:
-        yield from authority_to(row)
+        yield from ca_to_records(row)
 
 
 def _foreign(rows: Mapping[int, Any]) -> Iterator[tuple[int, bytes]]:
     """What came with an archive and is not served here, but for a CA that ours has replaced."""
-    replaced = kinds.AUTHORITY if rows[parts.AUTHORITY] else ()
+    replaced = kinds.CA_TYPES if rows[parts.AUTHORITY] else ()
     return ((kind, data) for kind, data in rows[parts.FOREIGN] if kind not in replaced)
 
 
@@ -83,11 +83,11 @@ def _config_entry(entry: ConfigEntry) -> bytes:
     """One byte string with two values: the kind, and the entry."""
     pack = msgpack.Packer(use_bin_type=False).pack
     kind: bytes = pack(entry.kind)
-    return kind + bytes(pack({"Datacenter": "", "Entry": config_entry_to(entry), "Op": "", "Token": ""}))
+    return kind + bytes(pack({"Datacenter": "", "Entry": config_entry_to_msgpack(entry), "Op": "", "Token": ""}))
 
 
 def _indexes(contents: Contents) -> Iterator[dict[str, Any]]:
-    indexes = dict(contents.rows[parts.MARKS])
+    indexes = dict(contents.rows[parts.INDEX_TABLE])
     indexes.pop(parts.SHIFT, None)
     if contents.kv_index:
         indexes.update(dict.fromkeys(kinds.KEY_INDEXES, contents.kv_index))

@@ -10,9 +10,9 @@ from pyconsul.errors import ApplyError, DecodeError, StorageError
 from pyconsul.formats import FIRST, SECOND
 from pyconsul.state.effects import Effect
 from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.audit_header import NO_HEADER, parse_header, without_header
 from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.fsm.first_release import is_of_first_release
-from pyconsul.state.fsm.signature import UNSIGNED, signature_of, without_signature
 from pyconsul.state.fsm.state_stream import read_snapshot, write_snapshot
 from pyconsul.state.store import Store
 from pyconsul.system.invariant import invariant
@@ -36,7 +36,7 @@ class StateMachine:
         self._watches = store.watches
         self._header = b""
         """The last audit header seen. ``_by`` is its parsed form: time and author."""
-        self._by = UNSIGNED
+        self._by = NO_HEADER
 
     @property
     def applied_index(self) -> int:
@@ -68,8 +68,8 @@ class StateMachine:
         history = store.history
         if history.notes:
             if not self._header or not data.startswith(self._header):  # usually the same as the last
-                self._by = signature_of(data)
-                self._header = data[: len(data) - len(without_signature(data))]
+                self._by = parse_header(data)
+                self._header = data[: len(data) - len(without_header(data))]
             at, by = self._by
             history.take(index + store.shift, at, by)
         if store.successor is not None:

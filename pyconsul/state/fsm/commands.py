@@ -17,7 +17,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError, DecodeError, StorageError
 from pyconsul.formats import FORMAT
 from pyconsul.model.acl import AclRecord, Token
-from pyconsul.model.authority import Authority
+from pyconsul.model.ca import CaState
 from pyconsul.model.catalog import Check, Coordinate, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.prepared_query import PreparedQuery
@@ -29,9 +29,9 @@ from pyconsul.model.txn import ServiceOp as ServiceOp
 from pyconsul.model.txn import TxnOp as TxnOp
 from pyconsul.model.txn import TxnResult
 from pyconsul.state import txn
-from pyconsul.state.fsm.signature import without_signature
+from pyconsul.state.fsm.audit_header import without_header
 from pyconsul.state.fsm.state_stream import decode_rows
-from pyconsul.state.store import KEYS, Restoring, Store
+from pyconsul.state.store import KEYS, PendingRestore, Store
 
 R = TypeVar("R", covariant=True)
 
@@ -304,7 +304,7 @@ class AuthoritySet(Command[bool], frozen=True, tag=80):
     ``expected``: its current ModifyIndex; 0 if there is no CA yet.
     """
 
-    authority: Authority
+    authority: CaState
     expected: int
 
     def apply(self, index: int, store: Store) -> bool:
@@ -408,8 +408,8 @@ class RestorePiece(Command[bool], frozen=True, tag=112):
 
     def apply(self, index: int, store: Store) -> bool:
         if self.number == 0:
-            store.give_up_restoring()
-            store.restoring = Restoring(self.id)
+            store.abort_restore()
+            store.restoring = PendingRestore(self.id)
         new = store.restoring
         if new is None or (new.id, new.pieces) != (self.id, self.number):
             return False
@@ -441,7 +441,7 @@ class RestoreEnd(Command[bool], frozen=True, tag=113):
             store.restoring = None
             store.successor = new.finish(store, self.index, self.key_index)
         else:
-            store.give_up_restoring()
+            store.abort_restore()
         return True
 
 
@@ -464,7 +464,7 @@ encode = _encoder.encode
 def decode(data: bytes) -> AnyCommand:
     """The command in a log entry. Raises DecodeError."""
     try:
-        return _decoder.decode(without_signature(data))
+        return _decoder.decode(without_header(data))
     except msgspec.MsgspecError as error:
         raise DecodeError(f"unreadable command in the log: {error}") from error
 

@@ -1,6 +1,6 @@
 """Since which data format (formats.py) there is each command, operation and record field. The only place that says so.
 
-Entries are added, never changed: released versions go by them. ``needs.py`` computes what a command needs.
+Entries are added, never changed: released versions go by them. ``required_format.py`` computes what a command needs.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.formats import FIRST, SECOND, THIRD
-from pyconsul.model import acl, authority, autopilot, catalog, config_entry, history, kv, session, txn
+from pyconsul.model import acl, autopilot, ca, catalog, config_entry, history, kv, session, txn
 from pyconsul.model import prepared_query as query
 from pyconsul.state import store
 from pyconsul.state.fsm import commands as c
@@ -44,7 +44,7 @@ VERBS: Mapping[str, int] = {
 PARTS: Mapping[int, int] = {
     **dict.fromkeys(
         (store.KEYS, store.TOMBSTONES, store.SESSIONS, store.NODES, store.SERVICES, store.CHECKS, store.COORDINATES,
-         store.MARKS, store.AUTOPILOT),
+         store.INDEX_TABLE, store.AUTOPILOT),
         FIRST,
     ),
     **dict.fromkeys(
@@ -69,8 +69,8 @@ FIELDS: Mapping[type[msgspec.Struct], Mapping[int, int]] = {
     txn.NodeOp: {FIRST: 2},
     txn.ServiceOp: {FIRST: 2},
     txn.CheckOp: {FIRST: 2},
-    authority.Authority: {SECOND: 5},
-    authority.Root: {SECOND: 13, THIRD: 14},
+    ca.CaState: {SECOND: 5},
+    ca.Root: {SECOND: 13, THIRD: 14},
     config_entry.ConfigEntry: {SECOND: 5},
     acl.Policy: {SECOND: 8},
     acl.Rule: {SECOND: 4, THIRD: 5},
@@ -85,7 +85,7 @@ FIELDS: Mapping[type[msgspec.Struct], Mapping[int, int]] = {
     query.ServiceQuery: {SECOND: 11},
     query.Failover: {SECOND: 3},
     query.Target: {SECOND: 2},
-    query.ForDns: {SECOND: 1},
+    query.DnsOptions: {SECOND: 1},
     history.HistoryRow: {THIRD: 4},
 }
 """The records, and how many fields each has had since when. New ones are at the end."""

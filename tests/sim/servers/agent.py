@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyconsul.agent.joining import RetryJoin, rejoin
-from pyconsul.agent.server_agent import Agent
+from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.errors import StorageError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check
@@ -31,7 +31,7 @@ DRAIN_SECONDS = 0.5
 """Between leaving gossip and ending (``leave_drain_time``, 5 s in real life)."""
 
 
-class SimAgent(Agent):
+class SimAgent(ServerAgent):
     """One life of it."""
 
     def __init__(self, owner: Node, server: ConsensusServer, process: Process, logger: logging.Logger) -> None:
@@ -45,7 +45,7 @@ class SimAgent(Agent):
         self.ended = asyncio.Event()
         self.exit_code = 0
         self.wan = self._wan = None
-        self.local: Any = SimpleNamespace(sync=SimpleNamespace(compare_soon=lambda: None))
+        self.local: Any = SimpleNamespace(sync=SimpleNamespace(schedule_full_sync=lambda: None))
         self._server = server
         self._logger = self._part_logger = logger
         self._tasks = Tasks(cluster.runtime.failures.append)

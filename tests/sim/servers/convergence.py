@@ -9,7 +9,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.state.past import Past
+from pyconsul.state.history_reader import HistoryReader
 from pyconsul.state.store import Store
 from tests.sim.runtime import IO, Process, Violation
 from tests.sim.servers.kv_clients import KEYS
@@ -103,7 +103,7 @@ def _check_history(cluster: Cluster) -> None:
     """All servers tell the same of the past of keys, whatever they went through."""
     known = {}
     for each in cluster.nodes.values():
-        past = Past(each.raft.machine.store, b"", True, lambda key: True)
+        past = HistoryReader(each.raft.machine.store, b"", True, lambda key: True)
         changes, _ = past.changes(1000)
         known[each.name] = (past.since, changes)
         cluster.checker.count("changes in histories", len(changes))

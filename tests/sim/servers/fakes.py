@@ -17,14 +17,14 @@ import msgspec
 
 from pyconsul.errors import RpcError
 from pyconsul.gossip.pool import pool
-from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
-from pyconsul.net.dial import Dialler
+from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
+from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.config import RaftConfig
 from pyconsul.server import connections, consensus_server, rpc_methods
-from pyconsul.server.leadership import autopilot_work, leader_loop
-from pyconsul.server.replication import opening, raft_loop, snapshot_work
+from pyconsul.server.leadership import autopilot_runner, leader_loop
+from pyconsul.server.replication import raft_loop, snapshotter, startup
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter, Freeing, Item
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
@@ -49,7 +49,7 @@ def current_node() -> Node:
 class SimTransport:
     """RaftTransport: payloads to addresses."""
 
-    def __init__(self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialler: Dialler) -> None:
+    def __init__(self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialer: Dialer) -> None:
         self._node = current_node()
         self._node.on_payloads = on_payloads
         self.accept = None
@@ -109,7 +109,7 @@ class SimRpcClient:
         self._open.append(once)
         self._owner.cluster.network.call(self._owner, self._address, method, argument, once)
 
-    async def ask(self, method: Method[Any, Any], argument: Any, seconds_max: float = 5.0) -> Any:
+    async def invoke(self, method: Method[Any, Any], argument: Any, seconds_max: float = 5.0) -> Any:
         future = current_process().loop.create_future()
 
         def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
@@ -131,7 +131,7 @@ class SimRpcClient:
 class SimPool:
     """RpcPool."""
 
-    def __init__(self, dialler: Dialler) -> None:
+    def __init__(self, dialer: Dialer) -> None:
         self._owner = current_node()
         self._clients: dict[str, SimRpcClient] = {}
 
@@ -251,21 +251,21 @@ def surroundings(cluster: Cluster) -> Iterator[None]:
     grace = leader_loop.GONE_GRACE_SECONDS / setting.speed
     with contextlib.ExitStack() as stack:
         for target, name, value in (
-            (opening, "RaftStorage", SimStorage),
+            (startup, "RaftStorage", SimStorage),
             (connections, "RaftTransport", SimTransport),
             (connections, "Listener", SimListener),
             (connections, "RpcServer", SimRpcServer),
             (consensus_server, "DiskWriter", SimDiskWriter),
-            (opening, "RaftConfig", config),
+            (startup, "RaftConfig", config),
             (StateMachine, "apply_bytes", apply_bytes),
             (leader_loop, "GONE_GRACE_SECONDS", grace),
             (leader_loop, "FAILED_GRACE_SECONDS", leader_loop.FAILED_GRACE_SECONDS / setting.speed),
             (leader_loop, "RECONCILE_SECONDS", leader_loop.RECONCILE_SECONDS / setting.speed),
-            (autopilot_work, "UNKNOWN_GRACE_SECONDS", grace),
+            (autopilot_runner, "UNKNOWN_GRACE_SECONDS", grace),
             (pool, "bind_both", bind_both),
             (pool, "MemberSnapshotFile", SimMemberSnapshot),
             (rpc_methods, "RpcPool", SimPool),
-            (snapshot_work, "CHUNK_BYTES", setting.chunk_bytes),
+            (snapshotter, "CHUNK_BYTES", setting.chunk_bytes),
             (stored_data, "LARGE_BYTES", 0 if setting.chunk_bytes < 4096 else 4096),  # then all is read from the disk
             (raft_loop, "APPLY_SECONDS_MAX", -1.0 if setting.apply_every == 1 else raft_loop.APPLY_SECONDS_MAX),
         ):

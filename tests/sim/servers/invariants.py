@@ -13,7 +13,7 @@ from pyconsul.raft.messages import NORMAL, AnyMessage, Entry, Ready
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.effects import SessionEnded
 from pyconsul.state.fsm import commands
-from pyconsul.state.fsm.signature import without_signature
+from pyconsul.state.fsm.audit_header import without_header
 from pyconsul.state.store import Store
 from tests.sim.runtime import Runtime, Violation
 from tests.sim.votes import Votes
@@ -108,7 +108,7 @@ class Checker:
                 raise Violation(f"state machine safety: {node.name} applies {entry}, another applied {known}")
             return
         if entry.kind == NORMAL:
-            data = without_signature(data)
+            data = without_header(data)
             if data in self.never:
                 raise Violation(f"a write that was refused for good is committed at {entry.index}")
             if data in self.submitted and data in self.index_of:

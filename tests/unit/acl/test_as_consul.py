@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.acl.rules import NOTHING, RulesError, has_capital_levels, parse_rules
+from pyconsul.acl.rules import DENY_ALL_RULES, RulesError, has_capital_levels, parse_rules
 from pyconsul.model.acl import Policy
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
@@ -66,7 +66,7 @@ async def test_whoever_writes_such_a_policy_gets_the_same() -> None:
     policies: list[Policy] = list(site.backend.consensus.store.acl.policies.values())
     assert len(policies) > 150
     for policy in policies:
-        assert policy.rules != NOTHING
+        assert policy.rules != DENY_ALL_RULES
         assert parse_rules(policy.text) == policy.rules
 
 

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.acl.authorizer import ALLOW_ALL, DENY_ALL, MANAGE_ALL, Authorizer
-from pyconsul.acl.resolver import ANONYMOUS_ID, Resolved
-from pyconsul.acl.rules import NOTHING, parse_rules
+from pyconsul.acl.resolver import ANONYMOUS_ID, ResolvedToken
+from pyconsul.acl.rules import DENY_ALL_RULES, parse_rules
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import Rule
 
@@ -76,7 +76,7 @@ def test_what_is_allowed_is_allowed_as_it_is_written(kind: str) -> None:
 @pytest.mark.parametrize("default", [True, False])
 def test_whoever_has_a_policy_that_cannot_be_read_may_do_nothing(default: bool) -> None:
     """It may forbid what the others allow. Client agents learn only the rules."""
-    rules = [*MANAGE_ALL.rules, *NOTHING, *parse_rules('key "a" { policy = "write" }')]
+    rules = [*MANAGE_ALL.rules, *DENY_ALL_RULES, *parse_rules('key "a" { policy = "write" }')]
     judge = Authorizer(Authorizer(rules, default=default).rules, default=default)
     for kind in ("acl", "agent", "event", "intention", "keyring", "mesh", "node", "operator", "peering", "query"):
         assert not judge.allows(f"{kind}:read", "a")
@@ -213,7 +213,7 @@ def test_agrees_with_a_search_through_all_rules(rules: list[Rule], name: str, de
 )
 def test_a_refusal_names_token_and_right(accessor: str, right: str, text: str) -> None:
     with pytest.raises(CallerError) as refused:
-        Resolved(accessor, DENY_ALL).require(right, "a")
+        ResolvedToken(accessor, DENY_ALL).require(right, "a")
     assert str(refused.value) == text
     assert refused.value.status == 403
 

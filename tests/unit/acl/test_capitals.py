@@ -9,7 +9,7 @@ import pytest
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.rules import parse_rules, rules_of
 from pyconsul.model.acl import Policy, Rule
-from pyconsul.server.leadership.access_work import AccessWork
+from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalConsensus
@@ -67,5 +67,5 @@ async def test_the_log_names_such_policies(caplog):
     }
     for name, text in texts.items():
         consensus.apply(AclSet(policy(text, name)))
-    await AccessWork(consensus, SystemClock(), logging.getLogger("test"), "").warn_of_capitals()
+    await AclDuties(consensus, SystemClock(), logging.getLogger("test"), "").warn_of_capitals()
     assert [record.pairs["policy"] for record in caplog.records] == ["named", "unnamed"]

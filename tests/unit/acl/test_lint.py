@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.acl.doubts import SHOWN_MAX, doubts_in
+from pyconsul.acl.policy_lint import WARNINGS_MAX, lint_policy
 from pyconsul.acl.rules import parse_document, rules_in
 
 
 def doubts(text: str) -> list[str]:
     document, mistake = parse_document(text)
     rules_in(document)
-    return doubts_in(document, mistake)
+    return lint_policy(document, mistake)
 
 
 @pytest.mark.parametrize(
@@ -62,6 +62,6 @@ def test_what_is_clear(text: str) -> None:
 def test_many_mistakes_take_no_longer_than_a_few() -> None:
     text = "\n".join(f"{'x' * 100}{number} = 1" for number in range(2000))
     document, mistake = parse_document(text)
-    found = doubts_in(document, mistake)
-    assert len(found) == SHOWN_MAX + 1
+    found = lint_policy(document, mistake)
+    assert len(found) == WARNINGS_MAX + 1
     assert all(len(doubt) < 200 for doubt in found)

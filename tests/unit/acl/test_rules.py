@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from pyconsul.acl.authorizer import Authorizer
-from pyconsul.acl.rules import NOTHING, RulesError, parse_rules, rules_of
+from pyconsul.acl.rules import DENY_ALL_RULES, RulesError, parse_rules, rules_of
 from pyconsul.model.acl import FOLLOWS, WEAK, Policy, Rule
 
 
@@ -106,8 +106,8 @@ def test_a_stored_policy_keeps_its_meaning() -> None:
 
 
 def test_a_text_that_another_version_could_not_read_is_read() -> None:
-    assert rules_of(Policy("p", "p", text='key "a" { policy = "read" }', rules=NOTHING)) == [key("a", "read")]
-    assert rules_of(Policy("p", "p", text="{", rules=NOTHING)) == []
-    assert rules_of(Policy("p", "p", text="key a", rules=NOTHING)) == NOTHING
-    without_claims = [msgspec.structs.replace(rule, claim="") for rule in NOTHING]  # as servers of 0.1.0 keep it
-    assert rules_of(Policy("p", "p", text="key a", rules=without_claims)) == NOTHING
+    assert rules_of(Policy("p", "p", text='key "a" { policy = "read" }', rules=DENY_ALL_RULES)) == [key("a", "read")]
+    assert rules_of(Policy("p", "p", text="{", rules=DENY_ALL_RULES)) == []
+    assert rules_of(Policy("p", "p", text="key a", rules=DENY_ALL_RULES)) == DENY_ALL_RULES
+    without_claims = [msgspec.structs.replace(rule, claim="") for rule in DENY_ALL_RULES]  # as servers of 0.1.0 keep it
+    assert rules_of(Policy("p", "p", text="key a", rules=without_claims)) == DENY_ALL_RULES

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.agent.certificate_ends import DAY_SECONDS, ending_soon, warn_of_ends
+from pyconsul.agent.certificate_expiry import DAY_SECONDS, expiring_soon, warn_of_expiry
 from pyconsul.system.clock import SystemClock
-from pyconsul_cli.certificates import create_authority
+from pyconsul_cli.certificates import create_ca
 
 
 def files_with(folder: Path, days: int) -> list[str]:
-    made = create_authority(days, "consul", "", "", [])
+    made = create_ca(days, "consul", "", "", [])
     (folder / "agent.pem").write_bytes(made.certificate_pem + made.key_pem)
     (folder / "key.pem").write_bytes(made.key_pem)
     return [str(folder / name) for name in ("agent.pem", "key.pem", "agent.pem", "missing.pem")]
@@ -25,7 +25,7 @@ def files_with(folder: Path, days: int) -> list[str]:
 def test_days_left(tmp_path: Path, passed: int, left: int | None) -> None:
     files = files_with(tmp_path, 40)
     expected = [] if left is None else [(files[0], left)]
-    assert ending_soon(files, time.time() + passed * DAY_SECONDS + 60) == expected
+    assert expiring_soon(files, time.time() + passed * DAY_SECONDS + 60) == expected
 
 
 def test_certificates_in_any_form_are_looked_at(tmp_path: Path) -> None:
@@ -34,12 +34,12 @@ def test_certificates_in_any_form_are_looked_at(tmp_path: Path) -> None:
     damaged = pem.replace("MII", "NII", 1)
     for text in (pem.encode("utf-16"), pem.replace("\n", "\\n").encode(), (damaged + pem).encode()):
         Path(file).write_bytes(text)
-        assert ending_soon([file], time.time()) == [(file, 19)]
+        assert expiring_soon([file], time.time()) == [(file, 19)]
 
 
 async def test_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     files = files_with(tmp_path, 5)
-    task = asyncio.ensure_future(warn_of_ends(lambda: files, SystemClock(), logging.getLogger("agent")))
+    task = asyncio.ensure_future(warn_of_expiry(lambda: files, SystemClock(), logging.getLogger("agent")))
     while not caplog.records:
         await asyncio.sleep(0.01)
     task.cancel()

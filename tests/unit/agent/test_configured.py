@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.agent.configured import configured_checks, configured_secrets, configured_services
+from pyconsul.agent.definitions import configured_checks, configured_secrets, configured_services
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError

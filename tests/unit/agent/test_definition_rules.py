@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.agent.definition_rules import refuse_wrong_definitions
+from pyconsul.agent.definition_validation import validate_definitions
 from pyconsul.config.build import load
 from pyconsul.errors import ConfigError
 
@@ -12,7 +12,7 @@ PROXY = 'kind = "connect-proxy" port = 1 proxy { destination_service_name = "x" 
 
 
 def refuse(text: str) -> None:
-    refuse_wrong_definitions(load(["-data-dir=nowhere", "-bind=127.0.0.1", "-node=here", "-hcl", text]))
+    validate_definitions(load(["-data-dir=nowhere", "-bind=127.0.0.1", "-node=here", "-hcl", text]))
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.agent.garbage import PASS_SECONDS_MAX, PassWatch
+from pyconsul.agent.gc_tuning import PASS_SECONDS_MAX, FreezeAfterSlowGc
 
 
 class Clock:
@@ -17,7 +17,7 @@ class Clock:
 
 def test_only_long_full_passes_count() -> None:
     clock, frozen = Clock(), list[float]()
-    watch = PassWatch(clock, lambda: frozen.append(clock.now))
+    watch = FreezeAfterSlowGc(clock, lambda: frozen.append(clock.now))
 
     def collect(generation: int, seconds: float) -> None:
         watch("start", {"generation": generation})

@@ -16,18 +16,18 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from pyconsul.agent.listening import PLAINTEXT_RESPONSE, HttpAddresses
+from pyconsul.agent.http_listeners import PLAINTEXT_RESPONSE, HttpListeners
 from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.build import load
-from pyconsul.config.sections import TlsPart
-from pyconsul.config.tls_context import accepting, dialling
+from pyconsul.config.sections import TlsProtocolConfig
+from pyconsul.config.tls_context import incoming_context, outgoing_context
 from pyconsul.errors import ConfigError
-from pyconsul.net.admission import ClientLimit, Refusals
+from pyconsul.net.admission import ClientLimit, RefusalLog
 from pyconsul.net.tls import TlsServer
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.local_backend import LocalBackend, local_server
 from pyconsul.testing.processes import AddressBlock
-from pyconsul_cli.certificates import Made, create_authority, create_certificate
+from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
 
 GET = b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"
 
@@ -37,7 +37,7 @@ class Files:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._authorities = {name: create_authority(1, "consul", name, "", []) for name in ("ca", "other-ca")}
+        self._authorities = {name: create_ca(1, "consul", name, "", []) for name in ("ca", "other-ca")}
         for name, authority in self._authorities.items():
             (folder / f"{name}.pem").write_bytes(authority.certificate_pem)
         for name in ("server", "client"):
@@ -46,7 +46,7 @@ class Files:
 
     def make(self, name: str, authority: str) -> None:
         signer = self._authorities[authority]
-        made: Made = create_certificate(
+        made: KeyPair = create_certificate(
             signer.certificate_pem, signer.key_pem, 1, [f"{name}.dc1.consul", "localhost"], ["127.0.0.1"], True
         )
         (self._folder / f"{name}.pem").write_bytes(made.certificate_pem)
@@ -55,13 +55,13 @@ class Files:
     def __getitem__(self, name: str) -> str:
         return str(self._folder / f"{name}.pem") if name else ""
 
-    def part(self, name: str, **changes: object) -> TlsPart:
+    def part(self, name: str, **changes: object) -> TlsProtocolConfig:
         values: dict[str, object] = {
             "ca_file": self["ca"], "ca_path": "", "cert_file": self[name],
             "key_file": self[f"{name}-key"] if name else "", "tls_min_version": "TLSv1_2", "tls_cipher_suites": "",
             "verify_incoming": False, "verify_outgoing": True,
         }  # fmt: skip
-        return TlsPart(**{**values, **changes})  # type: ignore[arg-type]
+        return TlsProtocolConfig(**{**values, **changes})  # type: ignore[arg-type]
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +78,7 @@ class Site:
     async def connect(
         self, name: str = "", context: ssl.SSLContext | None = None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        context = context or dialling(self._files.part(name))
+        context = context or outgoing_context(self._files.part(name))
         return await asyncio.open_connection("127.0.0.1", self.port, ssl=context, server_hostname="localhost")
 
     async def ask(self, name: str = "", context: ssl.SSLContext | None = None) -> bytes:
@@ -98,13 +98,15 @@ Start = Callable[..., contextlib.AbstractAsyncContextManager[Site]]
 @pytest.fixture
 def site(files: Files) -> Start:
     @contextlib.asynccontextmanager
-    async def start(part: TlsPart, handshake_seconds: float = 30.0, handshakes_max: int = 0) -> AsyncIterator[Site]:
+    async def start(
+        part: TlsProtocolConfig, handshake_seconds: float = 30.0, handshakes_max: int = 0
+    ) -> AsyncIterator[Site]:
         backend = LocalBackend()
         backend.consensus.apply(KVSet(b"a", b"value"))
         server = await local_server(None, backend)
-        refusals = Refusals(logging.getLogger("test"), "refused")
+        refusals = RefusalLog(logging.getLogger("test"), "refused")
         tls = TlsServer(
-            accepting(part), server.app.turns, refusals, handshake_seconds, PLAINTEXT_RESPONSE,
+            incoming_context(part), server.app.time_slices, refusals, handshake_seconds, PLAINTEXT_RESPONSE,
             handshakes=ClientLimit(handshakes_max),
         )  # fmt: skip
         [(_, port)] = await server.start(["127.0.0.1"], tls=tls)
@@ -125,7 +127,7 @@ async def test_writes_are_carried_out_for_clients_that_leave_at_once(site: Start
             writer.write(GET)
             await reader.readuntil(b"value")
         for _ in range(50):
-            here.tls.turns.later(here.tls.turns.end)  # work of others, which takes a turn each
+            here.tls.time_slices.later(here.tls.time_slices.end)  # work of others, which takes a turn each
         for number, (_, writer) in enumerate(clients):
             writer.write(b"PUT /v1/kv/left/%d HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" % number)
             writer.close()
@@ -225,12 +227,12 @@ async def test_nobody_can_ask_for_another_handshake(site: Start, files: Files) -
 
 async def test_many_at_once(site: Start, files: Files) -> None:
     async with site(files.part("server")) as here:
-        context = dialling(files.part(""))
+        context = outgoing_context(files.part(""))
         assert await asyncio.gather(*(here.ask(context=context) for _ in range(100))) == [b"value"] * 100
 
 
 async def test_old_versions_need_permission(site: Start, files: Files) -> None:
-    old = dialling(files.part("", tls_min_version="TLSv1_0"))
+    old = outgoing_context(files.part("", tls_min_version="TLSv1_0"))
     with pytest.deprecated_call():
         old.maximum_version = ssl.TLSVersion.TLSv1_1
     async with site(files.part("server")) as here:
@@ -253,7 +255,7 @@ async def test_one_address_begins_only_so_many_handshakes(site: Start, files: Fi
 
 async def test_the_cipher_suite_is_the_one_that_is_allowed(site: Start, files: Files) -> None:
     suite = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"
-    client = dialling(files.part(""))
+    client = outgoing_context(files.part(""))
     client.maximum_version = ssl.TLSVersion.TLSv1_2
     async with site(files.part("server", tls_cipher_suites=suite)) as here:
         _, writer = await here.connect(context=client)
@@ -274,17 +276,17 @@ async def test_the_cipher_suite_is_the_one_that_is_allowed(site: Start, files: F
 def test_files_of_no_use(files: Files, changes: dict[str, object], text: str) -> None:
     given = {name: files[value] if value == "client-key" else value for name, value in changes.items()}
     with pytest.raises(ConfigError) as caught:
-        accepting(files.part("server", **given))
+        incoming_context(files.part("server", **given))
     assert str(caught.value).startswith(text)
 
 
 def test_comments_in_files_of_authorities(files: Files, tmp_path: Path) -> None:
     file = tmp_path / "ca.pem"
     file.write_bytes("# gültig\n".encode() + Path(files.part("server").ca_file).read_bytes())
-    assert accepting(files.part("server", verify_incoming=True, ca_file=str(file))).get_ca_certs()
+    assert incoming_context(files.part("server", verify_incoming=True, ca_file=str(file))).get_ca_certs()
     file.write_bytes(b"")
     with pytest.raises(ConfigError, match="Couldn't parse PEM"):
-        accepting(files.part("server", verify_incoming=True, ca_file=str(file)))
+        incoming_context(files.part("server", verify_incoming=True, ca_file=str(file)))
 
 
 async def test_a_reload_takes_new_certificates_and_leaves_the_old_ones_if_they_are_of_no_use(tmp_path: Path) -> None:
@@ -294,11 +296,11 @@ async def test_a_reload_takes_new_certificates_and_leaves_the_old_ones_if_they_a
     argv = ["-data-dir=x", f"-bind={address}", f"-client={address}", "-http-port=-1", "-https-port=8501"]
     config = load([*argv, "-hcl", f"tls {{ defaults {{ {part} }} }}"])
     server = await local_server()
-    addresses = HttpAddresses(server, logging.getLogger("test"))
+    addresses = HttpListeners(server, logging.getLogger("test"))
     await addresses.open(config)
 
     async def shown() -> bytes:
-        context = dialling(files.part(""))
+        context = outgoing_context(files.part(""))
         _, writer = await asyncio.open_connection(address, 8501, ssl=context, server_hostname="localhost")
         try:
             certificate: bytes = writer.get_extra_info("ssl_object").getpeercert(True)
@@ -334,7 +336,7 @@ async def test_unix_sockets_belong_to_whom_they_are_given(tmp_path: Path) -> Non
     path.write_text("left by somebody else")
     argv = ["-data-dir=x", "-bind=127.0.0.1", "-hcl", f'addresses {{ http = "unix://{path}" }}']
     server = await local_server()
-    addresses = HttpAddresses(server, logging.getLogger("test"))
+    addresses = HttpListeners(server, logging.getLogger("test"))
     await addresses.open(load([*argv, "-hcl", f'unix_sockets {{ mode = "0620" group = "{os.getgid()}" }}']))
     assert (path.stat().st_mode & 0o777, path.stat().st_gid) == (0o620, os.getgid())
     assert (await ask_socket(path)).startswith(b"HTTP/1.1 404 Not Found")
@@ -346,7 +348,7 @@ async def test_unix_sockets_belong_to_whom_they_are_given(tmp_path: Path) -> Non
     ):
         server = await local_server()
         with pytest.raises(ConfigError, match=f"^Failed setting up socket: {text}$"):
-            await HttpAddresses(server, logging.getLogger("test")).open(
+            await HttpListeners(server, logging.getLogger("test")).open(
                 load([*argv, "-hcl", f"unix_sockets {{ {setting} }}"])
             )
         await server.close(0)
@@ -357,7 +359,7 @@ async def test_the_log_names_an_address_of_the_page_that_works(caplog: pytest.Lo
     anywhere = replace(config.addresses, http=(ListenAddress("0.0.0.0", 0),))
     server = await local_server()
     with caplog.at_level(logging.INFO):
-        await HttpAddresses(server, logging.getLogger("agent")).open(replace(config, addresses=anywhere))
+        await HttpListeners(server, logging.getLogger("agent")).open(replace(config, addresses=anywhere))
     url = next(each.__dict__["pairs"]["url"] for each in caplog.records if each.message == "Serving the web page")
     assert re.fullmatch(r"http://127\.0\.0\.1:\d{4,5}/ui/", url)
     await server.close(0)

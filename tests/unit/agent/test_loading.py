@@ -47,7 +47,7 @@ def test_only_what_is_needed_is_loaded(module: str, unwanted: set[str]) -> None:
 
 
 def test_without_tls_nothing_reads_certificates() -> None:
-    code = "from pyconsul.agent.certificate_ends import ending_soon; ending_soon([], 0)"
+    code = "from pyconsul.agent.certificate_expiry import expiring_soon; expiring_soon([], 0)"
     assert "cryptography" not in loaded_by(code)
 
 

@@ -11,20 +11,20 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from pyconsul.agent.rpc_tls import secure_calls, secure_port
+from pyconsul.agent.rpc_tls import configure_incoming_tls, configure_outgoing_tls
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.tls_context import dialling
+from pyconsul.config.tls_context import outgoing_context
 from pyconsul.errors import RpcError
 from pyconsul.formats import FIRST
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.server.certificates import certify, new_key, new_request, new_root
+from pyconsul.server.certificates import certify, new_csr, new_key, new_root
 from pyconsul.system.clock import SystemClock
 from pyconsul_cli import certificates
 
@@ -56,7 +56,7 @@ TRUSTED = {
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("certificates")
-    ca, other = (certificates.create_authority(9, "consul", name, "", []) for name in ("ca", "other"))
+    ca, other = (certificates.create_ca(9, "consul", name, "", []) for name in ("ca", "other"))
     (folder / "ca.pem").write_bytes(ca.certificate_pem)
     day = datetime.timedelta(days=1)
     with pytest.MonkeyPatch.context() as patch:
@@ -90,14 +90,14 @@ def listener() -> Listener:
 
 
 async def may_do(port: int, config: RuntimeConfig) -> str:
-    dialler = Dialler()
-    secure_calls(dialler, config)
+    dialler = Dialer()
+    configure_outgoing_tls(dialler, config)
     client = RpcClient(f"127.0.0.1:{port}", dialler)
     may = NOTHING
     try:
-        await client.ask(READ, b"", None)
+        await client.invoke(READ, b"", None)
         may = READS
-        await client.ask(WRITE, b"", None)
+        await client.invoke(WRITE, b"", None)
         may = ALL
     except RpcError:
         pass
@@ -113,7 +113,7 @@ async def test_who_may_do_what(folder: Path) -> None:
         how = settings(folder, caller, "verify_outgoing = true" if caller else "")
         found[caller] = []
         for rules in IN_TURN:
-            secure_port(server, settings(folder, "server", rules), SystemClock(), "")
+            configure_incoming_tls(server, settings(folder, "server", rules), SystemClock(), "")
             found[caller].append(await may_do(port, how))
     await server.stop()
     assert found == {caller: list(may) for caller, may in CALLERS.items()}
@@ -132,14 +132,14 @@ async def test_agents_with_certificates_of_the_own_authority_are_no_servers(fold
     """Everybody may get one of these (``auto_encrypt``), so they must not count for more, whatever is set."""
     now = time.time()
     root = new_root("cluster.consul", new_key("ec", 256), now, 3600)
-    key, request = new_request()
+    key, request = new_csr()
     made = certify(root, request, "spiffe://cluster.consul/agent/client/dc/dc1/id/docker1", now, 600)
     (folder / "agent.pem").write_text(made.chain + key)
     config = settings(folder, "server", rules)
     config = replace(config, tls=replace(config.tls, auto_encrypt_allow=True))
     server = listener()
     port = await server.start("127.0.0.1", 0)
-    secure_port(server, config, SystemClock(), root.certificate)
+    configure_incoming_tls(server, config, SystemClock(), root.certificate)
     assert await may_do(port, settings(folder, "agent", "verify_outgoing = true")) == READS
     assert await may_do(port, settings(folder, "server", "verify_outgoing = true")) == ALL
     await server.stop()
@@ -149,12 +149,12 @@ async def test_agents_with_certificates_of_the_own_authority_are_no_servers(fold
 async def test_an_agent_of_consul_that_asks_for_a_certificate_is_asked_for_none(folder: Path, caller: str) -> None:
     """It would show the one that it has to replace. Nor does a good one make it a server there."""
     server = listener()
-    secure_port(server, settings(folder, "server", IN_TURN[2]), SystemClock(), "")
+    configure_incoming_tls(server, settings(folder, "server", IN_TURN[2]), SystemClock(), "")
     _, writer = await asyncio.open_connection("127.0.0.1", await server.start("127.0.0.1", 0))
     came: asyncio.Future[FrameConnection] = asyncio.get_running_loop().create_future()
     server.protocols[CERTIFICATE_PROTOCOL] = lambda: came.set_result(RpcServer().accept()) or came.result()
     writer.write(bytes([CERTIFICATE_PROTOCOL]))
-    await writer.start_tls(dialling(settings(folder, caller, "verify_outgoing = true").tls.internal_rpc))
+    await writer.start_tls(outgoing_context(settings(folder, caller, "verify_outgoing = true").tls.internal_rpc))
     writer.write(b"\0")
     async with asyncio.timeout(30):
         assert not (await came).from_server
@@ -167,7 +167,7 @@ async def test_whom_a_caller_trusts(folder: Path) -> None:
     port = await server.start("127.0.0.1", 0)
     found = {}
     for name in TRUSTED:
-        secure_port(server, settings(folder, name, ""), SystemClock(), "")
+        configure_incoming_tls(server, settings(folder, name, ""), SystemClock(), "")
         found[name] = tuple(
             [
                 await may_do(port, settings(folder, "server", f"{rule} = true")) == ALL

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from pyconsul.agent.node_id import setup_node_id
-from pyconsul.agent.server_agent import Agent
-from pyconsul.agent.start_rules import check_after_banner, check_before_banner
+from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.config.build import load, validate_files
 from pyconsul.errors import PyconsulError
-from pyconsul.local.files import LocalFiles
+from pyconsul.local.persistence import LocalFiles
 from pyconsul.model.catalog import Service
 from pyconsul.testing.processes import AddressBlock
-from pyconsul_cli.certificates import create_authority
+from pyconsul_cli.certificates import create_ca
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
 
@@ -76,7 +76,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "empty").mkdir()
     (tmp_path / "text").write_text("no certificate")
     (tmp_path / "folder" / "deep").mkdir(parents=True)
-    pem = create_authority(30, "consul", "", "", ()).certificate_pem
+    pem = create_ca(30, "consul", "", "", ()).certificate_pem
     for name in ("ca.pem", "folder/deep/ca"):
         (tmp_path / name).write_bytes(pem)
     return tmp_path
@@ -105,7 +105,7 @@ async def start(file: str) -> str:
         check_before_banner(config)
         node_id = setup_node_id(config.node_id, config.data_dir, None)
         check_after_banner(config)
-        agent = Agent(config, node_id, Path(config.data_dir), logging.getLogger("agent"))
+        agent = ServerAgent(config, node_id, Path(config.data_dir), logging.getLogger("agent"))
         await agent.start()
     except PyconsulError as error:
         return str(error)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.watch_plans import Hook, Plan, Script, plans_of
+from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler, WatchPlan, plans_of
 from pyconsul.agent.watches import Watches
 from pyconsul.errors import ConfigError
 from pyconsul.testing.local_api import LocalApi
@@ -173,9 +173,11 @@ def test_all_parameters() -> None:
         ]
     )
     assert plans == [
-        Plan("service", {"service": "web", "tag": ["a"], "passingonly": True}, (), "t", Script(("x", "y"))),
-        Plan("nodes", {"filter": "Node == a"}, (("dc", "dc1"), ("stale", "")), "", Script(("x y",), by_shell=True)),
-        Plan("key", {"key": "a"}, (), "", Hook(HOOK["path"], timeout_s=3.0, verifies=False)),
+        WatchPlan("service", {"service": "web", "tag": ["a"], "passingonly": True}, (), "t", ScriptHandler(("x", "y"))),
+        WatchPlan(
+            "nodes", {"filter": "Node == a"}, (("dc", "dc1"), ("stale", "")), "", ScriptHandler(("x y",), by_shell=True)
+        ),
+        WatchPlan("key", {"key": "a"}, (), "", HttpHandler(HOOK["path"], timeout_s=3.0, verifies=False)),
     ]
     assert warnings == [
         "watches[1]: 'handler' is deprecated: use 'args'",

@@ -10,9 +10,9 @@ from collections.abc import Callable
 import pytest
 
 from pyconsul.api.app import App
+from pyconsul.api.blocking import BlockedRequest
 from pyconsul.api.context import Api
-from pyconsul.api.own_requests import response_of
-from pyconsul.api.waiting import Wait
+from pyconsul.api.in_process import response_of
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
@@ -250,13 +250,13 @@ async def test_who_waits_hears_of_every_change(read: str) -> None:
 async def test_a_flapping_instance_wakes_only_who_asked_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """5,000 reads about 500 services, each on a node of its own."""
     site, woken = Site(), []
-    real = Wait._woken
+    real = BlockedRequest._woken
 
-    def counted(waiting: Wait) -> None:
+    def counted(waiting: BlockedRequest) -> None:
         woken.append(waiting)
         real(waiting)
 
-    monkeypatch.setattr(Wait, "_woken", counted)
+    monkeypatch.setattr(BlockedRequest, "_woken", counted)
 
     def register(number: int, status: str) -> None:
         check = Check("", "alive", "alive", status, service_id="one")

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from pyconsul.api.endpoint import Endpoint
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.response import Deferred
@@ -26,7 +26,7 @@ async def test_typed_values_mean_what_a_query_string_means() -> None:
             "Service": {"Service": "web", "Tags": ["a"]},
         }
         await site.ask("PUT", "/v1/catalog/register", node)
-    asked = endpoint("GET", "/v1/health/service/{service}").ask(
+    asked = endpoint("GET", "/v1/health/service/{service}").invoke(
         site.api, b"web", filter='Node.Node == "n1"', near="_agent", more=[("tag", "a"), ("passing", "")]
     )
     answer = await response_of(asked)
@@ -38,16 +38,18 @@ async def test_typed_values_mean_what_a_query_string_means() -> None:
 async def test_a_call_waits_for_a_change() -> None:
     site = LocalApi()
     index = site.backend.consensus.machine.applied_index
-    waiting = endpoint("GET", "/v1/kv/{key}").ask(site.api, b"a", ReadOptions(index=max(index, 1)))
+    waiting = endpoint("GET", "/v1/kv/{key}").invoke(site.api, b"a", ReadOptions(index=max(index, 1)))
     assert isinstance(waiting, Deferred) and waiting.waits_for_news
-    written = endpoint("PUT", "/v1/kv/{key}").ask(site.api, b"a", body=b"1")
+    written = endpoint("PUT", "/v1/kv/{key}").invoke(site.api, b"a", body=b"1")
     assert (await response_of(written)).body == b"true"
     assert json.loads((await response_of(waiting)).body)[0]["Value"] == "MQ=="
 
 
 async def test_what_is_wrong_with_a_call_is_its_answer() -> None:
     site = LocalApi()
-    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").ask(site.api, b"web", datacenter="dc9"))
+    answer = await response_of(
+        endpoint("GET", "/v1/health/service/{service}").invoke(site.api, b"web", datacenter="dc9")
+    )
     assert (answer.status, answer.body) == (500, b"No path to datacenter")
-    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").ask(site.api))
+    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").invoke(site.api))
     assert (answer.status, answer.body) == (400, b"Missing service name")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.api.pages import PageRules
-from pyconsul.net.http.head import Tail
+from pyconsul.api.cross_site import CrossSiteRules
+from pyconsul.net.http.head import HeaderBlock
 
 BROWSER = "Accept-Language: en\r\nUser-Agent: Mozilla/5.0\r\n"
 LOCAL = "Host: localhost:8500\r\n" + BROWSER
@@ -55,12 +55,12 @@ REFUSED = [
     ("PUT", f"Host: Elsewhere.Example.\r\nOrigin: http://elsewhere.example\r\n{BROWSER}", "elsewhere.example"),
 ]  # fmt: skip
 
-RULES = PageRules(["https://consul.ours.example/", "*.wild.example", "*.consul"])
+RULES = CrossSiteRules(["https://consul.ours.example/", "*.wild.example", "*.consul"])
 
 
 def judge(method: str, headers: str) -> str:
     """As the connection and the application do."""
-    tail = Tail(f" HTTP/1.1\r\n{headers}\r\n".encode())
+    tail = HeaderBlock(f" HTTP/1.1\r\n{headers}\r\n".encode())
     return RULES.refusal(method.encode(), tail.headers) if tail.from_page else ""
 
 
@@ -74,4 +74,7 @@ def test_pages_of_others_are_refused(method: str, headers: str, named: str) -> N
     refusal = judge(method, headers)
     assert f'"{named}' in refusal
     assert "http_config.allow_pages_from" in refusal
-    assert PageRules(["*"]).refusal(method.encode(), Tail(f" HTTP/1.1\r\n{headers}\r\n".encode()).headers) == ""
+    assert (
+        CrossSiteRules(["*"]).refusal(method.encode(), HeaderBlock(f" HTTP/1.1\r\n{headers}\r\n".encode()).headers)
+        == ""
+    )

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import Endpoint, OwnRead
+from pyconsul.api.endpoint import Endpoint, LocalDatacenterRead
 from pyconsul.api.routes import ROUTES
 from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request
@@ -27,7 +27,7 @@ ENDPOINTS = [(route, method, endpoint) for route in ROUTES for method, endpoint 
 OF_THE_CLUSTER = [
     pytest.param(route.path, method, endpoint, id=f"{method.decode()} {route.template}")
     for route, method, endpoint in ENDPOINTS
-    if "dc" in endpoint.parameters and not isinstance(endpoint, OwnRead)
+    if "dc" in endpoint.parameters and not isinstance(endpoint, LocalDatacenterRead)
 ]
 
 
@@ -44,7 +44,7 @@ def ask(app: App, method: bytes, target: bytes, endpoint: Endpoint, headers: dic
     body = b"[]" if b"/txn" in target or b"/acl/authorize" in target else b"{}"
     answer = app.handle(Request(method, target, headers or {}, body, len(body)))
     assert isinstance(answer, Response), "a handler has run"
-    assert answer.head.endswith(endpoint.failed_head) or answer.status == 400
+    assert answer.head.endswith(endpoint.error_head) or answer.status == 400
     return answer.body
 
 
@@ -81,10 +81,10 @@ async def test_a_client_agent_passes_on_what_is_not_its_own() -> None:
     api = Api(LocalBackend(), agent_config(), EventBuffer(), SystemClock(), chance)
     app = App(api, client_routes(ROUTES, asking, "client"))
     for route, method, endpoint in ENDPOINTS:
-        if endpoint.by_agent and method != b"GET":
+        if endpoint.agent_local and method != b"GET":
             continue  # they would change this agent
         target = route.path + b"?stale&consistent"
         answer = app.handle(Request(method, target))
         if asyncio.iscoroutine(answer):
             answer.close()
-        assert ((method, target) in sent) is not endpoint.by_agent, target
+        assert ((method, target) in sent) is not endpoint.agent_local, target

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from pyconsul.api.call import token_of
-from pyconsul.api.own_requests import response_of
-from pyconsul.api.query import Flags, Query
+from pyconsul.api.in_process import response_of
+from pyconsul.api.query import FlagQueryCache, Query
 from pyconsul.codec.filters import Filters
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import (
@@ -195,7 +195,7 @@ async def test_a_filter_is_given_up_when_it_takes_too_long(
         return test
 
     monkeypatch.setattr(Filters, "compile", fits)
-    monkeypatch.setattr("pyconsul.api.choosing.thread_time", lambda: count * seconds_each)
+    monkeypatch.setattr("pyconsul.api.record_filter.thread_time", lambda: count * seconds_each)
     answer = await site.ask("GET", "/v1/catalog/nodes?filter=any")
     assert (answer.status, count) == (status, tried)
     assert (b"n007" if status == 200 else b"given up after 5 records") in answer.body
@@ -519,14 +519,14 @@ async def test_queries_that_are_kept_are_answered_as_the_first_time() -> None:
 
 
 def test_no_more_than_some_queries_are_kept() -> None:
-    flags = Flags()
-    for number in range(2 * Flags.ENTRIES_MAX):
+    flags = FlagQueryCache()
+    for number in range(2 * FlagQueryCache.ENTRIES_MAX):
         raw = b"flag%d" % number
         flags.keep(raw, Query.parse(raw))
     flags.keep(b"a=1", Query.parse(b"a=1"))
-    long = Flags()
+    long = FlagQueryCache()
     long.keep(b"a" * 1000, Query.parse(b"a" * 1000))
     assert long.find(b"a" * 1000) is None
     assert flags.find(b"flag0") is not None
-    assert flags.find(b"flag%d" % Flags.ENTRIES_MAX) is None
+    assert flags.find(b"flag%d" % FlagQueryCache.ENTRIES_MAX) is None
     assert flags.find(b"a=1") is None

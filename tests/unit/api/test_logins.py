@@ -18,7 +18,7 @@ from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 from tests.support.identity_provider import Issuer, Provider
 
 SECRET = "11111111-2222-3333-4444-555555555555"
@@ -326,7 +326,7 @@ async def test_a_silent_provider_keeps_only_its_own_people_waiting(issuer: Issue
 
 def over_tls(issuer: Issuer) -> tuple[Provider, str, str]:
     """With its host and port, and the certificate of its authority."""
-    authority = create_authority(1, "consul", "", "", [])
+    authority = create_ca(1, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 1, ["k"], ["127.0.0.1"], True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     use_pem(context, (made.key_pem + made.certificate_pem).decode())

@@ -36,7 +36,7 @@ FOR_EVERYBODY = {
 
 
 def test_every_endpoint_says_which_right_it_takes() -> None:
-    rights = {name: endpoint.right.split() for name, endpoint in ENDPOINTS.items()}
+    rights = {name: endpoint.permission.split() for name, endpoint in ENDPOINTS.items()}
     assert {name for name, needed in rights.items() if not needed} == FOR_EVERYBODY
     for name, needed in rights.items():
         for right in needed:

@@ -10,9 +10,9 @@ from urllib.parse import quote
 import pytest
 
 from pyconsul.acl.authorizer import DENY_ALL, MANAGE_ALL, Authorizer
-from pyconsul.acl.resolver import ANONYMOUS_ID, Resolved, UnknownTokenError
+from pyconsul.acl.resolver import ANONYMOUS_ID, ResolvedToken, UnknownTokenError
 from pyconsul.acl.rules import parse_rules
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
@@ -28,7 +28,7 @@ ENDPOINTS = {
 class SomeTokens:
     """A resolver with these tokens; their accessors are their secrets."""
 
-    learn = None
+    prefetch = None
 
     def __init__(self, **rules: str) -> None:
         self._known: dict[str, Authorizer] = {"managing": MANAGE_ALL}
@@ -38,12 +38,12 @@ class SomeTokens:
     def give(self, secret: str, rules: str) -> None:
         self._known[secret] = Authorizer(parse_rules(rules), default=False)
 
-    def resolve(self, secret: str) -> Resolved:
+    def resolve(self, secret: str) -> ResolvedToken:
         if not secret:
-            return Resolved(ANONYMOUS_ID, self._known.get("anonymous", DENY_ALL))
+            return ResolvedToken(ANONYMOUS_ID, self._known.get("anonymous", DENY_ALL))
         if secret not in self._known:
             raise UnknownTokenError
-        return Resolved(secret, self._known[secret])
+        return ResolvedToken(secret, self._known[secret])
 
     def revoke(self, secret: str) -> None:
         del self._known[secret]
@@ -75,7 +75,7 @@ async def test_endpoint(name: str) -> None:
     for token in ("", "unknown", "reading", "writing"):
         site, _, ids = await guarded_site()
         answer = await site.respond(method, with_ids(asked.target, ids), asked.data, token)
-        wrong = complaint(ENDPOINTS[name].right, asked, method, token, answer.status, answer.body.decode())
+        wrong = complaint(ENDPOINTS[name].permission, asked, method, token, answer.status, answer.body.decode())
         assert not wrong, f"{name} with {token or 'no'} token: {wrong}: {answer}"
 
 
@@ -276,7 +276,7 @@ async def test_ids_of_a_client_agents_services_belong_to_them_in_any_case() -> N
     await site.ask(
         "PUT", "/v1/agent/service/register", {"ID": "app", "Name": "secret", "Check": check}, token="managing"
     )
-    site.api.learn = lambda secret: None
+    site.api.prefetch = lambda secret: None
     for taken in ({"ID": "APP"}, {"Check": {**check, "CheckID": "C"}}):
         text = await site.ask("PUT", "/v1/agent/service/register", {"Name": "mine", **taken}, 403, "some")
         assert "'service:write' on \"secret\"" in text

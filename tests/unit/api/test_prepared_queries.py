@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.api.call import Call, Terms
+from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
-from pyconsul.server.others import FoundElsewhere
+from pyconsul.server.remote_datacenters import RemoteResult
 from pyconsul.testing.local_api import LocalApi
 from tests.unit.api.test_permissions import guarded_site
 
@@ -38,9 +38,9 @@ async def test_near_the_client_or_the_agent() -> None:
     await registered(site)
     await created(site, "ip", Near="_ip")
     proxied = {b"x-forwarded-for": b"10.0.0.2, 10.0.0.3"}
-    assert client_address(Call(site.api, Terms(), headers=proxied, peer="10.0.0.1")) == "10.0.0.2"
+    assert client_address(Call(site.api, AccessRules(), headers=proxied, peer="10.0.0.1")) == "10.0.0.2"
     untold = {b"x-forwarded-for": b"somebody"}
-    assert client_address(Call(site.api, Terms(), headers=untold, peer="10.0.0.1")) == "10.0.0.1"
+    assert client_address(Call(site.api, AccessRules(), headers=untold, peer="10.0.0.1")) == "10.0.0.1"
     for number in (1, 2, 3):  # none of them has a coordinate
         assert (await found(site, f"ip/execute?near=N{number}"))[0] == f"n{number}"
     assert len(await found(site, "ip/execute?near=_agent")) == 3
@@ -111,11 +111,11 @@ async def test_what_another_datacenter_has_found_is_not_cached() -> None:
     class Far:
         instances = (Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), []),)
 
-        async def fail_over(self, *arguments: Any) -> FoundElsewhere:
-            return FoundElsewhere(list(self.instances), "dc2", tried=1)
+        async def fail_over(self, *arguments: Any) -> RemoteResult:
+            return RemoteResult(list(self.instances), "dc2", tried=1)
 
     site = LocalApi()
-    site.api.others = far = Far()
+    site.api.remote_datacenters = far = Far()
     await created(site, "q")
     assert await found(site, "q/execute?cached") == ["far"]
     far.instances = ()
@@ -160,7 +160,7 @@ async def test_other_datacenters_judge_by_the_token_that_counts_here() -> None:
             secrets.append(secret)
 
     site = LocalApi()
-    site.api.others = Others()
+    site.api.remote_datacenters = Others()
     await created(site, "far")
     await site.api.tokens.set("default", "of the agent")
     for token in ("", "own"):

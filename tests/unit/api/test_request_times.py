@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.api.request_times import RequestTimes
+from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.telemetry.metrics import Metrics
@@ -15,7 +15,7 @@ def test_neighbours_are_measured_together() -> None:
     metrics = Metrics()
     asked = [(nodes, 1.0), (nodes, 1.0), (key, 1.0), (None, 1.0), (key, 2.0), (nodes, 2.0)]
     answered = [(Request(b"GET", b"/", subject=subject), came, "") for subject, came in asked]
-    RequestTimes(metrics).take(answered, 3.0)
-    assert metrics.sample(API_HTTP, *nodes.measured_as).totals == (3, 5000.0)
-    assert metrics.sample(API_HTTP, *key.measured_as).totals == (2, 3000.0)
+    RequestMetrics(metrics).take(answered, 3.0)
+    assert metrics.sample(API_HTTP, *nodes.metric_labels).totals == (3, 5000.0)
+    assert metrics.sample(API_HTTP, *key.metric_labels).totals == (2, 3000.0)
     assert metrics.count(CLIENT_RPC).total == 5

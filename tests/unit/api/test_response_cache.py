@@ -15,12 +15,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyconsul.acl.authorizer import Authorizer
-from pyconsul.acl.resolver import Resolved
+from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.app import App
-from pyconsul.api.call import Call, Terms
-from pyconsul.api.context import Api, KeptBody
-from pyconsul.api.keys.kv import KeysRead, ListRead
+from pyconsul.api.call import AccessRules, Call
+from pyconsul.api.context import Api, CachedBody
+from pyconsul.api.keys.kv import KeyNamesQuery, PrefixQuery
 from pyconsul.api.query import Query
 from pyconsul.codec import json as wire
 from pyconsul.errors import ApplyError
@@ -28,13 +28,13 @@ from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.model.session import Session
-from pyconsul.net.http.large_answers import one_value
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import join_json
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state import sorted_map
+from pyconsul.state.cache import ENTRY_BYTES, SHARE_MAX, Cache
 from pyconsul.state.fsm.commands import CoordinateBatch, PreparedQuerySet, Register, SessionCreate
-from pyconsul.state.kept import ENTRY_BYTES, SHARE_MAX, Kept
 from pyconsul.state.sorted_map import Block
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock
@@ -58,16 +58,16 @@ STEPS = st.lists(
 )
 
 
-TERMS = Terms()
+TERMS = AccessRules()
 
 
-def asked(kept: Kept[KeptBody], prefix: bytes, **parameters: bytes) -> Call:
+def asked(kept: Cache[CachedBody], prefix: bytes, **parameters: bytes) -> Call:
     query = Query([(name.encode(), value) for name, value in parameters.items()])
-    return Call(cast(Api, SimpleNamespace(kept=kept)), TERMS, prefix, query)
+    return Call(cast(Api, SimpleNamespace(cache=kept)), TERMS, prefix, query)
 
 
-def memory(bytes_max: int = 1_000_000) -> Kept[KeptBody]:
-    return Kept(bytes_max)
+def memory(bytes_max: int = 1_000_000) -> Cache[CachedBody]:
+    return Cache(bytes_max)
 
 
 @settings(max_examples=300, deadline=None)
@@ -88,11 +88,11 @@ def test_a_kept_list_is_the_list(steps: list[tuple[str, bytes, bytes]]) -> None:
             store = Store()
         names = {"keys": b"", "separator": value}
         for read, fresh in (
-            (ListRead(asked(kept, name)), ListRead(asked(memory(), name))),
-            (KeysRead(asked(kept, name, **names)), KeysRead(asked(memory(), name, **names))),
+            (PrefixQuery(asked(kept, name)), PrefixQuery(asked(memory(), name))),
+            (KeyNamesQuery(asked(kept, name, **names)), KeyNamesQuery(asked(memory(), name, **names))),
         ):
             for _ in range(2):
-                answer, expected = read.answer(store, META), fresh.answer(store, META)
+                answer, expected = read.respond(store, META), fresh.respond(store, META)
                 assert (answer.status, answer.head, answer.body) == (expected.status, expected.head, expected.body)
                 assert read.index(store) == fresh.index(store)
 
@@ -100,12 +100,12 @@ def test_a_kept_list_is_the_list(steps: list[tuple[str, bytes, bytes]]) -> None:
 def test_a_list_is_encoded_once_until_a_key_changes() -> None:
     kept, store = memory(), Store()
     store.kv.set(5, b"a", b"1", 0)
-    first = ListRead(asked(kept, b"a")).answer(store, META)
-    assert ListRead(asked(kept, b"a")).answer(store, META).body is first.body
-    assert ListRead(asked(kept, b"a", index=b"3")).answer(store, META).body is first.body
-    assert ListRead(asked(kept, b"a", any_other=b"3")).answer(store, META).body is not first.body
+    first = PrefixQuery(asked(kept, b"a")).respond(store, META)
+    assert PrefixQuery(asked(kept, b"a")).respond(store, META).body is first.body
+    assert PrefixQuery(asked(kept, b"a", index=b"3")).respond(store, META).body is first.body
+    assert PrefixQuery(asked(kept, b"a", any_other=b"3")).respond(store, META).body is not first.body
     store.kv.set(6, b"elsewhere", b"1", 0)
-    again = ListRead(asked(kept, b"a")).answer(store, META)
+    again = PrefixQuery(asked(kept, b"a")).respond(store, META)
     assert again.body == first.body
     assert again.body is not first.body
 
@@ -147,7 +147,7 @@ def change(chance: random.Random) -> tuple[str, Any]:
 async def test_kept_answers_of_the_catalog_follow_every_change() -> None:
     chance, clock = random.Random(1), SystemClock()
     api = Api(LocalBackend(), agent_config(), EventBuffer(), clock, chance)
-    app, kept, nothing = App(api), api.kept, memory(0)
+    app, kept, nothing = App(api), api.cache, memory(0)
 
     def answer(method: bytes, target: str, body: Any = "") -> tuple[int, bytes, bytes]:
         found = app.handle(Request(method, target.encode(), body=json.dumps(body).encode()))
@@ -161,9 +161,9 @@ async def test_kept_answers_of_the_catalog_follow_every_change() -> None:
             with suppress(ApplyError):  # of what is not there
                 await done
         for target in TARGETS:
-            api.kept = kept
+            api.cache = kept
             known = answer(b"GET", target)
-            api.kept = nothing
+            api.cache = nothing
             assert known == answer(b"GET", target), (path, body, target)
 
 
@@ -197,7 +197,7 @@ async def whole(answer: Answer) -> Response:
     response = answer if isinstance(answer, Response) else await answer  # type: ignore[misc]
     if not isinstance(response, StreamedResponse):
         return response
-    pieces = one_value(response.pieces, indented=False) if response.is_json else response.pieces
+    pieces = join_json(response.pieces, indented=False) if response.is_json else response.pieces
     return Response(response.status, b"".join([piece async for piece in pieces]), response.head)
 
 
@@ -228,13 +228,13 @@ async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypat
         ):
             api.consensus.apply(command)  # type: ignore[attr-defined]
     if rules:
-        access = Resolved("a", Authorizer(parse_rules(rules), default=False))
-        monkeypatch.setattr(Api, "who_has", lambda self, token: access)
+        access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
+        monkeypatch.setattr(Api, "resolve_token", lambda self, token: access)
         api.resolver = cast(Any, object())
     at_once = await whole(App(api).handle(Request(b"GET", target.encode())))
-    api.kept = memory()
-    monkeypatch.setattr("pyconsul.system.time_slices.PART_ROWS", 4)
-    monkeypatch.setattr("pyconsul.api.steps.PART_ROWS", 4)
+    api.cache = memory()
+    monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 4)
+    monkeypatch.setattr("pyconsul.api.chunked_json.BATCH_ROWS", 4)
     answer = App(api).handle(Request(b"GET", target.encode()))
     assert not isinstance(answer, Response) or isinstance(answer, StreamedResponse) or at_once.status != 200
     in_steps = await whole(answer)
@@ -246,12 +246,12 @@ async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypat
 
 def test_the_oldest_go_first_and_large_ones_are_not_kept() -> None:
     most = 1000 - ENTRY_BYTES
-    kept: Kept[str] = Kept(1000 * SHARE_MAX)
+    kept: Cache[str] = Cache(1000 * SHARE_MAX)
     for number in range(SHARE_MAX + 1):
-        kept.keep(number, 1, "x", most)
-    kept.keep("large", 1, "x", most + 1)
+        kept.put(number, 1, "x", most)
+    kept.put("large", 1, "x", most + 1)
     assert [kept.find(each, 1) for each in (0, 1, SHARE_MAX, "large")] == [None, "x", "x", None]
-    kept.keep(1, 2, "y", most)
+    kept.put(1, 2, "y", most)
     assert (kept.find(1, 1), kept.find(1, 2), kept.find(2, 1)) == (None, "y", "x")
 
 
@@ -259,11 +259,11 @@ def test_a_snapshot_with_the_same_index_is_another_state() -> None:
     kept, store, other = memory(), Store(), Store()
     store.kv.set(5, b"a", b"1", 0)
     other.kv.set(5, b"a", b"2", 0)
-    before = ListRead(asked(kept, b"a")).answer(store, META)
+    before = PrefixQuery(asked(kept, b"a")).respond(store, META)
     contents = other.freeze()
     contents.rows = {part: list(rows) for part, rows in contents.rows.items()}
     store.replace(contents)
-    assert ListRead(asked(kept, b"a")).answer(store, META).body != before.body
+    assert PrefixQuery(asked(kept, b"a")).respond(store, META).body != before.body
 
 
 RULES = 'key_prefix "" { policy = "read" } key_prefix "k/03" { policy = "deny" }'
@@ -277,7 +277,7 @@ async def test_a_long_list_is_made_step_by_step(
     """However many keys there are, and whatever part of them is shown."""
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
     monkeypatch.setattr("pyconsul.api.keys.kv.UNSTREAMED_ENTRIES_MAX", 64)
-    monkeypatch.setattr("pyconsul.net.http.large_answers.PART_ROWS", 64)
+    monkeypatch.setattr("pyconsul.net.http.streaming.PART_ROWS", 64)
     looked: set[Block[Any]] = set()
     names = vars(Block)["names"].fget
 
@@ -292,10 +292,10 @@ async def test_a_long_list_is_made_step_by_step(
     store.kv = kv
     call = asked(memory(), b"k/", separator=separator or b"")
     if rules:
-        call.access = Resolved("a", Authorizer(parse_rules(rules), default=False))
+        call.access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
     monkeypatch.setattr(Block, "names", property(counted))
-    read = ListRead(call) if separator is None else KeysRead(call)
-    answer = read.answer(store, META)
+    read = PrefixQuery(call) if separator is None else KeyNamesQuery(call)
+    answer = read.respond(store, META)
     assert isinstance(answer, StreamedResponse)
     found: list[Any] = []
     longest = len(looked)

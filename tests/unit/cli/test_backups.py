@@ -16,9 +16,9 @@ import pytest
 
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.memory_server import server
-from pyconsul_cli.backups.places import Folder
-from pyconsul_cli.backups.plan import is_old, name_at, taken_at, too_many, wait_s
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_s
+from pyconsul_cli.backups.storage import Folder
+from pyconsul_cli.certificates import create_ca, create_certificate
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.progress import Progress
 from tests.support.paths import ROOT
@@ -36,10 +36,10 @@ def test_names_tell_what_is_due_and_what_is_too_much() -> None:
     assert wait_s([*names, *others], 1.5 * DAY, 4 * DAY) == 0.5 * DAY
     assert wait_s(names, DAY, 9 * DAY) == wait_s(others, DAY, 0) == 0
     assert wait_s(names, DAY, 2.5 * DAY) == 0.5 * DAY, "one from the future delays nothing"
-    assert [is_old(DAY, DAY, now * DAY) for now in (1, 2.5, 3.5)] == [False, False, True]
-    assert too_many([*names, *others], 2, 4 * DAY) == [names[1]]
-    assert too_many(names, 0, 4 * DAY) == too_many(names, 3, 4 * DAY) == []
-    assert too_many(names, 2, 2.5 * DAY) == [names[0]], "one from the future is not the newest"
+    assert [is_overdue(DAY, DAY, now * DAY) for now in (1, 2.5, 3.5)] == [False, False, True]
+    assert beyond_retention([*names, *others], 2, 4 * DAY) == [names[1]]
+    assert beyond_retention(names, 0, 4 * DAY) == beyond_retention(names, 3, 4 * DAY) == []
+    assert beyond_retention(names, 2, 2.5 * DAY) == [names[0]], "one from the future is not the newest"
 
 
 def test_old_snapshots_that_cannot_be_deleted_do_not_spoil_the_new_one(
@@ -88,14 +88,14 @@ def test_a_full_disk_is_told_and_the_check_outlives_a_crash(
     with server() as consul:
         take = ("snapshot", "agent", f"-http-addr={consul.url}", f"-local-path={tmp_path}")
         with monkeypatch.context() as patched, Path("/dev/full").open("r+b", buffering=0) as full:
-            patched.setattr("pyconsul_cli.scratch.tempfile", SimpleNamespace(TemporaryFile=lambda: full))
+            patched.setattr("pyconsul_cli.temporary_file.tempfile", SimpleNamespace(TemporaryFile=lambda: full))
             code, _, log = run(*take, "-interval=0")
             assert code == 1 and "No space left on device" in log
 
         def crash(*_: object) -> None:
             raise ZeroDivisionError
 
-        monkeypatch.setattr("pyconsul_cli.backups.keeper.take", crash)
+        monkeypatch.setattr("pyconsul_cli.backups.snapshot_agent.save_snapshot", crash)
         with pytest.raises(ZeroDivisionError):
             run(*take, "-interval=1s")
         assert consul.client.services.find("consul-snapshot", passing=False)
@@ -207,7 +207,7 @@ def test_a_store_that_wants_plain_bodies(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, by_flag: bool
 ) -> None:
     boto3 = pytest.importorskip("boto3")
-    authority = create_authority(10, "consul", "", "", [])
+    authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

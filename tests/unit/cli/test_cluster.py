@@ -73,13 +73,13 @@ def test_a_cluster_comes_up_and_a_signal_ends_it(
 ) -> None:
     words = [sys.executable, "-c", STAND_IN, "ADDRESS", str(free_port), members(2)]
     started = stand_in(monkeypatch, words)
-    told = cluster._say_hello
+    told = cluster._print_summary
 
     def then_stop(context: Context, nodes: list[cluster.Node]) -> None:
         told(context, nodes)
         threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGINT)).start()
 
-    monkeypatch.setattr(cluster, "_say_hello", then_stop)
+    monkeypatch.setattr(cluster, "_print_summary", then_stop)
     code, stdout, stderr = run("cluster", "up", "-n=2", f"-dir={tmp_path}")
     assert (code, stderr) == (0, "")
     assert "==> Starting 2 agents\n    node1: 127.0.0.1, data in " in stdout
@@ -99,7 +99,7 @@ def test_no_agent_outlives_a_terminal_that_is_closed(
         os.close(reader)
         os.kill(os.getpid(), signal.SIGHUP)
 
-    monkeypatch.setattr(cluster, "_say_hello", hang_up)
+    monkeypatch.setattr(cluster, "_print_summary", hang_up)
     before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     with Path(os.devnull).open("r+b") as nothing, os.fdopen(writer, "wb") as terminal:
         assert main(["cluster", "up", "-n=2", f"-dir={tmp_path}"], Io(nothing, terminal, nothing), {}) == 141

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from pyconsul_cli.checkup import EVERYTHING, Seen, find, secured
+from pyconsul_cli.diagnostics import EVERYTHING, AgentProbe, find, secured
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 NEVER = "0001-01-01T00:00:00Z"
 
 
-def agent(name: str = "a", **changed: Any) -> Seen:
+def agent(name: str = "a", **changed: Any) -> AgentProbe:
     """A server of which nothing bad can be said, except for what is changed."""
     told = {
         "DebugConfig": {
@@ -30,30 +30,30 @@ def agent(name: str = "a", **changed: Any) -> Seen:
         },
         "Stats": {"serf_lan": {"encrypted": changed.pop("encrypted", "true")}},
     }
-    good = Seen(name, "0.2.0", told, {"https": ()}, {8501: NOW + datetime.timedelta(days=200)})
+    good = AgentProbe(name, "0.2.0", told, {"https": ()}, {8501: NOW + datetime.timedelta(days=200)})
     return good._replace(**changed)
 
 
 def test_nothing_to_say_of_a_good_cluster() -> None:
     pools = [{"WAN": False, "Keys": {"K": 3}, "NumNodes": 3}]
-    assert list(find([agent("a"), agent("b"), agent("c", told=None)], pools, [], NOW)) == []
+    assert list(find([agent("a"), agent("b"), agent("c", self_info=None)], pools, [], NOW)) == []
 
 
 @pytest.mark.parametrize(
     ("changed", "expected"),
     [
         (
-            {"strangers": {"http": EVERYTHING}},
+            {"anonymous_access": {"http": EVERYTHING}},
             "Everybody who reaches a over the network may read and change everything",
         ),
-        ({"strangers": {"http": ()}}, "a can be asked over HTTP without encryption"),
-        ({"strangers": {"https": ["key:read"]}}, "Without a token, everybody may do this at a: key:read."),
+        ({"anonymous_access": {"http": ()}}, "a can be asked over HTTP without encryption"),
+        ({"anonymous_access": {"https": ["key:read"]}}, "Without a token, everybody may do this at a: key:read."),
         ({"encrypted": "false"}, "Gossip is not encrypted at a"),
         ({"verify": False}, "Gossip is not encrypted at a"),
         ({"certificates": False}, "Whoever reaches port 8300 of a can act as a server"),
         ({"servers_only": False}, "Every agent's certificate can act as a server at port 8300 of a."),
-        ({"ends": {8300: NOW + datetime.timedelta(days=29, hours=1)}}, "(port 8300) ends in 29 days: 2030-01-30."),
-        ({"ends": {8300: NOW, 8501: NOW}}, "The certificate of a (port 8300 and 8501) has ended: 2030-01-01."),
+        ({"expiries": {8300: NOW + datetime.timedelta(days=29, hours=1)}}, "(port 8300) ends in 29 days: 2030-01-30."),
+        ({"expiries": {8300: NOW, 8501: NOW}}, "The certificate of a (port 8300 and 8501) has ended: 2030-01-01."),
         ({"version": ""}, "The agents have different versions: a has one before 0.2.0, b has 0.2.0."),
     ],
 )
@@ -63,7 +63,7 @@ def test_findings(changed: dict[str, Any], expected: str) -> None:
 
 
 def test_programs_of_strangers() -> None:
-    open_to_all: dict[str, Any] = {"strangers": {"http": EVERYTHING}, "scripts": True}
+    open_to_all: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "scripts": True}
     assert ["run programs there" in finding.what for finding in find([agent(**open_to_all)], [], [], NOW)] == [
         False,
         True,
@@ -86,7 +86,7 @@ def test_several_findings_are_mended_at_once() -> None:
     def member(name: str, role: str) -> dict[str, Any]:
         return {"Name": name, "Addr": f"10.0.0.{ord(name)}", "Tags": {"role": role}}
 
-    everything: dict[str, Any] = {"strangers": {"http": EVERYTHING}, "encrypted": "false", "certificates": False}
+    everything: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "encrypted": "false", "certificates": False}
     findings = list(find([agent("a", **everything), agent("b", version="")], [], [], NOW))
     assert len(findings) == 4
     members = [member("a", "consul"), member("b", "consul"), member("c", "node")]

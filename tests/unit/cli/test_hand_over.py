@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.version import BUILD_TAG
 from pyconsul_cli.command import Context
-from pyconsul_cli.migration import hand_over
+from pyconsul_cli.migration import cutover
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 CONSUL = "1.16.1:98e0a3e5"
@@ -165,7 +165,7 @@ def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
         assert code == 1
         return err
 
-    monkeypatch.setattr(hand_over, "SPARED_S", 0.0)
+    monkeypatch.setattr(cutover, "GRACE_S", 0.0)
     assert "the target would forget the agents" in refusal()
     old.self["DebugConfig"]["LeaveDrainTime"] = "0s"
     old.says("GET /v1/agent/self", old.self)

@@ -24,8 +24,8 @@ from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.memory_server import TestServer, server
 from pyconsul_cli.commands import snapshot
-from pyconsul_cli.migration import whole
-from pyconsul_cli.migration.compare import (
+from pyconsul_cli.migration import by_snapshot
+from pyconsul_cli.migration.diff import (  # fmt: skip
     BATCH_BYTES_MAX,
     STEPS_MAX,
     Changes,
@@ -33,9 +33,9 @@ from pyconsul_cli.migration.compare import (
     batches,
     difference,
     written_by_others,
-)  # fmt: skip
-from pyconsul_cli.migration.copying import Copying
-from pyconsul_cli.migration.side import Content, Side, mark_value
+)
+from pyconsul_cli.migration.replicator import KeyReplicator
+from pyconsul_cli.migration.side import Listing, Side, marker_value
 from pyconsul_cli.progress import Progress
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
@@ -174,11 +174,11 @@ def test_an_interrupted_copy_goes_on_without_a_question(two: tuple[TestServer, T
     # As after an interruption: some are copied, the mark is there, and the source goes on.
     del old.client.kv["7"]
     old.client.kv["8"] = b"2"
-    new.client.kv[".pyconsul-migration"] = mark_value(old.url)
+    new.client.kv[".pyconsul-migration"] = marker_value(old.url)
     assert run(*words)[0] == 0
     assert new.client.kv["8"] == b"2" and "7" not in new.client.kv and len(new.client.kv.keys()) == 199
     # Somebody has used the new side since.
-    new.client.kv[".pyconsul-migration"] = mark_value(old.url)
+    new.client.kv[".pyconsul-migration"] = marker_value(old.url)
     new.client.kv["8"] = b"3"
     assert run(*words, stdin=b"n\n")[0] == 1
     assert new.client.kv["8"] == b"3"
@@ -187,7 +187,7 @@ def test_an_interrupted_copy_goes_on_without_a_question(two: tuple[TestServer, T
 def test_a_source_that_was_reset_deletes_nothing(two: tuple[TestServer, TestServer], run: Run) -> None:
     old, new = two
     new.client.kv["a"] = b"1"
-    new.client.kv[".pyconsul-migration"] = mark_value(old.url)
+    new.client.kv[".pyconsul-migration"] = marker_value(old.url)
     code, out, _ = run("migrate", f"-http-addr={new.url}", f"-from={old.url}", "-once", stdin=b"n\n")
     assert code == 1 and "0 would be overwritten, 1 deleted" in out and new.client.kv["a"] == b"1"
 
@@ -256,7 +256,7 @@ def test_what_cannot_be_done_is_said(two: tuple[TestServer, TestServer], run: Ru
 async def test_an_interrupted_read_ends_although_it_misses_a_cancellation() -> None:
     waiting = asyncio.Event()
 
-    async def read(after: int) -> Content:
+    async def read(after: int) -> Listing:
         waiting.set()
         with contextlib.suppress(asyncio.CancelledError):  # as a request does whose timeout ends in the same moment
             await asyncio.Event().wait()
@@ -264,7 +264,7 @@ async def test_an_interrupted_read_ends_although_it_misses_a_cancellation() -> N
         raise AssertionError("nothing ends this")
 
     side: Any = SimpleNamespace(read=read)
-    following = asyncio.ensure_future(Copying(side, side, Progress(io.BytesIO())).follow(1, asyncio.Event()))
+    following = asyncio.ensure_future(KeyReplicator(side, side, Progress(io.BytesIO())).follow(1, asyncio.Event()))
     await waiting.wait()
     following.cancel()
     await asyncio.wait((following,), timeout=60)
@@ -277,7 +277,7 @@ async def test_an_interrupted_move_leaves_the_target_alone(
     old, new = two
     old.client.kv["a"], new.client.kv["a"] = b"old", b"new"
     downloaded, interrupted, ended = asyncio.Event(), threading.Event(), threading.Event()
-    loop, download, transfer = asyncio.get_running_loop(), snapshot.download, whole._transfer
+    loop, download, transfer = asyncio.get_running_loop(), snapshot.download, by_snapshot._transfer
 
     def waiting_download(*arguments: Any) -> None:
         download(*arguments)
@@ -290,11 +290,11 @@ async def test_an_interrupted_move_leaves_the_target_alone(
         finally:
             ended.set()
 
-    monkeypatch.setattr(whole, "download", waiting_download)
-    monkeypatch.setattr(whole, "_transfer", whole_transfer)
+    monkeypatch.setattr(by_snapshot, "download", waiting_download)
+    monkeypatch.setattr(by_snapshot, "_transfer", whole_transfer)
     context: Any = SimpleNamespace(io=SimpleNamespace(stderr=io.BytesIO()))
     clients = [HttpClient(settings_of(each.url, "")) for each in two]
-    moving = asyncio.create_task(whole._moved(context, *clients))
+    moving = asyncio.create_task(by_snapshot._transfer_in_thread(context, *clients))
     await downloaded.wait()
     moving.cancel()
     with contextlib.suppress(asyncio.CancelledError):

@@ -7,7 +7,7 @@ from pyconsul.client import txn
 from pyconsul.codec.go_flags import ParsedFlags
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Context, Io
-from pyconsul_cli.migration.live import _name
+from pyconsul_cli.migration.live import _print_keys
 
 NAME = "x\nforged\r\x1b[2K\x85forged\u2028forged\u202e\n"
 SHOWN = r"x\nforged\r\x1b[2K\u0085forged\u2028forged\u202e\n"
@@ -52,7 +52,7 @@ def test_lists(run, agent, command, path, answer):
 
 def test_the_keys_that_migrate_lists(tmp_path):
     with (tmp_path / "out").open("w+b") as out:
-        _name(Context(None, ParsedFlags({}, set(), set(), []), Io(out, out, out), {}), [NAME])
+        _print_keys(Context(None, ParsedFlags({}, set(), set(), []), Io(out, out, out), {}), [NAME])
     assert (tmp_path / "out").read_text() == f"  {SHOWN}\n"
 
 

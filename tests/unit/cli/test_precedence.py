@@ -6,7 +6,7 @@ import pytest
 
 from pyconsul.client.client import settings_of
 from pyconsul.client.http.environment import resolve
-from pyconsul_cli.certificates import create_authority
+from pyconsul_cli.certificates import create_ca
 
 SOURCES = ["-token-file", "-token", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN"]
 
@@ -49,6 +49,6 @@ def test_a_token_file_that_loses_is_not_opened(monkeypatch):
 
 
 def test_a_folder_of_authorities_wins_over_the_file_of_the_environment(tmp_path):
-    (tmp_path / "ca.pem").write_bytes(create_authority(1, "consul", "", "", []).certificate_pem)
+    (tmp_path / "ca.pem").write_bytes(create_ca(1, "consul", "", "", []).certificate_pem)
     settings = resolve({"CONSUL_CACERT": "/nosuch/x"}, {"ca-path": str(tmp_path)})
     assert len(settings.tls_context.get_ca_certs()) == 1

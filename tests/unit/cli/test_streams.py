@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul_cli import handlers
+from pyconsul_cli import child_process
 from pyconsul_cli.commands import watch
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
@@ -79,17 +79,17 @@ def test_a_watch_that_is_stopped_while_it_starts_its_handler(
     children: list[subprocess.Popen[bytes]] = []
 
     def start_and_stop(*args: Any) -> subprocess.Popen[bytes]:
-        children.append(handlers.start(*args))
+        children.append(child_process.start(*args))
         os.kill(os.getpid(), signal.SIGTERM)
         return children[0]
 
     def end(*args: Any) -> int:
         if again:
             os.kill(os.getpid(), signal.SIGTERM)
-        return handlers.end(*args)
+        return child_process.terminate(*args)
 
     monkeypatch.setattr(watch, "start", start_and_stop)
-    monkeypatch.setattr(watch, "end", end)
+    monkeypatch.setattr(watch, "terminate", end)
     agent.says("GET /v1/status/leader", "127.0.0.1:8300")
     agent.says("GET /v1/kv/a", [{"Key": "a", "Value": ""}])
     assert run("watch", "-type=key", "-key=a", "sleep", "60", environ=agent.environ) == (0, "", "")

@@ -20,7 +20,7 @@ from pyconsul.client.http.errors import Failure, RequestError, SettingsError, St
 from pyconsul.client.http.http1 import _parse_head
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.http.urls import encode_query, escape_path
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 
 Serve = Callable[..., str]
 
@@ -217,7 +217,7 @@ def test_unix_socket(tmp_path: Path) -> None:
 
 
 def _files(folder: Path, names: list[str], addresses: list[str]) -> tuple[Path, Path, Path]:
-    authority = create_authority(10, "consul", "", "", [])
+    authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, names, addresses, authenticates=True)
     paths = folder / "ca.pem", folder / "cert.pem", folder / "key.pem"
     for path, data in zip(paths, (authority.certificate_pem, made.certificate_pem, made.key_pem), strict=True):

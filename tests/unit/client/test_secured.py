@@ -12,12 +12,12 @@ import pytest
 
 import pyconsul
 from pyconsul.client.remedies import NAME_IT
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 
 
 @pytest.fixture
 async def address(tmp_path: Path) -> AsyncIterator[str]:
-    authority = create_authority(1, "consul", "test", "", [])
+    authority = create_ca(1, "consul", "test", "", [])
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
     signed = authority.certificate_pem, authority.key_pem
     made = create_certificate(*signed, 1, ["server.dc1.consul", "localhost"], ["127.0.0.1"], True)

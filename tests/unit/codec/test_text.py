@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.codec.text import describe, text_of
+from pyconsul.codec.text import decode_text, describe
 from pyconsul.errors import ConfigError
 
 TEXT = 'name = "büro"\nport = 80\n'
@@ -15,12 +15,12 @@ TEXT = 'name = "büro"\nport = 80\n'
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r", "\r\r\n"])
 def test_one_text_in_all_its_forms(encoding: str, line_end: str) -> None:
-    assert text_of(TEXT.replace("\n", line_end).encode(encoding)) == TEXT
+    assert decode_text(TEXT.replace("\n", line_end).encode(encoding)) == TEXT
 
 
 def test_marks_of_other_byte_order() -> None:
     for encoding in ("utf-16-be", "utf-32-be"):
-        assert text_of(f"\ufeff{TEXT}".encode(encoding)) == TEXT
+        assert decode_text(f"\ufeff{TEXT}".encode(encoding)) == TEXT
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ def test_marks_of_other_byte_order() -> None:
     ],
 )
 def test_what_is_left_of_other_systems(data: bytes, text: str) -> None:
-    assert text_of(data) == text
+    assert decode_text(data) == text
 
 
 @pytest.mark.parametrize(
@@ -53,14 +53,14 @@ def test_what_is_left_of_other_systems(data: bytes, text: str) -> None:
 )
 def test_what_is_no_text_is_refused_with_its_place(data: bytes, error: str) -> None:
     with pytest.raises(ConfigError) as caught:
-        text_of(data)
+        decode_text(data)
     assert str(caught.value) == error
 
 
 @given(st.binary(max_size=40))
 def test_any_bytes_are_read_or_refused(data: bytes) -> None:
     try:
-        text = text_of(data)
+        text = decode_text(data)
     except ConfigError as error:
         assert str(error).startswith("At ")
     else:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.agent.banner import LOG_FOLLOWS, banner
-from pyconsul.agent.definition_rules import refuse_wrong_definitions
+from pyconsul.agent.definition_validation import validate_definitions
 from pyconsul.agent.node_id import setup_node_id
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.addresses import Network
@@ -22,7 +22,7 @@ from pyconsul.config.interfaces import InterfaceAddress
 from pyconsul.errors import ConfigError
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.storage.text_file import TextFile
-from pyconsul_cli.certificates import create_authority
+from pyconsul_cli.certificates import create_ca
 from tests.support.paths import ROOT
 
 RECORDINGS: list[dict[str, Any]] = json.loads((ROOT / "compat" / "cli" / "cli.json").read_text(encoding="utf-8"))
@@ -81,7 +81,7 @@ FILES = {
     "v/perf.hcl": 'data_dir = "/dd"\nbind_addr = "127.0.0.50"\nperformance { raft_multiplier = 0 }\n',
 }
 
-_MADE = create_authority(30, "consul", "", "", ())
+_MADE = create_ca(30, "consul", "", "", ())
 AUTHORITY = {
     "consul-agent-ca.pem": _MADE.certificate_pem,
     "dc1-server-consul-0.pem": _MADE.certificate_pem,
@@ -144,7 +144,7 @@ def test_an_agent_that_does_not_start(case: dict[str, Any], folder: Path) -> Non
     expected = str(case["stderr"])
     with pytest.raises(ConfigError) as caught:
         config = load(argv_of(case, folder), network=network_of(case))
-        refuse_wrong_definitions(config)
+        validate_definitions(config)
         setup_node_id(config.node_id, config.data_dir, TextFile(folder / "data" / "node-id"))
         AgentLog(config.log, root="agent-of-recordings").stop()
     text = mask(str(caught.value), folder)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.agent.debug_config import debug_config
-from pyconsul.agent.start_rules import check_all
+from pyconsul.agent.validation import check_all
 from pyconsul.codec.redact import redact
 from pyconsul.config.build import load
 from pyconsul.errors import ConfigError

@@ -14,10 +14,10 @@ import pytest
 from pyconsul.config.interfaces import has_ipv6
 from pyconsul.dns import server as module
 from pyconsul.dns import wire
-from pyconsul.dns.any_address import IS_SUPPORTED
-from pyconsul.dns.directory import Asked, Done, OwnDirectory
-from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, LargeAnswers
+from pyconsul.dns.backend import DnsRequest, Done, LocalDnsBackend
+from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, ResponseRateLimit
 from pyconsul.dns.settings import DnsSettings
+from pyconsul.dns.wildcard_udp import IS_SUPPORTED
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 
@@ -34,14 +34,14 @@ class SlowDirectory:
 
     def __init__(self) -> None:
         backend = LocalBackend()
-        self.inner = OwnDirectory(backend.consensus, "dc1", SystemClock(), seeded_random(1))
+        self.inner = LocalDnsBackend(backend.consensus, "dc1", SystemClock(), seeded_random(1))
         self.is_slow = False
-        self.waiting: list[tuple[Asked, Done]] = []
+        self.waiting: list[tuple[DnsRequest, Done]] = []
 
     def version_of_nodes(self, settings: DnsSettings) -> None:
         return None
 
-    def ask(self, asked: Asked, done: Done) -> None:
+    def ask(self, asked: DnsRequest, done: Done) -> None:
         if self.is_slow:
             self.waiting.append((asked, done))
         else:
@@ -142,7 +142,7 @@ def test_large_answers_are_counted_by_address_and_second() -> None:
             return self.now
 
     clock = Clock()
-    large = LargeAnswers(clock)
+    large = ResponseRateLimit(clock)
     for _ in range(LARGE_ANSWERS_MAX):
         assert large.size_max("10.0.0.1") == wire.MESSAGE_MAX
         large.count("10.0.0.1")
@@ -157,11 +157,11 @@ async def test_many_questions_at_once_leave_time_for_others(server: DnsServer, p
     count, answered, rounds = 5000, 0, 0
     writer.write(framed(QUESTION) * count)
     writer.write_eof()
-    taken = server.turns.began_s
+    taken = server.time_slices.began_s
     while answered < count:
         await reader.readexactly(int.from_bytes(await asyncio.wait_for(reader.readexactly(2), 30), "big"))
         answered += 1
-        rounds += server.turns.began_s != taken
-        taken = server.turns.began_s
+        rounds += server.time_slices.began_s != taken
+        taken = server.time_slices.began_s
     assert rounds > 5
     writer.close()

@@ -12,8 +12,8 @@ import dns.rcode
 import dns.rrset
 import pytest
 
-from pyconsul.dns.directory import OwnDirectory
-from pyconsul.dns.responder import QuestionTimes, Responder
+from pyconsul.dns.backend import LocalDnsBackend
+from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.model.catalog import Node, Service
 from pyconsul.state.fsm.commands import Register
@@ -56,8 +56,8 @@ class Site:
     def __init__(self) -> None:
         self.other = NameServer()
         consensus = LocalBackend().consensus
-        directory = OwnDirectory(consensus, "dc1", SystemClock(), seeded_random(1))
-        times = QuestionTimes(Metrics(), "here", SystemClock().monotonic)
+        directory = LocalDnsBackend(consensus, "dc1", SystemClock(), seeded_random(1))
+        times = DnsMetrics(Metrics(), "here", SystemClock().monotonic)
         self.responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
         for name in ("both", "six"):
             node = Node("", name, f"{name}.example.com", "dc1")

@@ -9,13 +9,13 @@ import dns.message
 import dns.rcode
 
 from pyconsul.acl.rules import parse_rules
-from pyconsul.api.sight import seen_by
-from pyconsul.dns.directory import OwnDirectory
-from pyconsul.dns.responder import QuestionTimes, Responder
+from pyconsul.api.acl_filter import acl_filtered
+from pyconsul.dns.backend import LocalDnsBackend
+from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
-from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
-from pyconsul.server.others import FoundElsewhere
+from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
+from pyconsul.server.remote_datacenters import RemoteResult
 from pyconsul.state.fsm.commands import PreparedQuerySet, Register
 from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
@@ -35,12 +35,13 @@ class Secondary:
         consensus.apply(Register(Node("", "n", "10.0.0.1", "dc1"), Service("n", "web", "web"), [], False))
         query = PreparedQuery("id", "q", token="of the query", service=ServiceQuery("web"))
         consensus.apply(PreparedQuerySet(query, is_new=True))
-        tokens = RemoteTokens(self._ask, self.clock, ttl, "extend-cache", default=False, metrics=Metrics())
-        directory = OwnDirectory(
+        tokens = RemoteResolver(self._ask, self.clock, ttl, "extend-cache", default=False, metrics=Metrics())
+        directory = LocalDnsBackend(
             consensus, "dc1", self.clock, seeded_random(1), "n",
-            lambda secret: seen_by(tokens.resolve(secret), consensus.store), lambda: "default", tokens.learn, self,
+            lambda secret: acl_filtered(tokens.resolve(secret), consensus.store),
+            lambda: "default", tokens.prefetch, self,
         )  # fmt: skip
-        times = QuestionTimes(Metrics(), "n", self.clock.monotonic)
+        times = DnsMetrics(Metrics(), "n", self.clock.monotonic)
         self._responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
 
     async def _ask(self, secret: str) -> TokenRules:
@@ -49,8 +50,8 @@ class Secondary:
     def knows(self, datacenter: str) -> bool:
         return True
 
-    async def node(self, datacenter: str, name: str, secret: str) -> FoundElsewhere:
-        return FoundElsewhere([Health(Node("", name, self.far, datacenter), Service(name, "", ""), [])], datacenter)
+    async def node(self, datacenter: str, name: str, secret: str) -> RemoteResult:
+        return RemoteResult([Health(Node("", name, self.far, datacenter), Service(name, "", ""), [])], datacenter)
 
     async def answer(self, name: str) -> str:
         """The address, or the code. It is asked twice, so that a cache has it."""

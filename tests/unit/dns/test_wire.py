@@ -16,7 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.dns import wire
-from pyconsul.dns.wire import Record, Subnet, Unanswerable, Writer, read_question, read_records
+from pyconsul.dns.wire import ClientSubnet, MessageWriter, RcodeError, Record, read_question, read_records
 from pyconsul.errors import DecodeError
 
 LABELS = st.text("abcXYZ019-_", min_size=1, max_size=63)
@@ -26,7 +26,7 @@ TTLS = st.integers(0, 2**31 - 1)
 RECORDS = st.one_of(
     st.builds(wire.address_record, OWNERS, TTLS, st.one_of(st.ip_addresses(v=4), st.ip_addresses(v=6)).map(str)),
     st.builds(wire.srv_record, OWNERS, TTLS, st.integers(0, 65535), st.integers(0, 65535), NAMES),
-    st.builds(wire.text_record, OWNERS, TTLS, st.text(max_size=600)),
+    st.builds(wire.txt_record, OWNERS, TTLS, st.text(max_size=600)),
     st.builds(lambda owner, ttl, target: Record(owner, wire.CNAME, ttl, target=target), OWNERS, TTLS, NAMES),
 )
 QUESTION = dns.message.make_query("web.service.consul", "A").to_wire()
@@ -59,7 +59,7 @@ def seen(rrset: dns.rrset.RRset) -> tuple[str, int, int, str]:
 
 @given(st.lists(RECORDS, max_size=8), st.lists(RECORDS, max_size=4), st.booleans())
 def test_dnspython_reads_the_same_records(answers: list[Record], others: list[Record], compress: bool) -> None:
-    writer = Writer(read_question(QUESTION), compress)
+    writer = MessageWriter(read_question(QUESTION), compress)
     writer.add(answers)
     writer.add(())
     writer.add(others)
@@ -77,8 +77,8 @@ def test_questions_of_dnspython(name: str, kind: str, with_subnet: bool) -> None
     question = read_question(asked.to_wire())
     assert (question.id, question.name, question.type) == (asked.id, name, int(asked.question[0].rdtype))
     assert question.payload == (1400 if with_subnet else None)
-    assert question.subnet == (Subnet(1, 24, b"\xc0\x00\x02") if with_subnet else None)
-    answer = dns.message.from_wire(wire.write_code(question, wire.NXDOMAIN))
+    assert question.subnet == (ClientSubnet(1, 24, b"\xc0\x00\x02") if with_subnet else None)
+    answer = dns.message.from_wire(wire.write_rcode(question, wire.NXDOMAIN))
     assert asked.is_response(answer)
     assert answer.payload == asked.payload
     assert [str(option) for option in answer.options] == [str(option) for option in asked.options]
@@ -90,16 +90,16 @@ def test_what_is_not_for_this_server() -> None:
         (dns.message.make_query("web.service.consul", "A", use_edns=1), dns.rcode.BADVERS),
         (dns.message.make_query("version.bind", "TXT", "CH"), dns.rcode.REFUSED),
     ):
-        with pytest.raises(Unanswerable) as raised:
+        with pytest.raises(RcodeError) as raised:
             read_question(asked.to_wire())
-        answer = dns.message.from_wire(wire.write_code(raised.value.question, raised.value.code))
+        answer = dns.message.from_wire(wire.write_rcode(raised.value.question, raised.value.code))
         assert asked.is_response(answer)
         assert (answer.rcode(), answer.edns) == (code, 0 if asked.edns == 1 else -1)
     assert read_question(dns.message.make_query("web.service.consul", "A", "ANY").to_wire()).type == wire.A
 
 
 def test_names_that_dns_cannot_say_are_left_out() -> None:
-    writer = Writer(read_question(QUESTION), True)
+    writer = MessageWriter(read_question(QUESTION), True)
     good = wire.srv_record("", 0, 1, 80, "a.consul")
     writer.add([wire.srv_record("", 0, 1, 80, target) for target in ("x" * 64, "a..b", ".".join(["x" * 60] * 5))])
     writer.add([good])
@@ -112,7 +112,7 @@ def test_a_question_cut_at_each_byte() -> None:
     for length in range(len(asked)):
         with pytest.raises(DecodeError) as raised:
             read_question(asked[:length])
-        assert isinstance(raised.value, Unanswerable) is (length >= wire.HEAD_BYTES)
+        assert isinstance(raised.value, RcodeError) is (length >= wire.HEADER_BYTES)
 
 
 @pytest.mark.parametrize(
@@ -120,11 +120,11 @@ def test_a_question_cut_at_each_byte() -> None:
 )
 def test_names_in_questions(name: bytes) -> None:
     """Pointers, long labels and long names are refused; a label of 63 bytes is not."""
-    data = QUESTION[: wire.HEAD_BYTES] + name + b"\0\1\0\1"
+    data = QUESTION[: wire.HEADER_BYTES] + name + b"\0\1\0\1"
     if name[0] == 63:
         assert read_question(data).name == "a" * 63
         return
-    with pytest.raises(Unanswerable) as raised:
+    with pytest.raises(RcodeError) as raised:
         read_question(data)
     assert raised.value.code == wire.FORMERR
 
@@ -148,7 +148,7 @@ def test_client_subnets(family: int, source: int, address: bytes, network: str) 
         subnet = read_question(data).subnet
         assert subnet is not None and subnet.network == network
         return
-    with pytest.raises(Unanswerable) as raised:
+    with pytest.raises(RcodeError) as raised:
         read_question(data)
     assert raised.value.code == wire.FORMERR
 
@@ -156,7 +156,7 @@ def test_client_subnets(family: int, source: int, address: bytes, network: str) 
 def test_an_answer_gets_no_answer() -> None:
     with pytest.raises(DecodeError) as raised:
         read_question(dns.message.make_response(dns.message.from_wire(QUESTION)).to_wire())
-    assert not isinstance(raised.value, Unanswerable)
+    assert not isinstance(raised.value, RcodeError)
 
 
 def test_records_of_other_servers() -> None:

@@ -10,8 +10,8 @@ import dns.flags
 import dns.message
 import pytest
 
-from pyconsul.dns.directory import OwnDirectory
-from pyconsul.dns.responder import QuestionTimes, Responder
+from pyconsul.dns.backend import LocalDnsBackend
+from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
@@ -28,9 +28,9 @@ class Site:
 
     def __init__(self) -> None:
         self.consensus = LocalBackend().consensus
-        directory = OwnDirectory(self.consensus, "dc1", SystemClock(), seeded_random(1))
+        directory = LocalDnsBackend(self.consensus, "dc1", SystemClock(), seeded_random(1))
         self.metrics = Metrics()
-        times = QuestionTimes(self.metrics, "n0", SystemClock().monotonic)
+        times = DnsMetrics(self.metrics, "n0", SystemClock().monotonic)
         self.responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
         for number in range(INSTANCES):
             self.register(number)
@@ -116,7 +116,7 @@ async def test_instances_follow_their_checks_and_come_in_random_order(site: Site
 
 async def test_a_large_service_is_searched_in_steps(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """Changes meanwhile do no harm, and what was found is kept."""
-    monkeypatch.setattr("pyconsul.system.time_slices.PART_ROWS", 10)
+    monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 10)
     site.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("web")), True))
     for name, is_kept in (("web.service.consul", True), ("q.query.consul", False)):
         query = dns.message.make_query(name, "A").to_wire()

@@ -8,7 +8,7 @@ from base64 import b64encode
 from collections.abc import Collection, Iterator
 
 from pyconsul.docker.damage import Damage
-from pyconsul.docker.look import Look
+from pyconsul.docker.scan import Scan
 from pyconsul.model.txn import KVOp, TxnResult
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
@@ -54,8 +54,8 @@ class Engines:
     def delete(self, path: str) -> None:
         self._do(commands.KVDelete((ROOT + path).encode()))
 
-    def look(self) -> Look:
-        return Look(ROOT, self.machine.store.kv.list(ROOT.encode()))
+    def look(self) -> Scan:
+        return Scan(ROOT, self.machine.store.kv.list(ROOT.encode()))
 
     def stored(self) -> dict[str, bytes]:
         return {

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.docker.look import Look
 from pyconsul.docker.rules import find_damages
+from pyconsul.docker.scan import Scan
 from tests.unit.docker.engines import ROOT, Engines, Steps, run
 
 A, B = "10.0.0.0/24", "10.0.1.0/24"
@@ -33,7 +33,7 @@ def commands(engines: Engines) -> list[Steps]:
     ]  # fmt: skip
 
 
-def looks_of(engines: Engines, command: Steps) -> list[Look]:
+def looks_of(engines: Engines, command: Steps) -> list[Scan]:
     """After each write."""
     return [*[engines.look() for _ in command], engines.look()]
 

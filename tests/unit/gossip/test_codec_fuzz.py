@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
 from pyconsul.gossip import packet as p
-from pyconsul.gossip.dialect import pack
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.lzw import CLEAR, compress, decompress
 from pyconsul.gossip.messages import COMPRESS, Alive, Ping, User
+from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.serf_messages import decode_serf, decode_tags, encode_tags
 from pyconsul.gossip.stream_codec import COMPRESSED_MAX, StreamDecoder, StreamError, encode_stream, encode_user_stream
 from tests.support.steps import steps_of

@@ -13,11 +13,11 @@ import pytest
 from pyconsul.errors import ConfigError, PeerError
 from pyconsul.gossip.context import Record
 from pyconsul.gossip.member import FAILED, LEFT, NONE, Member
-from pyconsul.gossip.pool.bounded_log import BoundedLog, printable
 from pyconsul.gossip.pool.config import address_filter, lan_merge_check, wan_merge_check
-from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
-from pyconsul.gossip.pool.records import RecordWriter
+from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
 from pyconsul.gossip.pool.resolve import resolve, split_host_port
+from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
+from pyconsul.gossip.pool.snapshot_writer import RecordWriter
 from pyconsul.storage.files import Files
 from pyconsul.system.clock import SystemClock
 from pyconsul.version import BUILD_TAG
@@ -34,7 +34,7 @@ class FixedClock(SystemClock):
 def test_a_bounded_log_says_how_much_it_kept_back() -> None:
     clock = FixedClock()
     lines: list[str] = []
-    log = BoundedLog(clock, lines.append, interval=10.0)
+    log = RateLimitedLog(clock, lines.append, interval=10.0)
     for _ in range(4):
         log("bad")
     clock.time += 11
@@ -46,7 +46,7 @@ def test_a_bounded_log_says_how_much_it_kept_back() -> None:
 def test_a_bounded_log_may_write_some_lines_at_once() -> None:
     clock = FixedClock()
     lines: list[str] = []
-    log = BoundedLog(clock, lines.append, interval=10.0, burst=2)
+    log = RateLimitedLog(clock, lines.append, interval=10.0, burst=2)
     for number in range(5):
         log(f"{number}")
     clock.time += 10

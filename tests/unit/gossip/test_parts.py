@@ -14,11 +14,11 @@ from pyconsul.gossip.awareness import Awareness
 from pyconsul.gossip.context import Context, Record
 from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coordinate, distance
 from pyconsul.gossip.keyring import Keyring, format_key, parse_key
-from pyconsul.gossip.known_members import Recorder, Restored, replay
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
-from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
+from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.gossip.queue import BroadcastQueue, retransmit_limit
+from pyconsul.gossip.snapshot import Recorder, Restored, replay
 from pyconsul.gossip.suspicion import Suspicion, bounds
 from pyconsul.gossip.timings import LAN, WAN
 from pyconsul.system.clock import seeded_random

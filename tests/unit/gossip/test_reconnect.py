@@ -9,11 +9,11 @@ import msgspec
 import pytest
 
 from pyconsul.gossip.context import Context, Record
-from pyconsul.gossip.known_members import Recorder, Restored, parse_endpoint, replay
 from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.messages import Alive, Dead
-from pyconsul.gossip.pool.known_members_file import MemberSnapshotFile
+from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent
+from pyconsul.gossip.snapshot import Recorder, Restored, parse_endpoint, replay
 from pyconsul.gossip.timings import LAN
 from pyconsul.system.clock import seeded_random
 from tests.support.memory_files import MemoryFiles

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.errors import CallerError, ConfigError, OverBudgetError
-from pyconsul.gossip.context import KeyringChanged, QueryAnswer, QueryDone
-from pyconsul.gossip.dialect import pack
+from pyconsul.gossip.context import KeyringChanged, QueryDone, QueryReply
 from pyconsul.gossip.filters import node_filter, tag_filter
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, VERSIONS, address_text
 from pyconsul.gossip.messages import Alive, Dead, PushPull
+from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.queries import RELAYS_MAX, QueryOptions
 from pyconsul.gossip.serf_messages import (
     ConflictResponse,
@@ -452,12 +452,12 @@ def test_our_own_query_collects_first_answers_until_its_end(bench: Bench) -> Non
         bench.hear_serf(QueryResponse(1, query_id, sender, 0, payload))
     bench.hear_serf(QueryResponse(2, query_id, "p3", 0, b"other time"))
     bench.hear_serf(QueryResponse(1, query_id + 1, "p3", 0, b"other id"))
-    answers = [effect for effect in bench.other if isinstance(effect, QueryAnswer)]
+    answers = [effect for effect in bench.other if isinstance(effect, QueryReply)]
     assert [(answer.sender, answer.payload) for answer in answers] == [("p1", b"1"), ("p2", b"2")]
     bench.advance(2.1)
     assert QueryDone(query_id) in bench.other
     bench.hear_serf(QueryResponse(1, query_id, "p3", 0, b"late"))
-    assert len([effect for effect in bench.other if isinstance(effect, QueryAnswer)]) == 2
+    assert len([effect for effect in bench.other if isinstance(effect, QueryReply)]) == 2
 
 
 def test_default_timeout_is_that_of_the_reference(bench: Bench) -> None:
@@ -483,7 +483,7 @@ def test_conflict_queries_are_answered_by_those_who_know(bench: Bench) -> None:
 def test_a_name_conflict_is_only_logged_and_remembered(bench: Bench) -> None:
     bench.hear(Alive(9, "me", address_of(66), 8301, b"\xff\x80", VERSIONS))
     assert not bench.core.serf.queries._open
-    assert bench.core.serf.rivals == {"me": f"{address_text(address_of(66))}:8301"}
+    assert bench.core.serf.name_conflicts == {"me": f"{address_text(address_of(66))}:8301"}
 
 
 # --- keys -------------------------------------------------------------------------------------------------------------

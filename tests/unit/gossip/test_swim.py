@@ -223,9 +223,9 @@ def test_the_merge_hook_vetoes_joins_only() -> None:
 
 
 def test_who_may_be_of_another_cluster_is_told_of_a_member_that_never_was() -> None:
-    name = b"scarecrow"
+    name = b"sentinel"
     bench = Bench(
-        scarecrow=(name.decode(), b"\xff\x80"),
+        sentinel=(name.decode(), b"\xff\x80"),
         merge_check=lambda members: "no" if any(member.name == "p2" for member in members) else None,
     )
     core = bench.core
@@ -237,13 +237,13 @@ def test_who_may_be_of_another_cluster_is_told_of_a_member_that_never_was() -> N
 
 
 def test_who_is_told_of_it_has_no_member_more(bench: Bench) -> None:
-    told = NodeState("scarecrow", address_of(1), 8301, b"\xff\x80", 1, STATE_LEFT, VERSIONS)
+    told = NodeState("sentinel", address_of(1), 8301, b"\xff\x80", 1, STATE_LEFT, VERSIONS)
     bench.core.serve(bench.now, PushPull(True, (state(1, 1, STATE_ALIVE), told)))
     assert set(bench.core.swim.nodes) == set(bench.core.serf.members) == {"me", "p1"}
 
 
 def test_a_member_that_has_its_name_stays(bench: Bench) -> None:
-    told = Bench(scarecrow=("p1", b"\xff\x80")).core.swim.state(True, to_stranger=True)
+    told = Bench(sentinel=("p1", b"\xff\x80")).core.swim.state(True, to_stranger=True)
     bench.meet(1)
     bench.core.serve(bench.now, told)
     assert bench.node("p1").state == STATE_ALIVE

@@ -16,8 +16,8 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip import messages as m
 from pyconsul.gossip import packet as p
 from pyconsul.gossip import serf_messages as s
-from pyconsul.gossip.dialect import unpack_map
 from pyconsul.gossip.keyring import Keyring
+from pyconsul.gossip.msgpack_codec import unpack_map
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream, encode_user_stream
 
 FILE = pathlib.Path(__file__).parents[2] / "data" / "gossip-vectors.json"
@@ -145,7 +145,7 @@ def describe_serf(data: bytes) -> dict[str, Any]:
 def describe(data: bytes, opaque: bool) -> dict[str, Any]:
     shown: dict[str, Any] = {"type": NAMES[data[0]], "id": data[0]}
     if data[0] == m.COMPRESS:
-        plain = p.unfold(data[1:], 10**6)
+        plain = p.remove_compression(data[1:], 10**6)
         assert p.add_compression(plain) == data, "compresses to the same bytes"
         return shown | {"algo": 0, "size": len(plain), "message": describe(plain, opaque)}
     if data[0] == m.COMPOUND:
@@ -165,7 +165,7 @@ def describe(data: bytes, opaque: bool) -> dict[str, Any]:
 def describe_stream(data: bytes, opaque: bool) -> dict[str, Any]:
     shown: dict[str, Any] = {"type": NAMES[data[0]], "id": data[0]}
     if data[0] == m.COMPRESS:
-        plain = p.unfold(data[1:], 10**7)
+        plain = p.remove_compression(data[1:], 10**7)
         assert p.add_compression(plain) == data, "compresses to the same bytes"
         return shown | {"algo": 0, "size": len(plain), "message": describe_stream(plain, opaque)}
     if data[0] not in (m.PUSH_PULL, m.USER):
@@ -225,7 +225,7 @@ def test_stream(vector: dict[str, Any]) -> None:
         body = security.ring.decrypt(body[5:], body[:5] + security.label)
     assert describe_stream(body, vector.get("opaque_user", False)) == vector["decoded"]["message"]
 
-    plain = p.unfold(body[1:], 10**7)
+    plain = p.remove_compression(body[1:], 10**7)
     assert encode_stream(plain, security, initiator, compression=True) == data
     assert StreamDecoder(security, initiator).feed(encode_stream(plain, security, initiator, False)) == message
 

@@ -12,13 +12,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 from pyconsul.local import check_http, check_http2
 from pyconsul.system.pem import use_pem
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 
 
 @pytest.fixture
 def untrusted(tmp_path: Path) -> ssl.SSLContext:
     """Of a server whose authority nobody knows."""
-    authority = create_authority(10, "consul", "", "", [])
+    authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
     certificate, key = tmp_path / "cert.pem", tmp_path / "key.pem"
     certificate.write_bytes(made.certificate_pem)
@@ -32,7 +32,7 @@ def untrusted(tmp_path: Path) -> ssl.SSLContext:
 def home_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ssl.SSLContext]:
     """Of a server whose authority this system knows. Its certificate has no Authority Key Identifier, which Python asks
     for from 3.13 on."""
-    authority = create_authority(10, "consul", "", "", [])
+    authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
     full = x509.load_pem_x509_certificate(made.certificate_pem)
     names = full.extensions.get_extension_for_class(x509.SubjectAlternativeName)

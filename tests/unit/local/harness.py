@@ -6,7 +6,7 @@ import logging
 
 from pyconsul.errors import NoLeaderError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.files import LocalFiles
+from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, SERF_CHECK_ID, Check, Node, Service

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.local.alarms import Alarms
+from pyconsul.local.timers import TimerHeap
 
 IDS = st.sampled_from("abc")
 STEPS = st.lists(
@@ -19,7 +19,7 @@ STEPS = st.lists(
 
 @given(STEPS)
 def test_as_a_table_of_the_earliest_times(steps: list[tuple[str, str, int]]) -> None:
-    alarms, table = Alarms(), dict[str, int]()
+    alarms, table = TimerHeap(), dict[str, int]()
     for what, id_, time in steps:
         if what == "set":
             alarms.set(id_, time)

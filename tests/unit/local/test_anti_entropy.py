@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from pyconsul.errors import ApplyError, CallerError
+from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_synced, next_command
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.differences import done, given_secret, mark_differences, next_command
 from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.testing.local_backend import LocalBackend
@@ -78,7 +78,7 @@ async def test_the_same_again_writes_nothing() -> None:
     await here.register_service(service(), [ttl()])
     replicated.written.clear()
     await here.register_service(service(), [ttl()])
-    assert await here.sync.compare()
+    assert await here.sync.sync_full()
     assert replicated.written == []
 
 
@@ -87,9 +87,9 @@ async def test_without_a_leader_a_change_is_made_up_for() -> None:
     here = local(replicated)
     replicated.leader = False
     await here.register_service(service(), [ttl()])
-    assert replicated.services() == {} and not await here.sync.compare()
+    assert replicated.services() == {} and not await here.sync.sync_full()
     replicated.leader = True
-    assert await here.sync.write_changes()
+    assert await here.sync.sync_changes()
     assert set(replicated.services()) == {"web"}
 
 
@@ -112,11 +112,11 @@ async def test_what_its_token_may_not_do_keeps_nothing_else_waiting(monkeypatch:
     replicated.apply(Register(NODE, service("web"), [], True))
     monkeypatch.setattr(replicated, "write", write)
     await here.configure([(service("web", port=81), []), (service("db"), [])], checks, secrets)
-    assert await here.sync.write_changes()
+    assert await here.sync.sync_changes()
     assert asked == {"web": "reads", "db": "writes", "own": "writes", "of-node": ""}
     assert replicated.services()["web"].port == 80 and set(replicated.statuses()) == {"own", "of-node"}
     asked.clear()
-    assert await here.sync.compare()
+    assert await here.sync.sync_full()
     assert asked == {"web": "reads"}, "it is tried again"
 
 
@@ -124,7 +124,7 @@ async def test_what_the_catalog_refuses_keeps_nothing_else_waiting(monkeypatch: 
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [ttl()])
-    assert await here.sync.write_changes()
+    assert await here.sync.sync_changes()
 
     async def write(command: Command[bool]) -> bool:
         """As for a token without ``node:write``, which may deregister only checks whose service is there."""
@@ -139,7 +139,7 @@ async def test_what_the_catalog_refuses_keeps_nothing_else_waiting(monkeypatch: 
     await here.deregister_service("web")
     await here.register_service(service("bad"), [])
     await here.register_service(service("db"), [ttl("d", service_id="db")])
-    assert await here.sync.write_changes()
+    assert await here.sync.sync_changes()
     assert set(replicated.services()) == {"db"} and set(replicated.statuses()) == {"d"}
 
 
@@ -150,7 +150,7 @@ async def test_a_full_comparison_mends_what_others_did() -> None:
     replicated.apply(Register(NODE, service(port=81), skip_node_update=True))
     replicated.apply(Register(NODE, service("foreign", "foreign"), [Check("here", "f", "f")], skip_node_update=True))
     replicated.apply(Deregister("here", check_id="c"))
-    assert await here.sync.compare()
+    assert await here.sync.sync_full()
     assert replicated.services()["web"].port == 80 and set(replicated.services()) == {"web"}
     assert set(replicated.statuses()) == {"c"}
     assert replicated.store.catalog.check("here", SERF_CHECK_ID) is not None
@@ -163,7 +163,7 @@ async def test_tags_may_be_overridden_in_the_catalog() -> None:
     mine = msgspec.structs.replace(service(tags=["old"]), enable_tag_override=True)
     await here.register_service(mine, [])
     replicated.apply(Register(NODE, msgspec.structs.replace(mine, tags=["new"]), skip_node_update=True))
-    assert await here.sync.compare()
+    assert await here.sync.sync_full()
     assert here.state.services["web"].tags == replicated.services()["web"].tags == ["new"]
 
 
@@ -174,7 +174,7 @@ async def test_every_step_brings_the_end_nearer() -> None:
     steps = 0
     while (command := next_command(here, NODE)) is not None:
         replicated.apply(command)
-        done(here, command, NODE)
+        mark_synced(here, command, NODE)
         steps += 1
     assert steps == 2 and set(replicated.statuses()) == {"a", "b", "n"}
     await mark_differences(here, NODE, replicated.store.catalog)
@@ -187,5 +187,5 @@ async def test_a_change_during_the_write_is_written_afterwards() -> None:
     await here.register_service(service(), [])
     command = Register(NODE, service(port=1), skip_node_update=True)
     here.state.add_service(service(port=2), [], 0.0)
-    done(here.state, command, NODE)
+    mark_synced(here.state, command, NODE)
     assert here.state.dirty_services == {"web"}

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyconsul.local import certificates
-from pyconsul.local.certificates import until_due
-from pyconsul.model.authority import Certificate
+from pyconsul.local import leaf_certificates
+from pyconsul.local.leaf_certificates import until_due
+from pyconsul.model.ca import Certificate
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.memory_server import MovableClock
 
@@ -17,15 +17,15 @@ HOUR = 3600
 
 
 class SameRoot:
-    async def another_root(self, root_id: str) -> None:
+    async def wait_for_new_root(self, root_id: str) -> None:
         await asyncio.Event().wait()
 
 
 @pytest.mark.parametrize("jump_hours", [73, -2])
 async def test_another_one_is_due_after_the_clock_has_jumped(monkeypatch: pytest.MonkeyPatch, jump_hours: int) -> None:
     """A host was suspended, or the certificate was signed while the clock was ahead."""
-    monkeypatch.setattr(certificates, "RETRY_SECONDS", 0.01)
-    monkeypatch.setattr(certificates, "POLL_SECONDS", 0.01)
+    monkeypatch.setattr(leaf_certificates, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(leaf_certificates, "POLL_SECONDS", 0.01)
     clock = MovableClock()
     authority: Any = SameRoot()
     begins = int(clock.wall())

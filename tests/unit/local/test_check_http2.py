@@ -13,7 +13,7 @@ from h2.connection import H2Connection
 from h2.events import DataReceived, RequestReceived, StreamEnded
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.local.check_http2 import decode_answer, encode_request, run_grpc, run_h2ping
+from pyconsul.local.check_http2 import decode_response, encode_request, run_grpc, run_h2ping
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING
 
@@ -131,6 +131,6 @@ async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) 
 def test_messages() -> None:
     assert encode_request("") == bytes(5)
     assert encode_request("a" * 200) == b"\x00\x00\x00\x00\xcb\x0a\xc8\x01" + b"a" * 200
-    assert decode_answer(bytes(5)) == "UNKNOWN"
-    assert decode_answer(b"") == "UNKNOWN"
-    assert decode_answer(b"\x00\x00\x00\x00\x02\x08\x09") == "9"
+    assert decode_response(bytes(5)) == "UNKNOWN"
+    assert decode_response(b"") == "UNKNOWN"
+    assert decode_response(b"\x00\x00\x00\x00\x02\x08\x09") == "9"

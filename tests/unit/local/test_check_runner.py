@@ -147,7 +147,7 @@ def test_thresholds(success: int, warning: int, critical: int, results: str, cou
             success_before_passing=success, failures_before_warning=warning, failures_before_critical=critical
         )
     )
-    assert "".join((threshold.judge(words[each]) or "-")[0] for each in results) == counting
+    assert "".join((threshold.update(words[each]) or "-")[0] for each in results) == counting
 
 
 class Soon:

@@ -19,7 +19,7 @@ from pyconsul.local.check_script import run_program
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import seeded_random
-from pyconsul.system.oserrors import ending
+from pyconsul.system.oserrors import exit_text
 
 LONG_S = 60.0
 
@@ -191,4 +191,4 @@ def test_a_shell_that_cannot_start_a_script_from_windows(tmp_path: Path) -> None
         script.chmod(0o755)
         command = f"{script} now"
         code = subprocess.run(["/bin/sh", "-c", command], stderr=subprocess.DEVNULL, check=False).returncode
-        assert ending(code, command) == why
+        assert exit_text(code, command) == why

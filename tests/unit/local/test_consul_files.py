@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import StorageError
-from pyconsul.local.files import LocalFiles
+from pyconsul.local.persistence import LocalFiles
 from pyconsul.model.catalog import CRITICAL, PASSING, Service
 
 PROXY = {"DestinationServiceName": "shop", "DestinationServiceID": "s1", "Mode": "", "MeshGateway": {}, "Expose": {}}

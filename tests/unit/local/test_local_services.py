@@ -12,9 +12,9 @@ import pytest
 from pyconsul.acl.agent_tokens import AgentTokens
 from pyconsul.errors import CallerError, DiskFullError, StorageError
 from pyconsul.formats import FORMAT
+from pyconsul.local.agent_tokens import FILE as TOKENS
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.files import LocalFiles, SavedCheck, SavedReport, SavedService
-from pyconsul.local.own_tokens import FILE as TOKENS
+from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport, SavedService
 from pyconsul.local.services import LocalServices
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import SystemClock
@@ -38,7 +38,7 @@ async def test_a_restarted_agent_has_its_services_and_the_status_of_checks(tmp_p
         id_: each.record for id_, each in here.state.checks.items()
     }
     replicated.written.clear()
-    assert await again.sync.compare()
+    assert await again.sync.sync_full()
     assert replicated.written == [], "nothing has changed"
 
 
@@ -90,7 +90,7 @@ async def test_a_service_of_the_files_keeps_what_was_added_over_http(tmp_path: P
     again = local(replicated, files)
     await again.load()
     await again.configure(given, [])
-    assert await again.sync.compare() and replicated.statuses() == before
+    assert await again.sync.sync_full() and replicated.statuses() == before
     assert set(before) == {"given", "extra", "_service_maintenance:web"}
     assert record(again, "extra") == (PASSING, "fine")
 
@@ -101,9 +101,9 @@ async def test_stored_services_move_to_the_new_name_of_their_node(tmp_path: Path
     replicated = Replicated()
     again = local(replicated, files)
     await again.load()
-    assert await again.sync.compare() and set(replicated.services()) == {"web"}
+    assert await again.sync.sync_full() and set(replicated.services()) == {"web"}
     replicated.written.clear()
-    assert await again.sync.compare() and replicated.written == [], "nothing has changed"
+    assert await again.sync.sync_full() and replicated.written == [], "nothing has changed"
 
 
 @pytest.mark.parametrize("refused", ["service", "check"])
@@ -130,7 +130,7 @@ async def test_a_registration_that_the_disk_refuses_is_not_there(
     assert (list(here.state.services), list(here.state.checks)) == (["old"], [])
     assert here.state.services["old"].port == (2 if refused == "service" else 1), "a change is kept, as in Consul"
     assert [each.id for each in files.load()[0]] == ["old"] and files.load()[1] == []
-    assert await here.sync.compare() and set(replicated.services()) == {"old"}
+    assert await here.sync.sync_full() and set(replicated.services()) == {"old"}
 
 
 async def test_a_check_that_a_reload_takes_away_ends() -> None:
@@ -279,7 +279,7 @@ async def test_what_files_give_is_replaced_whole_and_not_kept_on_the_disk(tmp_pa
     await here.configure([(service(port=81), [ttl("web-c")])], [])
     assert set(here.state.services) == {"http", "web"} and set(here.state.checks) == {"web-c"}
     assert here.state.services["web"].port == 81 and here.state.checks["web-c"].record.status == PASSING
-    assert await here.sync.compare() and set(replicated.services()) == {"http", "web"}
+    assert await here.sync.sync_full() and set(replicated.services()) == {"http", "web"}
     services, checks = files.load()
     assert [each.id for each in services] == ["http"] and checks == []
 
@@ -319,7 +319,7 @@ async def test_agents_of_large_clusters_compare_less_often() -> None:
         here.sync.cluster_size = lambda size=size: size  # type: ignore[misc]
         here.sync.due_at = SystemClock().monotonic()
         before = here.sync.due_at
-        assert await here.sync.compare_if_due()
+        assert await here.sync.sync_full_if_due()
         pauses.append((here.sync.due_at - before) // 60)
     assert pauses == sorted(pauses) and pauses[0] == pauses[1] == 1 and pauses[3] >= 7
 
@@ -327,5 +327,5 @@ async def test_agents_of_large_clusters_compare_less_often() -> None:
 async def test_the_log_tells_once_that_the_catalog_has_the_node(caplog: pytest.LogCaptureFixture) -> None:
     here = local(Replicated())
     with caplog.at_level(logging.INFO, "agent"):
-        assert await here.sync.compare() and await here.sync.compare()
+        assert await here.sync.sync_full() and await here.sync.sync_full()
     assert [each.message for each in caplog.records].count("Synced node info") == 1

@@ -13,7 +13,7 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.files import LocalFiles, SavedReport
+from pyconsul.local.persistence import LocalFiles, SavedReport
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import CRITICAL, PASSING, Node, Service
@@ -64,7 +64,7 @@ async def test_others_come_between_while_many_services_are_configured_and_compar
     async with turns() as configuring:
         await here.configure(many(ttl_ns=10 * SECOND), [])
     async with turns() as comparing:
-        await here.sync.compare()
+        await here.sync.sync_full()
     assert len(configuring) > 10 and len(comparing) > 10
 
 
@@ -94,7 +94,7 @@ async def test_a_reload_looks_only_for_the_files_of_what_comes_or_goes(tmp_path,
 async def test_a_change_is_not_looked_for_where_thousands_were_before():
     here = local()
     await here.configure(many(ttl_ns=SECOND), [])
-    assert await here.sync.compare()
+    assert await here.sync.sync_full()
     assert {sys.getsizeof(each) for each in (here.state.dirty_services, here.state.dirty_checks)} == {
         sys.getsizeof(set())
     }

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from pyconsul.errors import NoLeaderError
-from pyconsul.local.differences import done, mark_differences, next_command
+from pyconsul.local.catalog_diff import mark_differences, mark_synced, next_command
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import Node, Service
@@ -116,27 +116,27 @@ def test_services_do_not_wait_for_a_node_that_cannot_be_written() -> None:
     here.dirty_node = True
     first = next_command(here, NODE)
     assert isinstance(first, Register) and first.service is not None and first.skip_node_update
-    done(here, first, NODE)
+    mark_synced(here, first, NODE)
     assert here.dirty_node
     last = next_command(here, NODE)
     assert last == Register(NODE)
-    done(here, last, NODE)
+    mark_synced(here, last, NODE)
     assert not here.has_changes
 
 
 def test_a_change_of_the_node_during_the_write_is_written_afterwards() -> None:
     here = state()
     here.dirty_node = True
-    done(here, Register(NODE), changed(meta={"rack": "2"}))
+    mark_synced(here, Register(NODE), changed(meta={"rack": "2"}))
     assert here.dirty_node
 
 
 async def test_a_full_comparison_brings_the_node_in_line_and_changes_nothing_after_that() -> None:
     replicated = Replicated(changed(meta={}, tagged_addresses=None))
     agent = Agent(replicated)
-    assert await agent.local.sync.compare()
+    assert await agent.local.sync.sync_full()
     assert replicated.shown() == NODE
-    assert await agent.local.sync.compare()
+    assert await agent.local.sync.sync_full()
     assert replicated.written == [Register(NODE)]
 
 
@@ -154,7 +154,7 @@ async def test_new_metadata_is_written_at_once_and_made_up_for_without_a_leader(
         await agent.local.node_changed()
         assert replicated.shown().meta == {"rack": "2"}
         replicated.leader = True
-        assert await agent.local.sync.compare()
+        assert await agent.local.sync.sync_full()
     assert replicated.shown() == agent.node
     assert [each.message for each in caplog.records].count("Synced node info") == 2
 
@@ -162,11 +162,11 @@ async def test_new_metadata_is_written_at_once_and_made_up_for_without_a_leader(
 async def test_a_node_that_the_leader_registers_late_gets_its_metadata() -> None:
     replicated = Replicated()
     agent = Agent(replicated)
-    assert await agent.local.sync.compare()
+    assert await agent.local.sync.sync_full()
     assert replicated.written == []
     replicated.apply(Register(changed(meta={})))
-    assert await agent.local.sync.compare()
+    assert await agent.local.sync.sync_full()
     assert replicated.shown() == NODE
     replicated.apply(Deregister("here"))
-    assert await agent.local.sync.compare()
+    assert await agent.local.sync.sync_full()
     assert replicated.store.catalog.node("here") is None

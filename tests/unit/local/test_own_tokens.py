@@ -9,19 +9,19 @@ from pathlib import Path
 import pytest
 
 from pyconsul.acl.agent_tokens import AgentResolver, AgentTokens
-from pyconsul.acl.resolver import Resolved, UnknownTokenError
+from pyconsul.acl.resolver import ResolvedToken, UnknownTokenError
 from pyconsul.errors import StorageError
-from pyconsul.local.own_tokens import FILE, OwnTokens
+from pyconsul.local.agent_tokens import FILE, AgentTokenStore
 
 
 async def test_what_was_set_is_kept_for_its_owner_only(tmp_path: Path) -> None:
     configured = AgentTokens(default="from the file", agent="agent")
-    tokens = OwnTokens(configured, tmp_path)
+    tokens = AgentTokenStore(configured, tmp_path)
     await tokens.set("default", "set")
     await tokens.set("agent", "")
     assert tokens.now == AgentTokens(default="set")
     assert stat.S_IMODE((tmp_path / FILE).stat().st_mode) == 0o600
-    again = OwnTokens(configured, tmp_path)
+    again = AgentTokenStore(configured, tmp_path)
     again.load()
     assert again.now == AgentTokens(default="set", agent="agent")
     again.configure(AgentTokens(replication="new"))
@@ -29,7 +29,7 @@ async def test_what_was_set_is_kept_for_its_owner_only(tmp_path: Path) -> None:
 
 
 async def test_a_reload_forgets_what_is_not_kept() -> None:
-    tokens = OwnTokens(AgentTokens(agent="old"))
+    tokens = AgentTokenStore(AgentTokens(agent="old"))
     await tokens.set("agent", "set")
     await tokens.set("default", "set")
     assert tokens.now == AgentTokens(agent="set", default="set")
@@ -38,17 +38,17 @@ async def test_a_reload_forgets_what_is_not_kept() -> None:
 
 
 async def test_several_are_set_at_the_same_time(tmp_path: Path) -> None:
-    tokens = OwnTokens(folder=tmp_path)
+    tokens = AgentTokenStore(folder=tmp_path)
     for secret in map(str, range(20)):
         await asyncio.gather(*(tokens.set(name, secret) for name in ("default", "agent", "replication")))
-        again = OwnTokens(folder=tmp_path)
+        again = AgentTokenStore(folder=tmp_path)
         again.load()
         assert again.now == AgentTokens(default=secret, agent=secret, replication=secret)
 
 
 def test_a_token_of_a_newer_version_is_left_alone(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": "a", "dns": "b"}')
-    tokens = OwnTokens(AgentTokens(), tmp_path)
+    tokens = AgentTokenStore(AgentTokens(), tmp_path)
     tokens.load()
     assert tokens.now == AgentTokens(default="a")
 
@@ -56,7 +56,7 @@ def test_a_token_of_a_newer_version_is_left_alone(tmp_path: Path) -> None:
 def test_a_damaged_file_is_named_without_its_content(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": ["secret"]}')
     with pytest.raises(StorageError, match=FILE) as raised:
-        OwnTokens(AgentTokens(), tmp_path).load()
+        AgentTokenStore(AgentTokens(), tmp_path).load()
     assert "secret" not in str(raised.value)
 
 
@@ -64,10 +64,10 @@ async def test_the_recovery_token_is_known_to_this_agent_only() -> None:
     class Nobody:
         learn = None
 
-        def resolve(self, secret: str) -> Resolved:
+        def resolve(self, secret: str) -> ResolvedToken:
             raise UnknownTokenError
 
-    resolver, tokens = AgentResolver(Nobody(), "here"), OwnTokens()
+    resolver, tokens = AgentResolver(Nobody(), "here"), AgentTokenStore()
     tokens.changed = resolver.take
     with pytest.raises(UnknownTokenError):
         resolver.resolve("")

@@ -18,7 +18,7 @@ import pytest
 from pyconsul.config.sections import LogConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs import agent_log as agent_logging
-from pyconsul.logs.agent_log import LINES_WATCHED_MAX, AgentLog
+from pyconsul.logs.agent_log import MONITOR_LINES_MAX, AgentLog
 from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import TRACE, json_line, level_name, parse_level, text_line
 from pyconsul.testing.clocks import SetClock
@@ -198,10 +198,10 @@ def test_a_watcher_gets_lines_below_the_level_of_the_log(logs: Callable[..., tup
 def test_a_slow_watcher_loses_the_oldest_lines(logs: Callable[..., tuple[AgentLog, io.BytesIO]]) -> None:
     one, _ = logs()
     watcher = one.watch(logging.INFO, lambda: None)
-    for number in range(LINES_WATCHED_MAX + 3):
+    for number in range(MONITOR_LINES_MAX + 3):
         logging.getLogger(ROOT).info("n%d", number)
     lines = watcher.take()
-    assert len(lines) == LINES_WATCHED_MAX and watcher.dropped == 3
+    assert len(lines) == MONITOR_LINES_MAX and watcher.dropped == 3
     assert lines[0].endswith(" n3")
 
 
@@ -220,7 +220,7 @@ class Stuck(io.BytesIO):
 
 
 def test_a_stuck_output_stops_nobody_and_losses_are_counted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_logging, "LINES_WAITING_MAX", 3)
+    monkeypatch.setattr(agent_logging, "QUEUED_LINES_MAX", 3)
     output = Stuck()
     one = AgentLog(log_config(), output, root=ROOT)
     try:

@@ -5,15 +5,15 @@ import sys
 
 import pytest
 
-from pyconsul.logs.loop_watch import BEAT_SECONDS, MESSAGE, BlockCount, Moment
+from pyconsul.logs.loop_watchdog import MESSAGE, TICK_SECONDS, ClockSample, StallCounter
 from pyconsul.testing.processes import blocked_ms
 
-START = Moment(100.0, 1.0)
+START = ClockSample(100.0, 1.0)
 
 HELD_UP = """
 import asyncio, logging, sys, time
 from pyconsul.logs.log_lines import text_line
-from pyconsul.logs.loop_watch import LoopWatch
+from pyconsul.logs.loop_watchdog import LoopWatchdog
 
 class Printed(logging.Handler):
     def emit(self, record):
@@ -28,7 +28,7 @@ def compute_for_long():
 def begin():
     logger = logging.getLogger("agent")
     logger.addHandler(Printed())
-    watch = LoopWatch(logger)
+    watch = LoopWatchdog(logger)
     watch.start()
     asyncio.get_running_loop().call_later(0.1, compute_for_long)
 
@@ -39,19 +39,19 @@ loop.run_forever()
 """
 
 
-def after(seconds: float, computed: float, last: Moment = START) -> Moment:
-    """The beat that was due after BEAT_SECONDS and came ``seconds`` late."""
-    return Moment(last.now + BEAT_SECONDS + seconds, last.computed + computed)
+def after(seconds: float, cpu_time: float, last: ClockSample = START) -> ClockSample:
+    """The beat that was due after TICK_SECONDS and came ``seconds`` late."""
+    return ClockSample(last.now + TICK_SECONDS + seconds, last.cpu_time + cpu_time)
 
 
 def test_a_late_beat_counts() -> None:
-    blocks = BlockCount(START)
+    blocks = StallCounter(START)
     moment = after(0.2, 0.19)
-    blocks.beat(moment, "encode")
+    blocks.tick(moment, "encode")
     found = blocks.take(moment.now)
     assert found is not None
     block, count = found
-    assert (block.doing, count) == ("encode", 1)
+    assert (block.stack, count) == ("encode", 1)
     assert block.seconds == pytest.approx(0.19)
     assert blocks.count == 1
     assert blocks.longest_seconds == pytest.approx(0.19)
@@ -64,24 +64,24 @@ def test_a_late_beat_counts() -> None:
         pytest.param(after(0.5, 0.02), id="waited for a core"),
     ],
 )
-def test_what_is_no_block(moment: Moment) -> None:
-    blocks = BlockCount(START)
-    blocks.beat(moment, "something")
+def test_what_is_no_block(moment: ClockSample) -> None:
+    blocks = StallCounter(START)
+    blocks.tick(moment, "something")
     assert blocks.take(moment.now) is None
     assert blocks.count == 0
 
 
 def test_the_longest_of_a_second_is_told_once_it_is_over() -> None:
-    blocks = BlockCount(START)
+    blocks = StallCounter(START)
     last, told = START, []
     for late, doing in ((0.1, "first"), (0.2, "b"), (0.3, "c"), (0.1, "d"), (0.0, ""), (0.5, "longest")):
         last = after(late, late, last)
-        blocks.beat(last, doing)
+        blocks.tick(last, doing)
         told.append(blocks.take(last.now))
-    calm = Moment(last.now + 1.0 + BEAT_SECONDS, last.computed)
-    blocks.beat(calm, "")
+    calm = ClockSample(last.now + 1.0 + TICK_SECONDS, last.cpu_time)
+    blocks.tick(calm, "")
     told.append(blocks.take(calm.now))
-    assert [(found[0].doing, found[1]) for found in told if found is not None] == [("first", 1), ("longest", 4)]
+    assert [(found[0].stack, found[1]) for found in told if found is not None] == [("first", 1), ("longest", 4)]
     assert blocks.count == 5
 
 

@@ -15,8 +15,8 @@ from pyconsul.acl.rules import parse_rules
 from pyconsul.codec.duration import HOUR, SECOND, format_duration
 from pyconsul.codec.fields import NANOSECONDS, Field, Kind
 from pyconsul.model import acl, catalog
-from pyconsul.model.authority import Authority, Root
 from pyconsul.model.autopilot import DEFAULTS, AutopilotConfig
+from pyconsul.model.ca import CaState, Root
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.prepared_query import PreparedQuery
@@ -106,7 +106,7 @@ def filled_records() -> dict[int, Any]:
         parts.BINDING_RULES: fill.record(acl.BindingRule, auth_method=method.name),
         parts.PREPARED_QUERIES: fill.record(PreparedQuery, session=session.id),
         parts.AUTOPILOT: fill.record(AutopilotConfig, config=settings),
-        parts.AUTHORITY: fill.record(Authority, roots=roots),
+        parts.AUTHORITY: fill.record(CaState, roots=roots),
         parts.CONFIG_ENTRIES: fill.record(ConfigEntry, kind="service-defaults", fields={"Protocol": "http"}),
     }
 

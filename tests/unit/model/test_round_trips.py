@@ -12,20 +12,20 @@ import pytest
 from msgspec.structs import replace
 
 from pyconsul.api.app import App
-from pyconsul.api.catalog.as_json import show_health
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.catalog.as_json import serialize_health
+from pyconsul.api.in_process import response_of
 from pyconsul.codec.duration import HOUR
 from pyconsul.codec.field_table import NOT_IN_PROTOBUF
 from pyconsul.codec.fields import Field
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model import catalog
 from pyconsul.model.catalog import Health, write_health
-from pyconsul.model.prepared_query import Failover, ForDns, Template
-from pyconsul.net.dial import Dialler
+from pyconsul.model.prepared_query import DnsOptions, Failover, Template
+from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import StreamedResponse
-from pyconsul.rpc.federation.forward import Elsewhere
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.federation.forward import DatacenterForwarder
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state import store as parts
 from pyconsul.state.archive.state_reader import StateReader
@@ -114,16 +114,16 @@ async def datacenters() -> AsyncIterator[Datacenters]:
     remote = await local_server(agent_config(connect={"enabled": True}), backend)
     local = await local_server(backend=LocalBackend(management_secret=SECRET))
     async with served_port(backend, await tokens_of(backend, SECRET)) as port:
-        router = Neighbours("dc1", "server.{}.consul".format, Dialler(), seeded_random(1))
+        router = WanRouter("dc1", "server.{}.consul".format, Dialer(), seeded_random(1))
         router.update([ServerInfo("s.dc2", "", "dc2", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)])
-        local.api.elsewhere = Elsewhere(router)
+        local.api.forward_dc = DatacenterForwarder(router)
         yield Datacenters(remote.app, local.app)
         await router.stop()
         local.api.consensus.close()
 
 
 def test_every_part_of_the_store_is_covered() -> None:
-    no_records = {parts.MARKS, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY}
+    no_records = {parts.INDEX_TABLE, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY}
     assert RECORDS.keys() == {part for part, _, _ in VIEWS} == Store().parts.keys() - no_records
 
 
@@ -185,7 +185,7 @@ def not_in_protobuf(fields: Iterable[Field]) -> Iterator[str]:
 
 def test_protobuf_has_every_field() -> None:
     def message(health: Health) -> bytes:
-        return write_health(1, msgspec.to_builtins(show_health(health)))
+        return write_health(1, msgspec.to_builtins(serialize_health(health)))
 
     health = Health(NODE, SERVICE, [CHECK])
     others = [
@@ -239,7 +239,7 @@ def valid_records() -> dict[int, Any]:
         parts.PREPARED_QUERIES: {
             "template": Template("name_prefix_match", "a", True),
             "service": replace(query.service, failover=Failover(2, ["dc3"])),
-            "dns": ForDns("5s"),
+            "dns": DnsOptions("5s"),
         },
     }
     return {part: replace(record, **valid.get(part, {})) for part, record in RECORDS.items()}

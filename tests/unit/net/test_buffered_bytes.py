@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from pyconsul.net.held_bytes import SECONDS_MAX, HeldBytes
+from pyconsul.net.buffer_budget import SECONDS_MAX, BufferBudget
 
 
-def made(bytes_max: int = 100) -> tuple[HeldBytes[str], list[str]]:
+def made(bytes_max: int = 100) -> tuple[BufferBudget[str], list[str]]:
     """With the connections that are dropped."""
     dropped: list[str] = []
-    return HeldBytes("frames", lambda connection, why: dropped.append(connection), bytes_max), dropped
+    return BufferBudget("frames", lambda connection, why: dropped.append(connection), bytes_max), dropped
 
 
 def test_the_oldest_goes_when_there_are_too_many_bytes() -> None:

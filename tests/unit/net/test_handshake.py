@@ -11,19 +11,19 @@ import pytest
 
 from pyconsul.errors import RpcError
 from pyconsul.formats import FIRST, FORMAT, SECOND
-from pyconsul.net import meeting
-from pyconsul.net.ask_format import ask_format
+from pyconsul.net import handshake
 from pyconsul.net.connection import FrameConnection
+from pyconsul.net.format_probe import probe_format
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
-from pyconsul.net.rpc import ASK_VERSION, REDIAL, RpcServer
+from pyconsul.net.rpc import GET_VERSION, REDIAL, RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.version import VERSION
 
 ECHO = Method[bytes, bytes]("echo", FIRST)
 ADD = Method[tuple[int, int], int]("add", FORMAT)
-PEER_IDS = Method[None, bytes](meeting.KNOWN_SINCE_SECOND, SECOND)
+PEER_IDS = Method[None, bytes](handshake.KNOWN_SINCE_SECOND, SECOND)
 
 
 class Server:
@@ -33,9 +33,9 @@ class Server:
         self.rpc = RpcServer()
         self.rpc.register_for_clients(ECHO, lambda argument, reply: reply(None, argument))
         if said is None:
-            del self.rpc._handlers[ASK_VERSION.name]
+            del self.rpc._handlers[GET_VERSION.name]
         else:
-            self.rpc.register_for_clients(ASK_VERSION, lambda _, reply: reply(None, msgspec.msgpack.encode(said)))
+            self.rpc.register_for_clients(GET_VERSION, lambda _, reply: reply(None, msgspec.msgpack.encode(said)))
         self.listener = Listener(logging.getLogger("test"))
         self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
         self.added: list[tuple[int, int]] = []
@@ -75,8 +75,8 @@ async def test_each_server_is_known_by_its_answers(
     if knows_peer_ids:
         server.rpc.register(PEER_IDS, lambda _, reply: reply(None, b"\x90"))
     client = await server.client()
-    assert await ask_format(client) == found[0]
-    assert await client.ask(ECHO, b"x") == b"x"
+    assert await probe_format(client) == found[0]
+    assert await client.invoke(ECHO, b"x") == b"x"
     assert (client.format, client.version) == found
     client.close()
 
@@ -97,7 +97,7 @@ async def test_who_may_not_know_a_request_does_not_get_it(
         server.rpc.register_for_clients(ADD, server.add)
     client = await server.client()
     with pytest.raises(RpcError) as caught:
-        await client.ask(ADD, (1, 2))
+        await client.invoke(ADD, (1, 2))
     assert str(caught.value) == text.format(client.address)
     assert not server.added
     client.close()
@@ -111,11 +111,11 @@ async def test_what_cannot_be_read_is_refused_and_harms_no_other_request(stopped
     held = []
     server.rpc.register_for_clients(hold := Method[bytes, bytes]("hold", FIRST), lambda _, reply: held.append(reply))
     client = await server.client()
-    waiting = asyncio.ensure_future(client.ask(hold, b""))
+    waiting = asyncio.ensure_future(client.invoke(hold, b""))
     with pytest.raises(
         RpcError, match=f"this agent has to be upgraded first: it runs pyconsul {VERSION} .*request add"
     ):
-        await client.ask(ADD, (1, 2))
+        await client.invoke(ADD, (1, 2))
     held[0](None, b"well")
     assert await waiting == b"well"
     client.close()
@@ -148,7 +148,7 @@ async def test_a_server_that_does_not_tell_its_version_gets_no_request(
     stopped: list[Server], answer: bytes | None, text: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """So the request can go to another one."""
-    monkeypatch.setattr(meeting, "DIAL_SECONDS_MAX", 0.05 if answer is None else 5.0)
+    monkeypatch.setattr(handshake, "DIAL_SECONDS_MAX", 0.05 if answer is None else 5.0)
     asked = []
 
     def reply(connection: FrameConnection, name: str) -> None:
@@ -160,11 +160,11 @@ async def test_a_server_that_does_not_tell_its_version_gets_no_request(
 
     client = await answering(stopped, reply)
     with pytest.raises(RpcError, match=text) as caught:
-        await client.ask(ECHO, b"x", None)
+        await client.invoke(ECHO, b"x", None)
     assert not caught.value.sent and not client.is_open and not client.waiting
     with pytest.raises(RpcError, match=text):
-        await ask_format(client)
-    assert asked == [ASK_VERSION.name] * 2
+        await probe_format(client)
+    assert asked == [GET_VERSION.name] * 2
 
 
 async def test_a_connection_may_have_to_be_replaced_at_once(stopped: list[Server]) -> None:
@@ -176,6 +176,6 @@ async def test_a_connection_may_have_to_be_replaced_at_once(stopped: list[Server
     client = await answering(stopped, reply)
     told: list[bool] = []
     client.on_redial = lambda: told.append(True)
-    await client.ask(ECHO, b"x")
+    await client.invoke(ECHO, b"x")
     assert told == [True, True]
     client.close()

@@ -12,8 +12,8 @@ import pytest
 
 from pyconsul.config.interfaces import has_ipv6
 from pyconsul.formats import FIRST
+from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.frames import RPC_PROTOCOL, frame
-from pyconsul.net.held_bytes import HeldBytes
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
@@ -78,28 +78,28 @@ async def test_connections_of_one_address_are_limited_and_closed_ones_make_room(
     held[0][1].write(b"\x00")  # a stranger is closed
     assert await is_closed(held[0][0])
     client = RpcClient(f"127.0.0.1:{port.number}")
-    assert await client.ask(ECHO, b"there is room") == b"there is room"
+    assert await client.invoke(ECHO, b"there is room") == b"there is room"
     client.close()
     for _, writer in held:
         writer.close()
 
 
 async def test_half_frames_are_bounded_and_others_are_served(port: Port) -> None:
-    port.listener.half_frames = HeldBytes("half frames", port.listener.half_frames.drop, 1_000_000)
+    port.listener.partial_frames = BufferBudget("half frames", port.listener.partial_frames.drop, 1_000_000)
     attackers = [await connected(port) for _ in range(PER_ADDRESS - 1)]
     for _, writer in attackers:
         writer.write(bytes([RPC_PROTOCOL]) + (60_000_000).to_bytes(4, "big") + bytes(700_000))
     assert await is_closed(attackers[0][0]) or await is_closed(attackers[1][0])
-    assert port.listener.half_frames.bytes <= 1_000_000
+    assert port.listener.partial_frames.bytes <= 1_000_000
     client = RpcClient(f"127.0.0.1:{port.number}")
-    assert await client.ask(ECHO, bytes(800_000)) == bytes(800_000)
+    assert await client.invoke(ECHO, bytes(800_000)) == bytes(800_000)
     client.close()
     for _, writer in attackers:
         writer.close()
 
 
 async def test_who_does_not_read_answers_cannot_ask_for_more(port: Port) -> None:
-    port.listener.unread = HeldBytes("answers", port.listener.unread.drop, 20_000_000)
+    port.listener.unread = BufferBudget("answers", port.listener.unread.drop, 20_000_000)
     attackers = [await connected(port) for _ in range(PER_ADDRESS - 1)]
     answer = 300_000
     question = frame(msgspec.msgpack.encode([1, "large", str(answer).encode()]))
@@ -110,7 +110,7 @@ async def test_who_does_not_read_answers_cannot_ask_for_more(port: Port) -> None
         await asyncio.sleep(0.001)
     assert port.listener.unread.bytes <= 20_000_000
     client = RpcClient(f"127.0.0.1:{port.number}")
-    assert len(await client.ask(LARGE, b"5000000")) == 5_000_000
+    assert len(await client.invoke(LARGE, b"5000000")) == 5_000_000
     client.close()
     for _, writer in attackers:
         writer.transport.abort()
@@ -118,6 +118,6 @@ async def test_who_does_not_read_answers_cannot_ask_for_more(port: Port) -> None
 
 async def test_who_reads_answers_gets_all_however_much_it_asks_for(port: Port) -> None:
     client = RpcClient(f"127.0.0.1:{port.number}")
-    answers = await asyncio.gather(*(client.ask(LARGE, b"300000", None) for _ in range(200)))
+    answers = await asyncio.gather(*(client.invoke(LARGE, b"300000", None) for _ in range(200)))
     assert sum(map(len, answers)) == 60_000_000
     client.close()

@@ -17,8 +17,8 @@ import pytest
 
 from pyconsul.errors import RpcError
 from pyconsul.formats import FIRST
-from pyconsul.net.connection import Dialled
-from pyconsul.net.dial import Dialler
+from pyconsul.net.connection import OutboundProtocol
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL, frame
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
@@ -60,7 +60,7 @@ async def peer() -> AsyncIterator[Peer]:
 
 async def test_many_requests_share_one_connection(peer: Peer) -> None:
     client = RpcClient(peer.address)
-    answers = await asyncio.gather(*(client.ask(ECHO, b"%d" % number) for number in range(100)))
+    answers = await asyncio.gather(*(client.invoke(ECHO, b"%d" % number) for number in range(100)))
     assert answers == [b"%d" % number for number in range(100)]
     assert len(peer.listener.accepted) == 1
     client.close()
@@ -71,7 +71,7 @@ async def test_a_flood_of_requests_is_answered_in_order_and_lets_others_go_first
     questions = (frame(msgspec.msgpack.encode([number, "echo", b""])) for number in range(5000))
     writer.write(bytes([RPC_PROTOCOL]) + b"".join(questions))
     client = RpcClient(peer.address)
-    assert await client.ask(ECHO, b"between them") == b"between them"
+    assert await client.invoke(ECHO, b"between them") == b"between them"
     for number in range(5000):
         size = int.from_bytes(await reader.readexactly(4), "big")
         assert msgspec.msgpack.decode(await reader.readexactly(size)) == [number, None, b""]
@@ -82,15 +82,15 @@ async def test_a_flood_of_requests_is_answered_in_order_and_lets_others_go_first
 async def test_failures_and_unknown_methods_are_errors(peer: Peer) -> None:
     client = RpcClient(peer.address)
     with pytest.raises(RpcError, match=r"^no$"):
-        await client.ask(REFUSE, b"")
+        await client.invoke(REFUSE, b"")
     with pytest.raises(RpcError, match="can't find method nothing"):
-        await client.ask(NOTHING, b"")
+        await client.invoke(NOTHING, b"")
     client.close()
 
 
 async def test_a_cut_connection_fails_what_was_sent_and_the_next_call_dials_again(peer: Peer) -> None:
     client = RpcClient(peer.address)
-    asked = asyncio.ensure_future(client.ask(HOLD, b""))
+    asked = asyncio.ensure_future(client.invoke(HOLD, b""))
     while not peer.held:
         await asyncio.sleep(0)
     for connection in list(peer.listener.accepted):
@@ -98,7 +98,7 @@ async def test_a_cut_connection_fails_what_was_sent_and_the_next_call_dials_agai
     with pytest.raises(RpcError) as caught:
         await asked
     assert caught.value.sent
-    assert await client.ask(ECHO, b"again") == b"again"
+    assert await client.invoke(ECHO, b"again") == b"again"
     client.close()
 
 
@@ -113,19 +113,19 @@ def deafen(transport: asyncio.Transport) -> None:
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="sockets have no filters")
 async def test_who_says_nothing_any_more_is_given_up(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.net.connection.SILENT_SECONDS_MAX", 1)
+    monkeypatch.setattr("pyconsul.net.connection.USER_TIMEOUT_SECONDS", 1)
     waiting, asking = RpcClient(peer.address), RpcClient(peer.address)
-    asked = [asyncio.ensure_future(client.ask(HOLD, b"", seconds_max=None)) for client in (waiting, asking)]
+    asked = [asyncio.ensure_future(client.invoke(HOLD, b"", seconds_max=None)) for client in (waiting, asking)]
     while len(peer.held) < 2:
         await asyncio.sleep(0)
     for connection in peer.listener.accepted:
         deafen(connection.transport)
-    asked.append(asyncio.ensure_future(asking.ask(ECHO, b"anybody there?", None)))
+    asked.append(asyncio.ensure_future(asking.invoke(ECHO, b"anybody there?", None)))
     for each in asked:
         with pytest.raises(RpcError, match=r"timed out|reset by peer") as caught:  # whichever end notices it first
             await asyncio.wait_for(each, 30)
         assert caught.value.sent
-    assert await asking.ask(ECHO, b"by a new connection") == b"by a new connection"
+    assert await asking.invoke(ECHO, b"by a new connection") == b"by a new connection"
     for client in (waiting, asking):
         client.close()
 
@@ -133,9 +133,9 @@ async def test_who_says_nothing_any_more_is_given_up(peer: Peer, monkeypatch: py
 async def test_a_question_without_an_answer_in_time_is_forgotten(peer: Peer) -> None:
     client = RpcClient(peer.address)
     with pytest.raises(RpcError, match="i/o timeout"):
-        await client.ask(HOLD, b"", seconds_max=0.0)
+        await client.invoke(HOLD, b"", seconds_max=0.0)
     assert not client.waiting
-    assert await client.ask(ECHO, b"a") == b"a"
+    assert await client.invoke(ECHO, b"a") == b"a"
     client.close()
 
 
@@ -145,7 +145,7 @@ async def test_nobody_listens_is_said_in_consuls_words() -> None:
     await listener.stop()
     client = RpcClient(f"127.0.0.1:{port}")
     with pytest.raises(RpcError) as caught:
-        await client.ask(ECHO, b"")
+        await client.invoke(ECHO, b"")
     assert str(caught.value) == f"failed to get conn: dial tcp 127.0.0.1:{port}: connect: connection refused"
     assert not caught.value.sent
 
@@ -171,21 +171,21 @@ async def test_garbage_after_the_protocol_byte_closes_only_that_connection(peer:
             raise ConnectionResetError
     writer.close()
     client = RpcClient(peer.address)
-    assert await client.ask(ECHO, b"well") == b"well"
+    assert await client.invoke(ECHO, b"well") == b"well"
     client.close()
 
 
 async def test_who_gives_up_just_when_it_is_connected_leaves_nothing_open(peer: Peer) -> None:
     connected = asyncio.Event()
 
-    class Slow(Dialler):
-        async def _connect(self, address: str, connection: Dialled, *how: Any) -> None:
+    class Slow(Dialer):
+        async def _connect(self, address: str, connection: OutboundProtocol, *how: Any) -> None:
             await super()._connect(address, connection, *how)
             made.append(connection)
             connected.set()
             await asyncio.Event().wait()
 
-    made: list[Dialled] = []
+    made: list[OutboundProtocol] = []
     dialling = asyncio.create_task(Slow().dial(peer.address, RPC_PROTOCOL, lambda *_: None, lambda *_: None))
     await connected.wait()
     dialling.cancel()

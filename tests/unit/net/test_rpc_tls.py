@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.rpc_tls import let_agents_in
+from pyconsul.agent.rpc_tls import trust_agent_roots
 from pyconsul.errors import RpcError
 from pyconsul.formats import FIRST
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
@@ -26,8 +26,8 @@ from pyconsul.net.rpc_client import RpcClient
 from pyconsul.net.tls import TlsServer
 from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.system.clock import SystemClock
-from pyconsul.system.time_slices import Turns
-from pyconsul_cli.certificates import Made, create_authority, create_certificate
+from pyconsul.system.time_slices import TimeSlices
+from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
 
 SERVER_NAME = "server.dc1.consul"
 PLAIN = "plain"
@@ -43,14 +43,14 @@ class Certificates:
             ("ca", {"server": SERVER_NAME, "client": "client.dc1.consul", "any": "*.dc1.consul"}),
             ("other", {"stranger": SERVER_NAME}),
         ):
-            made = create_authority(1, "consul", authority, "", [])
+            made = create_ca(1, "consul", authority, "", [])
             (folder / f"{authority}.pem").write_bytes(made.certificate_pem)
             for name, subject in names.items():
                 self._write(
                     name, create_certificate(made.certificate_pem, made.key_pem, 1, [subject, subject], [], True)
                 )
 
-    def _write(self, name: str, made: Made) -> None:
+    def _write(self, name: str, made: KeyPair) -> None:
         (self._folder / f"{name}.pem").write_bytes(made.certificate_pem + made.key_pem)
 
     def pem(self, authority: str) -> str:
@@ -94,32 +94,32 @@ async def port(certificates: Certificates) -> AsyncIterator[Port]:
     raft = RaftTransport(logging.getLogger("test"), take)
     listener.protocols.update({RPC_PROTOCOL: rpc.accept, RAFT_PROTOCOL: raft.accept, CERTIFY_PROTOCOL: rpc.accept})
     context = certificates.context("server", accepts=True)
-    listener.tls = TlsServer(context, Turns(SystemClock()), listener.refusals, 30.0)
+    listener.tls = TlsServer(context, TimeSlices(SystemClock()), listener.refusals, 30.0)
     found.address = f"127.0.0.1:{await listener.start('127.0.0.1', 0)}"
     yield found
     await listener.stop()
 
 
-def dialler(certificates: Certificates, who: str) -> Dialler:
-    made = Dialler()
+def dialler(certificates: Certificates, who: str) -> Dialer:
+    made = Dialer()
     if who != PLAIN:
         made.context = certificates.context(who)
     return made
 
 
-async def may(port: Port, dialler: Dialler, method: Method[bytes, bytes], protocol: int = RPC_PROTOCOL) -> bool:
-    client = RpcClient(port.address, dialler, protocol)
+async def may(port: Port, dialer: Dialer, method: Method[bytes, bytes], protocol: int = RPC_PROTOCOL) -> bool:
+    client = RpcClient(port.address, dialer, protocol)
     try:
-        return await client.ask(method, b"x", None) == b"x"
+        return await client.invoke(method, b"x", None) == b"x"
     except RpcError:
         return False
     finally:
         client.close()
 
 
-async def may_speak_raft(port: Port, dialler: Dialler) -> bool:
+async def may_speak_raft(port: Port, dialer: Dialer) -> bool:
     """A message that is refused tells so by the lost connection."""
-    transport = RaftTransport(logging.getLogger("test"), lambda payloads: None, dialler)
+    transport = RaftTransport(logging.getLogger("test"), lambda payloads: None, dialer)
     lost = asyncio.Event()
     transport.on_lost = lambda address: lost.set()
     transport.send(port.address, b"vote")
@@ -163,7 +163,7 @@ async def test_roots_for_client_agents_make_no_servers(port: Port, certificates:
     stranger, server = dialler(certificates, "stranger"), dialler(certificates, "server")
     assert not await may(port, stranger, READ)
     for _ in range(2):  # the second of them is configured, too: its servers stay servers
-        let_agents_in(port.listener, port.listener.tls.context, certificates.pem("other") + certificates.pem("ca"))
+        trust_agent_roots(port.listener, port.listener.tls.context, certificates.pem("other") + certificates.pem("ca"))
     assert await may(port, stranger, READ)
     assert not await may(port, stranger, WRITE_LOG) and not await may_speak_raft(port, stranger)
     assert await may(port, server, WRITE_LOG)
@@ -198,7 +198,7 @@ async def test_while_tls_is_switched_on_everybody_is_served(port: Port, certific
 async def test_whom_a_caller_trusts(
     port: Port, certificates: Certificates, name: str, authority: str, served: bool
 ) -> None:
-    asking = Dialler()
+    asking = Dialer()
     asking.context, asking.server_name = certificates.context("server", authority=authority), name
     asking.context.check_hostname = True
     assert await may(port, asking, READ) is served
@@ -227,7 +227,7 @@ async def test_a_port_that_closes_at_once_is_an_error_of_the_call_only(certifica
 async def test_large_frames_both_ways(port: Port, certificates: Certificates) -> None:
     client = RpcClient(port.address, dialler(certificates, "server"))
     data = bytes(range(256)) * 20_000
-    assert await client.ask(READ, data, None) == data
+    assert await client.invoke(READ, data, None) == data
     client.close()
 
 
@@ -237,14 +237,14 @@ async def test_new_rules_also_hold_for_old_connections(port: Port, certificates:
     assert listener.tls is not None
     pool = RpcPool(dialler(certificates, "server"))
     old = pool.client(port.address)
-    assert await old.ask(WRITE_LOG, b"1", None) == b"1"
+    assert await old.invoke(WRITE_LOG, b"1", None) == b"1"
     [before] = listener.accepted
     listener.tls.context.verify_mode = ssl.CERT_REQUIRED
     listener.only_tls, listener.server_name = True, SERVER_NAME
     listener.apply_rules()
-    assert await old.ask(WRITE_LOG, b"2", None) == b"2"
+    assert await old.invoke(WRITE_LOG, b"2", None) == b"2"
     while before in listener.accepted:
         await asyncio.sleep(0.001)
-    assert await pool.client(port.address).ask(WRITE_LOG, b"3", None) == b"3"
+    assert await pool.client(port.address).invoke(WRITE_LOG, b"3", None) == b"3"
     assert pool.client(port.address) is not old
     pool.close()

@@ -77,8 +77,8 @@ def test_the_history_of_configurations() -> None:
     for index, ids in ((1, "a"), (5, "ab"), (9, "abc")):
         history.append(index, members(*ids))
     assert [history.at(index)[0] for index in (0, 1, 4, 5, 8, 9, 99)] == [0, 1, 1, 5, 5, 9, 9]
-    assert not history.cut(10)
-    assert history.cut(9)
+    assert not history.truncate(10)
+    assert history.truncate(9)
     assert (history.index, history.latest) == (5, members("a", "b"))
     history.compact(6)
     assert history.at(6) == (5, members("a", "b"))

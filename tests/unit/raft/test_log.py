@@ -55,7 +55,7 @@ class LogAgainstModel(RuleBasedStateMachine):
         before = self.model.get(index - 1, self.gone[1])
         term = max(before, self.model[index] + jump, 1)
         entries = [entry(term, index + number) for number in range(count)]
-        known = self.log.new_part(entries)
+        known = self.log.find_conflict(entries)
         expected = 0
         while expected < count and self.model.get(entries[expected].index) == term:
             expected += 1
@@ -65,7 +65,7 @@ class LogAgainstModel(RuleBasedStateMachine):
         if known == count:
             return
         if entries[known].index <= self.log.last_index:
-            self.log.cut(entries[known].index)
+            self.log.truncate(entries[known].index)
         self.log.append(entries[known:])
         self.model = {i: t for i, t in self.model.items() if i < entries[known].index}
         self.model.update({each.index: each.term for each in entries[known:]})
@@ -191,7 +191,7 @@ def test_a_gap_is_refused() -> None:
 def test_committed_entries_cannot_be_cut_and_unapplied_ones_not_dropped() -> None:
     log = Log([entry(1, 1), entry(1, 2), entry(1, 3)], None, 2)
     with pytest.raises(InvariantError, match="overwritten"):
-        log.cut(2)
+        log.truncate(2)
     with pytest.raises(InvariantError, match="not yet applied"):
         log.compact(1)
     log.take_committed(10)
@@ -221,10 +221,10 @@ def test_an_early_report_does_not_speak_for_an_entry_that_came_back() -> None:
     log = Log([entry(1, 1)], None, 0)
     log.append([entry(2, 2)])
     log.take_unstored()
-    log.cut(2)
+    log.truncate(2)
     log.append([entry(3, 2)])
     log.take_unstored()
-    log.cut(2)
+    log.truncate(2)
     log.append([entry(2, 2)])
     log.take_unstored()
     log.persisted(2, 2)

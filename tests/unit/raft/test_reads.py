@@ -219,7 +219,7 @@ def test_a_pause_ends_the_lease_and_blames_nobody() -> None:
     bench.tick().drain()
     bench.ack("b")
     assert bench.raft.has_lease()
-    bench.raft.stood_still(50)
+    bench.raft.paused_for(50)
     assert not bench.raft.has_lease()
     bench.tick()
     assert bench.raft.role is Role.LEADER

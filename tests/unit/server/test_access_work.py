@@ -9,7 +9,7 @@ import pytest
 from pyconsul.acl.builtin import BUILT_IN, MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID
 from pyconsul.model.acl import Policy, Token
-from pyconsul.server.leadership.access_work import AccessWork
+from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
@@ -26,8 +26,8 @@ async def consensus() -> LocalConsensus:
     return LocalConsensus(SetClock(NOW), "n", "", "")
 
 
-def leader(consensus: LocalConsensus, secret: str = SECRET) -> AccessWork:
-    return AccessWork(consensus, SetClock(NOW), logging.getLogger("test"), secret)
+def leader(consensus: LocalConsensus, secret: str = SECRET) -> AclDuties:
+    return AclDuties(consensus, SetClock(NOW), logging.getLogger("test"), secret)
 
 
 def may_manage(consensus: LocalConsensus, secret: str) -> bool:
@@ -100,7 +100,7 @@ async def test_expired_tokens_are_deleted_an_hour_later(consensus: LocalConsensu
     for at in range(2500):
         consensus.apply(AclSet(Token(f"gone-{at}", f"s-{at}", expires_ns=int(wall.now * 1e9) - at)))
     consensus.apply(AclSet(Token("stays", "s", expires_ns=int(wall.now * 1e9) + 1)))
-    work = AccessWork(consensus, clock, logging.getLogger("test"), SECRET)
+    work = AclDuties(consensus, clock, logging.getLogger("test"), SECRET)
     wall.now += DAY
     await work.delete_expired()
     wall.now -= DAY

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.raft.messages import Server
-from pyconsul.server.bootstrap import AskPeers, Conflict, Wait, decide
+from pyconsul.server.bootstrap import Conflict, QueryPeers, Wait, decide
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 
@@ -20,7 +20,7 @@ def test_too_few_servers_wait() -> None:
 
 def test_enough_servers_all_become_voters_in_one_order() -> None:
     decision = decide(2, "dc1", [server("b"), server("a")])
-    assert isinstance(decision, AskPeers)
+    assert isinstance(decision, QueryPeers)
     assert decision.configuration.servers == (
         Server("id-a", "10.0.0.97:8300", True),
         Server("id-b", "10.0.0.98:8300", True),
@@ -29,7 +29,7 @@ def test_enough_servers_all_become_voters_in_one_order() -> None:
 
 def test_three_that_expect_two_and_see_each_other_start_with_three() -> None:
     decision = decide(2, "dc1", [server("a"), server("b"), server("c")])
-    assert isinstance(decision, AskPeers)
+    assert isinstance(decision, QueryPeers)
     assert len(decision.configuration.servers) == 3
 
 
@@ -44,14 +44,14 @@ def test_a_server_in_bootstrap_mode_is_a_conflict() -> None:
 
 
 def test_servers_that_expect_nothing_and_other_datacenters_do_not_disturb() -> None:
-    assert isinstance(decide(2, "dc1", [server("a"), server("b", expect=0)]), AskPeers)
+    assert isinstance(decide(2, "dc1", [server("a"), server("b", expect=0)]), QueryPeers)
     assert isinstance(decide(2, "dc1", [server("a"), server("b", datacenter="dc2", expect=5)]), Wait)
 
 
 def test_read_replicas_do_not_count_and_do_not_vote() -> None:
     assert isinstance(decide(2, "dc1", [server("a"), server("b", read_replica="1")]), Wait)
     decision = decide(2, "dc1", [server("a"), server("b"), server("c", read_replica="1")])
-    assert isinstance(decision, AskPeers)
+    assert isinstance(decision, QueryPeers)
     assert [each.voter for each in decision.configuration.servers] == [True, True, False]
 
 

@@ -8,8 +8,8 @@ import pytest
 
 from pyconsul.errors import NotYetError
 from pyconsul.model.config_entry import ConfigEntry
-from pyconsul.server.leadership import patience
-from pyconsul.server.leadership.first_entries import write_first_entries
+from pyconsul.server.leadership import retry
+from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
 from pyconsul.state.fsm.commands import Command, ConfigEntrySet, R
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalConsensus
@@ -33,9 +33,9 @@ ENTRIES = [ConfigEntry("service-defaults", name, {"Protocol": "http"}) for name 
 async def test_only_missing_entries_are_written() -> None:
     consensus = LocalConsensus(SystemClock(), "n", "", "")
     await consensus.write(ConfigEntrySet(ConfigEntry("service-defaults", "db", {"Protocol": "tcp"})))
-    await write_first_entries(consensus, ENTRIES, logging.getLogger("test"))
+    await write_bootstrap_entries(consensus, ENTRIES, logging.getLogger("test"))
     index = consensus.machine.applied_index
-    await write_first_entries(consensus, ENTRIES, logging.getLogger("test"))
+    await write_bootstrap_entries(consensus, ENTRIES, logging.getLogger("test"))
     assert consensus.machine.applied_index == index
     entries = consensus.store.config_entries.of_kind("service-defaults")
     assert {entry.name: entry.fields["Protocol"] for entry in entries} == {"web": "http", "db": "tcp"}
@@ -44,9 +44,9 @@ async def test_only_missing_entries_are_written() -> None:
 async def test_they_wait_for_an_upgrade_and_that_is_told_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(patience, "UPGRADE_SECONDS", 0.0)
+    monkeypatch.setattr(retry, "UPGRADE_SECONDS", 0.0)
     caplog.set_level(logging.INFO)
     consensus = OldServers(SystemClock(), "n", "", "")
-    await write_first_entries(consensus, ENTRIES, logging.getLogger("test"))
+    await write_bootstrap_entries(consensus, ENTRIES, logging.getLogger("test"))
     assert len(consensus.store.config_entries.of_kind("service-defaults")) == 2
     assert [record.levelname for record in caplog.records] == ["INFO"]

@@ -12,7 +12,7 @@ import pytest
 from pyconsul.errors import RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.bootstrap_work import BootstrapWork
+from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.tasks import Tasks
@@ -24,7 +24,7 @@ CONFIG = ServerConfig(
 )  # fmt: skip
 
 
-def work(peers: dict[str, list[str]], *servers: ServerInfo) -> BootstrapWork:
+def work(peers: dict[str, list[str]], *servers: ServerInfo) -> Bootstrapper:
     """``peers``: what servers tell of theirs, by their addresses; the others do not answer."""
 
     async def ask(address: str) -> list[str]:
@@ -33,13 +33,13 @@ def work(peers: dict[str, list[str]], *servers: ServerInfo) -> BootstrapWork:
         return peers[address]
 
     pool: Any = SimpleNamespace(
-        client=lambda address: SimpleNamespace(ask=lambda method, argument, seconds_max: ask(address)),
+        client=lambda address: SimpleNamespace(invoke=lambda method, argument, seconds_max: ask(address)),
     )
     own = Configuration((Server("s1-id", "10.0.0.1:8300", True),))
     raft: Any = SimpleNamespace(core=SimpleNamespace(last_index=1, configuration=own))
     membership: Any = SimpleNamespace(servers=lambda: list(servers))
     consensus: Any = None
-    return BootstrapWork(CONFIG, raft, consensus, pool, lambda: membership, Tasks(), logging.getLogger("test"))
+    return Bootstrapper(CONFIG, raft, consensus, pool, lambda: membership, Tasks(), logging.getLogger("test"))
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def work(peers: dict[str, list[str]], *servers: ServerInfo) -> BootstrapWork:
     [({}, False), ({"10.0.0.2:8300": []}, False), ({"10.0.0.3:8300": ["10.0.0.2:8300", "10.0.0.3:8300"]}, True)],
 )
 async def test_who_joins_a_cluster_founds_none(peers: dict[str, list[str]], found: bool) -> None:
-    assert await work(peers).is_there_a_cluster() is found
+    assert await work(peers).cluster_exists() is found
 
 
 @pytest.mark.parametrize(
@@ -73,4 +73,4 @@ async def test_who_joins_a_cluster_founds_none(peers: dict[str, list[str]], foun
 )
 async def test_two_clusters_that_meet(bootstrap: bool, status: int, peers: list[str], is_another: bool) -> None:
     other = ServerInfo("s2", "s2-id", "dc1", "10.0.0.2", 8300, 0, bootstrap, False, "3", "1.16.1", status)
-    assert await work({"10.0.0.2:8300": peers}, other).is_beside_another() is is_another
+    assert await work({"10.0.0.2:8300": peers}, other).sees_foreign_server() is is_another

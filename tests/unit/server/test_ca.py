@@ -13,15 +13,15 @@ from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
 
 from pyconsul.errors import CallerError
-from pyconsul.model.authority import Authority
-from pyconsul.server.authority import DUE_SECONDS, CertificateAuthority
-from pyconsul.server.certificates import new_request
-from pyconsul.state.archive.authority_records import authority_to
-from pyconsul.state.archive.kinds import AUTHORITY_KEY
+from pyconsul.model.ca import CaState
+from pyconsul.server.ca import DUE_SECONDS, CertificateAuthority
+from pyconsul.server.certificates import new_csr
+from pyconsul.state.archive.ca_records import ca_to_records
+from pyconsul.state.archive.kinds import CA_PROVIDER_STATE
 from pyconsul.state.fsm.commands import AuthoritySet
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalConsensus
-from pyconsul_cli.certificates import create_authority
+from pyconsul_cli.certificates import create_ca
 
 DAY = 24 * 3600.0
 NOW = 1_700_000_000.0
@@ -40,7 +40,7 @@ async def setting() -> tuple[CertificateAuthority, LocalConsensus, SetClock]:
 Setting = tuple[CertificateAuthority, LocalConsensus, SetClock]
 
 
-def current(consensus: LocalConsensus) -> Authority:
+def current(consensus: LocalConsensus) -> CaState:
     found = consensus.store.authority.current
     assert found is not None
     return found
@@ -81,7 +81,7 @@ async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong
     setting: Setting, monkeypatch: pytest.MonkeyPatch, years: float, trusts_the_old_one: bool
 ) -> None:
     authority, consensus, clock = setting
-    monkeypatch.setattr("pyconsul.server.authority.CHECK_SECONDS", 0.01)
+    monkeypatch.setattr("pyconsul.server.ca.CHECK_SECONDS", 0.01)
     (first,) = current(consensus).roots
     clock.now += years * 365 * DAY
     duty = asyncio.create_task(authority.lead())
@@ -142,10 +142,12 @@ async def test_wrong_configurations_are_refused(
 async def test_numbers_count_in_every_type_that_consul_takes(setting: Setting, bits: Any) -> None:
     authority, consensus, _ = setting
     await authority.configure("consul", {"PrivateKeyBits": bits, "LeafCertTTL": 7200e9, "RootCertTTL": None})
-    leaf = await authority.certify("web", new_request()[1])
+    leaf = await authority.certify("web", new_csr()[1])
     assert (current(consensus).roots[0].key_bits, leaf.not_after) == (384, NOW + 7200)
     as_number = replace(current(consensus), config={"PrivateKeyBits": 384})
-    assert dict(authority_to(current(consensus)))[AUTHORITY_KEY] == dict(authority_to(as_number))[AUTHORITY_KEY]
+    assert (
+        dict(ca_to_records(current(consensus)))[CA_PROVIDER_STATE] == dict(ca_to_records(as_number))[CA_PROVIDER_STATE]
+    )
 
 
 @pytest.mark.parametrize(
@@ -156,7 +158,7 @@ async def test_a_configuration_that_consul_stored_signs_and_can_be_replaced(sett
     authority, consensus, _ = setting
     first = current(consensus)
     await consensus.write(AuthoritySet(replace(first, config=stored), first.modify_index))
-    assert (await authority.certify("web", new_request()[1])).root_id == first.roots[0].id
+    assert (await authority.certify("web", new_csr()[1])).root_id == first.roots[0].id
     await authority.configure("consul", {})
     assert current(consensus).roots == first.roots
 
@@ -167,7 +169,7 @@ async def test_an_rsa_key_is_validated_only_once(setting: Setting, monkeypatch: 
     await authority.configure("consul", {"PrivateKeyType": "rsa"})
     load = Mock(wraps=serialization.load_pem_private_key)
     monkeypatch.setattr(serialization, "load_pem_private_key", load)
-    leaf = await authority.certify("web", new_request()[1])
+    leaf = await authority.certify("web", new_csr()[1])
     certificate(leaf.chain).verify_directly_issued_by(certificate(current(consensus).roots[0].certificate))
     assert [call.kwargs for call in load.call_args_list] == [{"unsafe_skip_rsa_key_validation": True}]
 
@@ -176,12 +178,12 @@ async def test_a_root_that_has_expired_is_named(setting: Setting) -> None:
     authority, _, clock = setting
     clock.now += 11 * 365 * DAY
     with pytest.raises(CallerError, match="root expired"):
-        await authority.certify("web", new_request()[1])
+        await authority.certify("web", new_csr()[1])
 
 
 async def test_the_root_of_an_operator_in_any_form(setting: Setting) -> None:
     authority, consensus, _ = setting
-    made = create_authority(3650, "consul", "ours", "", [])
+    made = create_ca(3650, "consul", "ours", "", [])
     whole, key = made.certificate_pem.decode(), made.key_pem.decode()
     for change in (lambda pem: f"für den Büroraum\r\n{pem}", lambda pem: pem.replace("\n", "\\n")):
         await authority.configure("consul", {"RootCert": change(whole), "PrivateKey": change(key)})
@@ -190,7 +192,7 @@ async def test_the_root_of_an_operator_in_any_form(setting: Setting) -> None:
 
 
 async def test_a_key_with_a_passphrase_is_named(setting: Setting) -> None:
-    private = serialization.load_pem_private_key(create_authority(9, "consul", "", "", []).key_pem, None)
+    private = serialization.load_pem_private_key(create_ca(9, "consul", "", "", []).key_pem, None)
     hidden = serialization.BestAvailableEncryption(b"secret")
     locked = private.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, hidden)
     with pytest.raises(CallerError, match=r"error parsing private key: it has a passphrase; .* openssl pkey"):

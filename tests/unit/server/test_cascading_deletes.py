@@ -9,7 +9,7 @@ import pytest
 from pyconsul.model.acl import AuthMethod, Token
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
 from pyconsul.model.session import Session
-from pyconsul.server.replication.parts_first import KEYS_AT_ONCE, ROWS_AT_ONCE, TOKENS_AT_ONCE, parts_first
+from pyconsul.server.replication.cascading_deletes import KEYS_AT_ONCE, ROWS_AT_ONCE, TOKENS_AT_ONCE, split_cascade
 from pyconsul.state.acl import AUTH_METHODS
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy
@@ -40,7 +40,7 @@ def filled(services: int, sessions: int, keys: int) -> StateMachine:
 
 def applied(machine: StateMachine, command: Command[Any]) -> tuple[int, int]:
     """How many entries it takes, and the most steps of one."""
-    entries = [*parts_first(command, machine.store), command]
+    entries = [*split_cascade(command, machine.store), command]
     with Steps() as steps:
         for entry in entries:
             assert not isinstance(machine.apply(machine.applied_index + 1, entry), Exception)
@@ -62,7 +62,7 @@ def test_much_ends_in_steps(command: Command[Any]) -> None:
 def test_little_ends_at_once() -> None:
     store = filled(ROWS_AT_ONCE, 3, 10).store
     for command in (Deregister("big"), Deregister("big", "s1"), Deregister("none"), FAILS, Register(NODE)):
-        assert list(parts_first(command, store)) == []
+        assert list(split_cascade(command, store)) == []
 
 
 def test_sessions_of_a_service_end_in_steps() -> None:
@@ -88,6 +88,6 @@ def test_logins_of_an_auth_method_end_in_steps() -> None:
 
 def test_sessions_of_other_checks_stay() -> None:
     store = filled(1, 3, KEYS_AT_ONCE // 2).store
-    assert list(parts_first(Deregister("big", check_id="c0"), store)) == []
-    first = list(parts_first(Deregister("big", check_id="alive"), store))
+    assert list(split_cascade(Deregister("big", check_id="c0"), store)) == []
+    first = list(split_cascade(Deregister("big", check_id="alive"), store))
     assert first == [SessionDestroy(session.id) for session in store.sessions.list()]

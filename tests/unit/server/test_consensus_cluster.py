@@ -29,7 +29,7 @@ from pyconsul.model.session import Session
 from pyconsul.raft.messages import NORMAL, Entry, VoteRequest
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.replication import raft_loop, snapshot_rule, snapshot_work
+from pyconsul.server.replication import raft_loop, snapshot_policy, snapshotter
 from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import random_uuid
@@ -139,7 +139,7 @@ async def test_a_lost_leader_is_replaced_and_comes_back_by_a_snapshot(cluster: C
 
 
 async def test_few_large_writes_are_worth_a_snapshot_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshot_rule, "LOG_BYTES", 1 << 20)
+    monkeypatch.setattr(snapshot_policy, "LOG_BYTES", 1 << 20)
     cluster = Cluster(tmp_path, 1, 1)
     server = await cluster.start(0)
     for number in range(30):
@@ -274,7 +274,7 @@ async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
     for count in range(400):
         await leader.consensus.write(KVSet(b"key%d" % count, b"x" * 1000))
     await until(lambda: leader.raft.core.first_index > known + 1, "a log without what it lacks")
-    monkeypatch.setattr(snapshot_work, "CHUNK_BYTES", 1000)  # hundreds of chunks
+    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 1000)  # hundreds of chunks
     back = await cluster.start(away)
     made = leader.snapshots.last_index
     written = 0
@@ -294,7 +294,7 @@ async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
 async def test_a_leader_replaces_its_damaged_snapshot_when_a_follower_refused_it(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshot_work, "CHUNK_BYTES", 1000)
+    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 1000)
     leader, away = await cluster.lose_a_follower()
     count = 0
     while leader.snapshots.last_index == 0:

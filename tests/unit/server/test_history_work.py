@@ -16,14 +16,14 @@ from pyconsul.errors import DiskFullError
 from pyconsul.formats import SECOND, THIRD
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.history_work import HistoryWork
+from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.server.replication.disk_writer import DiskWriter
-from pyconsul.server.replication.history_disk import HistoryDisk
+from pyconsul.server.replication.history_pager import HistoryPager
 from pyconsul.state import history_pages
 from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVSet, Register, encode
-from pyconsul.state.fsm.signature import signed
-from pyconsul.state.past import Past
+from pyconsul.state.history_reader import HistoryReader
 from pyconsul.state.store import Store
 from pyconsul.storage.files import Files, Guard
 from pyconsul.storage.history_files import HistoryFiles
@@ -37,7 +37,7 @@ class Leader:
     def __init__(self) -> None:
         self.machine = StateMachine(Store())
         self.now = 1_700_000_000.0
-        self.readers = THIRD
+        self.format_gate = THIRD
 
     @property
     def store(self) -> Store:
@@ -56,13 +56,13 @@ class Leader:
             self.store.use_format(THIRD)  # as a leader does before
         data = encode(command)
         if self.store.history.on:
-            data = signed(data, b"", int(self.now * 1000))
+            data = with_header(data, b"", int(self.now * 1000))
         return self.machine.apply_bytes(self.machine.applied_index + 1, data)
 
-    def duty(self, **settings: Any) -> HistoryWork:
-        return HistoryWork(
+    def duty(self, **settings: Any) -> HistoryRetention:
+        return HistoryRetention(
             cast(ConsensusApi, self), cast(Any, self), logging.getLogger("test"), default(KeyHistory, **settings),
-            lambda: self.readers,
+            lambda: self.format_gate,
         )  # fmt: skip
 
 
@@ -90,11 +90,11 @@ async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
 async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyCommand) -> None:
     leader = Leader()
     leader.do(command)
-    leader.readers = SECOND
+    leader.format_gate = SECOND
     duty = leader.duty()
     for wait, readers, begins in ((2 * DAY, SECOND, False), (DAY, THIRD, False), (DAY, THIRD, True)):
         leader.now += wait
-        leader.readers = readers
+        leader.format_gate = readers
         await duty.check()
         assert leader.store.history.on is begins
 
@@ -103,7 +103,7 @@ async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
     leader = Leader()
     leader.do(OF_AN_OLDER_VERSION[0])
     for readers, begins in ((SECOND, False), (THIRD, True)):
-        leader.readers = readers
+        leader.format_gate = readers
         await leader.duty(upgrade_delay_seconds=0.0).check()
         assert leader.store.history.on is begins
 
@@ -126,7 +126,9 @@ async def test_it_keeps_to_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         leader.do(KVSet(b"a", b"%d" % number * 30))
         await duty.check()
         assert leader.store.history.size < 2500
-    oldest = min(shown.change.at for shown in Past(leader.store, b"a", False, lambda key: True).changes(1000)[0])
+    oldest = min(
+        shown.change.at for shown in HistoryReader(leader.store, b"a", False, lambda key: True).changes(1000)[0]
+    )
     assert leader.now - oldest / 1000 <= 30 * DAY + 2 * 3600
 
 
@@ -155,7 +157,7 @@ async def test_pages_lie_on_the_disk_as_long_as_somebody_needs_them(
     leader, files = Leader(), FullFiles()
     (tmp_path / "history").mkdir()
     (tmp_path / "history" / "00000001.page").write_bytes(b"of the last start")
-    disk = HistoryDisk(
+    disk = HistoryPager(
         HistoryFiles(tmp_path / "history", files, Guard()), cast(DiskWriter, Writer()), lambda: leader.store.history
     )
     await leader.duty().check()
@@ -163,7 +165,7 @@ async def test_pages_lie_on_the_disk_as_long_as_somebody_needs_them(
         leader.now += 100
         leader.do(KVSet(b"a", b"value %d" % number))
     history = leader.store.history
-    known = Past(leader.store, b"a", False, lambda key: True).changes(1000)
+    known = HistoryReader(leader.store, b"a", False, lambda key: True).changes(1000)
     files.full = True
     disk.tick()
     assert all(cast(history_pages.Page, page).data is not None for page in history.pages)
@@ -171,7 +173,7 @@ async def test_pages_lie_on_the_disk_as_long_as_somebody_needs_them(
     disk.tick()
     assert len(list((tmp_path / "history").iterdir())) == len(history.pages) > 5
     assert all(cast(history_pages.Page, page).data is None for page in history.pages)
-    assert Past(leader.store, b"a", False, lambda key: True).changes(1000) == known
+    assert HistoryReader(leader.store, b"a", False, lambda key: True).changes(1000) == known
     leader.do(HistoryKeep(True, history.pages[-2].index, 0))
     gc.collect()
     disk.tick()
@@ -183,7 +185,7 @@ async def test_pages_do_not_gather_in_memory(tmp_path: Path, monkeypatch: pytest
     """Neither when they come faster than a few at a time are written, nor when nobody needs them any more."""
     monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 100)
     leader = Leader()
-    disk = HistoryDisk(
+    disk = HistoryPager(
         HistoryFiles(tmp_path, Files(), Guard()), cast(DiskWriter, Writer()), lambda: leader.store.history
     )
     await leader.duty().check()

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from pyconsul.raft.messages import NORMAL, HardState
-from pyconsul.server.replication.entries import apply_entry
-from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.server.replication.apply import apply_entry
+from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.since import PARTS
-from pyconsul.state.store import MARKS, Store
+from pyconsul.state.store import INDEX_TABLE, Store
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.releases import logs
 from tests.releases.released import RELEASES, Release
@@ -47,9 +47,9 @@ def test_a_data_directory_of_an_earlier_version(name: str, tmp_path: Path) -> No
 
 def compare(now: Store, then: Store) -> None:
     assert (now.applied_index, now.kv.stored_index) == (then.applied_index, then.kv.stored_index)
-    marks = dict(now.marks.freeze())
-    assert {name: marks.get(name) for name, _ in then.marks.freeze()} == dict(then.marks.freeze())
-    for kind in PARTS.keys() - {MARKS}:  # later versions have more of those
+    marks = dict(now.index_table.freeze())
+    assert {name: marks.get(name) for name, _ in then.index_table.freeze()} == dict(then.index_table.freeze())
+    for kind in PARTS.keys() - {INDEX_TABLE}:  # later versions have more of those
         assert list(now.parts[kind].freeze()) == list(then.parts[kind].freeze()), f"rows of kind {kind}"
 
 

@@ -6,13 +6,13 @@ import pytest
 
 from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
-from pyconsul.agent.start_rules import check_all
+from pyconsul.agent.validation import check_all
 from pyconsul.formats import SECOND
 from pyconsul.model.acl import Token
-from pyconsul.model.authority import Authority, Root
+from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Node
 from pyconsul.server.secondary.own_data import primary_of
-from pyconsul.server.secondary.own_data_work import SECONDARY as FORMAT_3
+from pyconsul.server.secondary.own_data_duties import SECONDARY as FORMAT_3
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
@@ -28,7 +28,7 @@ HISTORY = [FORMAT_3, HistoryKeep(True)]
 
 
 def root(signer=""):
-    return AuthoritySet(Authority("id", {}, [Root("r", 1, "k", 0, 1, "pem", "key", "ec", 256, signer=signer)]), 0)
+    return AuthoritySet(CaState("id", {}, [Root("r", 1, "k", 0, 1, "pem", "key", "ec", 256, signer=signer)]), 0)
 
 
 STATES = {

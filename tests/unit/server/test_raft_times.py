@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.raft.role import LEADER
-from pyconsul.server.replication.raft_times import RaftTimes
+from pyconsul.server.replication.raft_metrics import RaftMetrics
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_APPLY, FSM_ACL
@@ -11,7 +11,7 @@ from pyconsul.telemetry.names import ACL_APPLY, FSM_ACL
 
 def test_changes_of_access_control_are_measured() -> None:
     metrics, times = Metrics(), iter((1.0, 1.25, 1.5))
-    measured = RaftTimes(metrics, lambda: next(times))
+    measured = RaftMetrics(metrics, lambda: next(times))
     measured.role_changed(LEADER)
     measured.proposed(6, 6)
     measured.committed(6, 6)

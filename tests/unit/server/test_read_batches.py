@@ -89,7 +89,7 @@ async def test_reads_that_were_refused_are_held_and_asked_again_each() -> None:
     [refused] = raft.begin()
     refused(False)
     assert not answers
-    consensus.holding.wake()
+    consensus.held_requests.wake()
     for again in raft.begin():
         again(True)
     assert list(answers) == ["a", "b"]
@@ -209,7 +209,7 @@ def test_reads_do_not_wait_without_end_for_what_is_not_applied() -> None:
     for index in (9, 6):
         rounds.add(lambda good, index=index: answers.append((index, good)), lease=False)  # type: ignore[misc]
         rounds.begin()
-        rounds.answered(ReadState(rounds.begun, index))
+        rounds.confirmed(ReadState(rounds.begun, index))
         now += BEHIND_SECONDS_MAX * 0.6
     rounds.expire(now)
     assert answers == [(9, False)]

@@ -21,9 +21,9 @@ from pyconsul.raft.messages import (
     Server,
     SnapshotMeta,
 )
-from pyconsul.server.replication.entries import apply_entry
+from pyconsul.server.replication.apply import apply_entry
 from pyconsul.server.replication.recovery import open_storage
-from pyconsul.server.replication.snapshot_work import restore_newest
+from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.server.replication.snapshot_rule import LOG_BYTES, is_due_by_bytes, is_due_by_entries
+from pyconsul.server.replication.snapshot_policy import LOG_BYTES, is_due_by_bytes, is_due_by_entries
 
 THRESHOLD = 96
 

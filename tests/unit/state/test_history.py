@@ -17,9 +17,17 @@ from pyconsul.model.session import Session
 from pyconsul.state import history, history_pages
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.signature import signature_of, signed, signed_at, signed_like, without_signature
+from pyconsul.state.fsm.audit_header import parse_header, with_header, with_header_of, with_timestamp, without_header
 from pyconsul.state.fsm.state_stream import encode_rows
-from pyconsul.state.past import LOCKED, TOO_LARGE, TOO_OFTEN, Known, NotKeptError, Past, Place
+from pyconsul.state.history_reader import (
+    LOCKED,
+    TOO_LARGE,
+    TOO_OFTEN,
+    HistoryReader,
+    KeyVersion,
+    NotRetainedError,
+    PageCursor,
+)
 from pyconsul.state.store import KEYS, Store
 
 SESSION = "a0000000-0000-4000-8000-000000000001"
@@ -63,12 +71,12 @@ class Server:
         self.now += after_ms
         data = c.encode(command)
         if command.signed:
-            data = signed(data, msgspec.msgpack.encode(Author(name=by)), self.now)
+            data = with_header(data, msgspec.msgpack.encode(Author(name=by)), self.now)
         self.machine.apply_bytes(self.machine.applied_index + 1, data)
         return self.machine.applied_index
 
-    def past(self, key: bytes = b"", recurse: bool = True) -> Past:
-        return Past(self.store, key, recurse, lambda key: True)
+    def past(self, key: bytes = b"", recurse: bool = True) -> HistoryReader:
+        return HistoryReader(self.store, key, recurse, lambda key: True)
 
     def content(self) -> dict[bytes, tuple[bytes, int]]:
         return {entry.key: (entry.value, entry.flags) for entry in self.store.kv.list(b"")}
@@ -99,7 +107,9 @@ def set_small(patch: pytest.MonkeyPatch) -> None:
 
 
 def known(server: Server, index: int) -> dict[bytes, Any]:
-    return {key: (was.value, was.flags) if isinstance(was, Known) else was for key, was in server.past().state(index)}
+    return {
+        key: (was.value, was.flags) if isinstance(was, KeyVersion) else was for key, was in server.past().state(index)
+    }
 
 
 def states_of(server: Server, steps: list[tuple[Any, int, bool]]) -> dict[int, dict[bytes, tuple[bytes, int]]]:
@@ -148,10 +158,10 @@ def test_a_change_tells_who_when_and_what(server: Server) -> None:
     gone = server.do(c.KVDelete(b"dsn"), HOUR)
     [deleted, changed, created], more = server.past(b"dsn", False).changes(10)
     assert more is None
-    assert (deleted.change.index, deleted.before, deleted.after) == (gone, Known(b"new", 3, 7, 2, 3), None)
+    assert (deleted.change.index, deleted.before, deleted.after) == (gone, KeyVersion(b"new", 3, 7, 2, 3), None)
     assert (changed.change.index, changed.change.at) == (made, BEGUN + 2 * HOUR)
     assert msgspec.msgpack.decode(changed.change.by, type=Author).name == "deploy"
-    assert (changed.before, changed.after) == (Known(b"old", 3, 0, 2, 2), Known(b"new", 3, 7, 2, 3))
+    assert (changed.before, changed.after) == (KeyVersion(b"old", 3, 0, 2, 2), KeyVersion(b"new", 3, 7, 2, 3))
     assert (created.before, created.after) == (None, changed.before)
 
 
@@ -163,7 +173,7 @@ def test_it_is_listed_page_by_page(server: Server, small: None) -> None:
     assert end is None and len(whole) == 40
 
     def pages() -> Iterator[Any]:
-        place: Place | None = None
+        place: PageCursor | None = None
         while True:
             found, place = server.past().changes(7, place)
             yield from found
@@ -218,7 +228,7 @@ def test_large_values_keep_their_fact(server: Server) -> None:
     made = server.do(c.KVSet(b"large", b"x" * (history_pages.VALUE_MAX + 1)), HOUR)
     server.do(c.KVSet(b"large", b"small"), HOUR)
     [change, _], _ = server.past().changes(10)
-    assert change.before == Known(None, history_pages.VALUE_MAX + 1, 0, made, made)
+    assert change.before == KeyVersion(None, history_pages.VALUE_MAX + 1, 0, made, made)
     assert server.past().undo(made).left == [(b"large", TOO_LARGE)]
 
 
@@ -250,7 +260,7 @@ def test_the_past_by_time(server: Server) -> None:
     past = server.past()
     for index, at in times:
         assert past.index_at(at) == past.index_at(at + HOUR - 1) == index
-    with pytest.raises(NotKeptError):
+    with pytest.raises(NotRetainedError):
         past.index_at(BEGUN - 1)
 
 
@@ -259,7 +269,7 @@ def test_the_time_of_a_hidden_change_is_hidden(server: Server, small: None) -> N
     for number in range(9):
         server.do(c.KVSet(b"secret" if number % 3 else b"a", b"%d" % number * 100), HOUR)
         was[server.now] = server.content()[b"a"][0]
-    past = Past(server.store, b"", True, lambda key: key == b"a")
+    past = HistoryReader(server.store, b"", True, lambda key: key == b"a")
     indexes = {at: past.index_at(at) for at in was}
     assert len(set(indexes.values())) == len(set(was.values())) == 3
     assert {at: [known.value for _, known in past.state(index)] for at, index in indexes.items()} == {
@@ -277,7 +287,7 @@ def test_old_changes_are_dropped(server: Server, small: None) -> None:
     server.do(c.HistoryKeep(True, up_to, at))
     assert 0 < server.store.history.size <= size // 2
     assert known(server, up_to) != {} and server.past().since == up_to
-    with pytest.raises(NotKeptError):
+    with pytest.raises(NotRetainedError):
         server.past().state(up_to - 1)
     assert all(each.change.index > up_to for each in server.past().changes(1000)[0])
     server.do(c.HistoryKeep(False))
@@ -319,8 +329,10 @@ def test_it_begins_anew_with_a_restored_state(server: Server) -> None:
 
 def test_signatures() -> None:
     command = c.encode(c.KVSet(b"a", b"b"))
-    data = signed(command, b"me", 77)
-    assert signature_of(data) == (77, b"me") and without_signature(data) == command
-    assert signature_of(signed_at(data, 78)) == (78, b"me")
-    assert signature_of(command) == (0, b"") and without_signature(command) == signed_at(command, 5) == command
-    assert signed_like(b"\x90", data) == signed(b"\x90", b"me", 77) and signed_like(b"\x90", command) == b"\x90"
+    data = with_header(command, b"me", 77)
+    assert parse_header(data) == (77, b"me") and without_header(data) == command
+    assert parse_header(with_timestamp(data, 78)) == (78, b"me")
+    assert parse_header(command) == (0, b"") and without_header(command) == with_timestamp(command, 5) == command
+    assert (
+        with_header_of(b"\x90", data) == with_header(b"\x90", b"me", 77) and with_header_of(b"\x90", command) == b"\x90"
+    )

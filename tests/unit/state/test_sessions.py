@@ -9,7 +9,7 @@ import pytest
 from pyconsul.errors import ApplyError
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.txn import CheckOp, NodeOp, ServiceOp
-from pyconsul.state.effects import SessionCreated, SessionEnded, TombstonesLeft
+from pyconsul.state.effects import SessionCreated, SessionEnded, TombstonesCreated
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.locks import SESSION_KEYS_MAX
 from tests.support.steps import steps_of
@@ -132,7 +132,7 @@ def test_ends(ready: Any, how: str, behavior: str) -> None:
         assert entry.create_index == created and len(effects) == 1
     else:
         assert ready.kv.keys(b"") == [b"given-up"]
-        assert ready.kv.index_of_prefix(b"a") == end and TombstonesLeft(end) in effects
+        assert ready.kv.index_of_prefix(b"a") == end and TombstonesCreated(end) in effects
     assert ready.kv.get(b"given-up").modify_index < end
 
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import threading
 
-from pyconsul.storage.in_order import in_order
+from pyconsul.storage.file_queue import run_in_file_queue
 
 
 async def test_work_is_done_in_the_order_of_the_calls_even_if_nobody_waits_for_it() -> None:
     done: list[str] = []
     begin = threading.Event()
     calls = [
-        asyncio.ensure_future(in_order(work))
+        asyncio.ensure_future(run_in_file_queue(work))
         for work in (begin.wait, lambda: done.append("first"), lambda: done.append("second"))
     ]
     await asyncio.sleep(0)  # all have begun

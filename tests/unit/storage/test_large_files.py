@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.storage.files import Files
-from pyconsul.storage.large_files import GentleWriter, free
+from pyconsul.storage.large_files import SyncingWriter, free
 
 MIB = 1 << 20
 
@@ -16,7 +16,7 @@ def test_a_large_file_is_written_and_freed_piece_by_piece(tmp_path: Path, monkey
     synced: list[int] = []
     monkeypatch.setattr(Files, "sync", lambda files, handle: synced.append(files.size(handle)))
     with (tmp_path / "large").open("w+b") as file:
-        writer = GentleWriter(file)
+        writer = SyncingWriter(file)
         for _ in range(40):
             writer.write(bytes(MIB // 2))
         assert synced == [size * MIB for size in range(1, 21)]

@@ -13,17 +13,17 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import pkcs12
 
 from pyconsul.errors import ConfigError
-from pyconsul.system.pem import trust, use_certificate
-from pyconsul_cli.certificates import Made, create_authority, create_certificate
+from pyconsul.system.pem import load_ca_file, use_certificate
+from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
 
 
 @pytest.fixture(scope="module")
-def authority() -> Made:
-    return create_authority(1, "consul", "test", "", [])
+def authority() -> KeyPair:
+    return create_ca(1, "consul", "test", "", [])
 
 
 @pytest.fixture(scope="module")
-def made(authority: Made) -> Made:
+def made(authority: KeyPair) -> KeyPair:
     return create_certificate(authority.certificate_pem, authority.key_pem, 1, ["a", "a"], [], True)
 
 
@@ -45,17 +45,17 @@ FORMS: dict[str, Callable[[bytes], bytes]] = {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_all_forms_are_used(form: str, authority: Made, made: Made, tmp_path: Path) -> None:
+def test_all_forms_are_used(form: str, authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
     files = {"cert": made.certificate_pem, "key": made.key_pem, "ca": authority.certificate_pem}
     for name, pem in files.items():
         (tmp_path / name).write_bytes(FORMS[form](pem))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     use_certificate(context, str(tmp_path / "cert"), str(tmp_path / "key"))
-    trust(context, str(tmp_path / "ca"))
+    load_ca_file(context, str(tmp_path / "ca"))
     assert context.get_ca_certs(binary_form=True) == [ssl.PEM_cert_to_DER_cert(authority.certificate_pem.decode())]
 
 
-def test_mistakes_are_named(authority: Made, made: Made, tmp_path: Path) -> None:
+def test_mistakes_are_named(authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
     other = create_certificate(authority.certificate_pem, authority.key_pem, 1, ["b", "b"], [], True)
     private = serialization.load_pem_private_key(made.key_pem, None)
     assert isinstance(private, ec.EllipticCurvePrivateKey)
@@ -91,7 +91,7 @@ def test_mistakes_are_named(authority: Made, made: Made, tmp_path: Path) -> None
             use_certificate(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), str(tmp_path / "cert"), str(tmp_path / "key"))
 
 
-def test_the_certificate_of_the_key_may_stand_anywhere(authority: Made, made: Made, tmp_path: Path) -> None:
+def test_the_certificate_of_the_key_may_stand_anywhere(authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
     (tmp_path / "cert").write_bytes(authority.certificate_pem + made.certificate_pem)
     (tmp_path / "key").write_bytes(made.key_pem)
     ours, theirs = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -105,12 +105,12 @@ def test_the_certificate_of_the_key_may_stand_anywhere(authority: Made, made: Ma
     assert client.getpeercert(True) == ssl.PEM_cert_to_DER_cert(made.certificate_pem.decode())
 
 
-def test_a_damaged_certificate_among_others_is_left_out(authority: Made, tmp_path: Path) -> None:
+def test_a_damaged_certificate_among_others_is_left_out(authority: KeyPair, tmp_path: Path) -> None:
     pem = authority.certificate_pem
     (tmp_path / "ca").write_bytes(pem.replace(b"MII", b"NII", 1) + pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    trust(context, str(tmp_path / "ca"))
+    load_ca_file(context, str(tmp_path / "ca"))
     assert len(context.get_ca_certs()) == 1
     (tmp_path / "ca").write_bytes(pem.replace(b"MII", b"NII", 1))
     with pytest.raises(ConfigError, match="Couldn't parse PEM"):
-        trust(context, str(tmp_path / "ca"))
+        load_ca_file(context, str(tmp_path / "ca"))

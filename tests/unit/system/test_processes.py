@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyconsul.net.loop import loop_factory
-from pyconsul.system.processes import running
+from pyconsul.system.processes import child_process
 
 LIMIT_S = 30.0
 
@@ -44,7 +44,7 @@ async def test_who_is_cancelled_during_the_start_leaves_nothing(
 
     async def work() -> None:
         script = f"sleep 600 & echo $! $$ > {pids}.new; mv {pids}.new {pids}; wait"
-        async with running(["/bin/sh", "-c", script], asyncio.Protocol()):
+        async with child_process(["/bin/sh", "-c", script], asyncio.Protocol()):
             raise AssertionError("it was cancelled before")
 
     task = asyncio.create_task(work())
@@ -65,7 +65,7 @@ async def test_a_program_that_ends_just_before_it_is_killed_is_waited_for(monkey
 
     monkeypatch.setattr(os, "killpg", too_late)
     with pytest.raises(TimeoutError):
-        async with running(["sleep", "600"], asyncio.Protocol()) as process:
+        async with child_process(["sleep", "600"], asyncio.Protocol()) as process:
             raise TimeoutError
     assert process.returncode is not None
 
@@ -79,7 +79,7 @@ def test_a_program_may_end_before_it_is_given_its_input(monkeypatch: pytest.Monk
         return process
 
     async def exit_code() -> int:
-        async with running(["true"], asyncio.Protocol(), b"news") as process:
+        async with child_process(["true"], asyncio.Protocol(), b"news") as process:
             return await process.wait()
 
     monkeypatch.setattr(asyncio, "create_subprocess_exec", slow_start)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from pyconsul.system.time_slices import TURN_SECONDS, Turns
+from pyconsul.system.time_slices import SLICE_SECONDS, TimeSlices
 from pyconsul.testing.clocks import SetClock
 
 
@@ -13,7 +13,7 @@ class Worker:
 
     def __init__(self, time: SetClock, part: float) -> None:
         self.done: list[str] = []
-        self._time, self._seconds = time, part * TURN_SECONDS
+        self._time, self._seconds = time, part * SLICE_SECONDS
 
     def work(self, name: str) -> None:
         self._time.now += self._seconds
@@ -22,33 +22,33 @@ class Worker:
 
 async def test_a_turn_ends_when_its_time_is_used_up() -> None:
     time = SetClock(0.0)
-    turns, worker = Turns(time), Worker(time, 0.6)
-    assert not turns.is_over()
+    time_slices, worker = TimeSlices(time), Worker(time, 0.6)
+    assert not time_slices.is_over()
     worker.work("a")
-    assert not turns.is_over()
+    assert not time_slices.is_over()
     worker.work("b")
-    assert turns.is_over()
+    assert time_slices.is_over()
     await asyncio.sleep(0)
-    assert not turns.is_over()
+    assert not time_slices.is_over()
 
 
 async def test_what_waits_comes_first_and_in_order() -> None:
     time = SetClock(0.0)
-    turns, worker = Turns(time), Worker(time, 0.1)
+    time_slices, worker = TimeSlices(time), Worker(time, 0.1)
     for name in "abc":
-        turns.later(lambda name=name: worker.work(name))  # type: ignore[misc]
-    assert turns.is_over(), "newcomers queue up behind"
+        time_slices.later(lambda name=name: worker.work(name))  # type: ignore[misc]
+    assert time_slices.is_over(), "newcomers queue up behind"
     await asyncio.sleep(0)
     assert worker.done == ["a", "b", "c"]
-    assert not turns.is_over()
+    assert not time_slices.is_over()
 
 
 @pytest.mark.parametrize(("part", "each"), [(0.3, 4), (0.5, 2), (5.0, 1)])
 async def test_the_loop_gets_its_turn_in_between(part: float, each: int) -> None:
     time = SetClock(0.0)
-    turns, worker = Turns(time), Worker(time, part)
+    time_slices, worker = TimeSlices(time), Worker(time, part)
     for _ in range(8):
-        turns.later(lambda: worker.work("piece"))
+        time_slices.later(lambda: worker.work("piece"))
     for turn in range(1, 8 // each + 1):
         await asyncio.sleep(0)
         assert len(worker.done) == turn * each
@@ -56,12 +56,12 @@ async def test_the_loop_gets_its_turn_in_between(part: float, each: int) -> None
 
 @pytest.mark.parametrize("queues", [1, 3])  # several share their time
 async def test_a_large_step_has_a_turn_for_itself(queues: int) -> None:
-    common = Turns(SetClock(0.0))
-    turns = [common] if queues == 1 else [Turns(SetClock(0.0), common) for _ in range(queues)]
+    common = TimeSlices(SetClock(0.0))
+    time_slices = [common] if queues == 1 else [TimeSlices(SetClock(0.0), common) for _ in range(queues)]
     steps: list[int] = []
 
     async def step(number: int) -> None:
-        await turns[number % queues].next()
+        await time_slices[number % queues].next()
         steps.append(number)
 
     tasks = [asyncio.create_task(step(number)) for number in range(3)]
@@ -74,34 +74,34 @@ async def test_a_large_step_has_a_turn_for_itself(queues: int) -> None:
 
 
 async def test_what_was_begun_may_take_the_whole_turn() -> None:
-    turns = Turns(SetClock(0.0))
-    assert not turns.is_over()
-    turns.end()
-    assert turns.is_over()
+    time_slices = TimeSlices(SetClock(0.0))
+    assert not time_slices.is_over()
+    time_slices.end()
+    assert time_slices.is_over()
     await asyncio.sleep(0)
-    assert not turns.is_over()
+    assert not time_slices.is_over()
 
 
 async def test_held_work_waits_until_it_is_released() -> None:
     time = SetClock(0.0)
-    turns, worker = Turns(time), Worker(time, 0.1)
-    turns.later(lambda: worker.work("a"))
-    turns.later(turns.hold)
-    turns.later(lambda: worker.work("b"))
+    time_slices, worker = TimeSlices(time), Worker(time, 0.1)
+    time_slices.later(lambda: worker.work("a"))
+    time_slices.later(time_slices.hold)
+    time_slices.later(lambda: worker.work("b"))
     for _ in range(3):
         await asyncio.sleep(0)
     assert worker.done == ["a"]
-    assert turns.is_over(), "newcomers wait too"
-    turns.release()
+    assert time_slices.is_over(), "newcomers wait too"
+    time_slices.release()
     await asyncio.sleep(0)
     assert worker.done == ["a", "b"]
 
 
 async def test_queues_with_a_common_one_share_its_time_fairly() -> None:
     time = SetClock(0.0)
-    common, worker = Turns(time), Worker(time, 0.6)
+    common, worker = TimeSlices(time), Worker(time, 0.6)
     for name in "abc":
-        queue = Turns(time, common)
+        queue = TimeSlices(time, common)
         for _ in range(4):
             queue.later(lambda name=name: worker.work(name))  # type: ignore[misc]
     most = 0
@@ -115,8 +115,8 @@ async def test_queues_with_a_common_one_share_its_time_fairly() -> None:
 
 async def test_who_begins_something_asks_for_the_common_time_too() -> None:
     time = SetClock(0.0)
-    common = Turns(time)
-    first, second = Turns(time, common), Turns(time, common)
+    common = TimeSlices(time)
+    first, second = TimeSlices(time, common), TimeSlices(time, common)
     assert not first.is_over()
-    time.now += TURN_SECONDS
+    time.now += SLICE_SECONDS
     assert second.is_over()

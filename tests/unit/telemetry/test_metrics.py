@@ -7,7 +7,15 @@ import math
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.telemetry.metrics import KEPT_MAX, RECENT_INTERVALS, SHARED, SINGLE_MAX, Metrics, Sample, ShortTimes
+from pyconsul.telemetry.metrics import (
+    RECENT_INTERVALS,
+    RETAINED_MAX,
+    SAMPLE_EVERY,
+    UNSAMPLED_MAX,
+    Metrics,
+    Sample,
+    SampledTimer,
+)
 from pyconsul.telemetry.names import API_HTTP, KVS_APPLY, RAFT_APPLY, RAFT_PEERS
 
 
@@ -70,15 +78,15 @@ def test_some_values_stand_for_all(count: int) -> None:
         sample.add(float(value))
     summary = sample.summary()
     assert summary is not None
-    assert summary.count == count and summary.max == count - 1 and len(summary.kept) < KEPT_MAX
+    assert summary.count == count and summary.max == count - 1 and len(summary.kept) < RETAINED_MAX
     for share, found in zip((0.1, 0.5, 0.9), sample.quantiles((0.1, 0.5, 0.9)), strict=True):
         assert abs(found - share * count) <= 1 + count / 20
 
 
-@given(st.lists(st.integers(1, 3 * SINGLE_MAX), min_size=1, max_size=4))
+@given(st.lists(st.integers(1, 3 * UNSAMPLED_MAX), min_size=1, max_size=4))
 def test_short_times_are_all_counted_though_few_are_measured(intervals: list[int]) -> None:
     sample, clock = Sample(), iter(range(10**6))
-    times = ShortTimes(sample, lambda: next(clock))
+    times = SampledTimer(sample, lambda: next(clock))
     happened = 0
     for events in intervals:
         measured = 0
@@ -87,15 +95,15 @@ def test_short_times_are_all_counted_though_few_are_measured(intervals: list[int
                 times.add(next(clock))
                 measured += 1
         happened += events
-        assert 0 <= happened - sample.totals[0] < SHARED
-        assert measured <= SINGLE_MAX + events / SHARED
+        assert 0 <= happened - sample.totals[0] < SAMPLE_EVERY
+        assert measured <= UNSAMPLED_MAX + events / SAMPLE_EVERY
         sample.end_interval()
     assert sample.sum == sample.count * 1000.0
 
 
 def test_each_of_a_few_short_times_is_shown_at_once() -> None:
     sample = Sample()
-    times = ShortTimes(sample, lambda: 5.0)
+    times = SampledTimer(sample, lambda: 5.0)
     for count in (1, 2, 3):
         assert times.due()
         times.add(4.0)

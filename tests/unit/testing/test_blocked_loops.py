@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.logs.loop_watch import MESSAGE
+from pyconsul.logs.loop_watchdog import MESSAGE
 from pyconsul.testing.processes import AgentProcess, assert_never_blocked
 
 

@@ -22,7 +22,7 @@ def find_addresses(view: View, vni: int, client: str, name: str) -> list[str] | 
     return found or None
 
 
-def may_ask_outside(view: View, vni: int, client: str) -> bool:
+def may_resolve_external(view: View, vni: int, client: str) -> bool:
     """Whether a container may resolve external names. One with only internal networks may not: it could leak data
     through DNS.
     """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, request_match, together, within
+from pyconsul.api.mesh.config_rules.parts import Errors, Fields, multierror, request_match, within
 from pyconsul.codec.quote import quote
 from pyconsul.model.config_fields import in_order
 from pyconsul.state.metadata import VALUE_BYTES_MAX
@@ -69,7 +69,7 @@ def _permission(where: str, permission: Fields) -> Errors:
 
 def _jwt_requirement(part: Fields) -> Errors:
     providers = part.get("JWT", {}).get("Providers", [])
-    return together("JWT provider name is required" for provider in providers if "Name" not in provider)
+    return multierror("JWT provider name is required" for provider in providers if "Name" not in provider)
 
 
 def _precedence(source: str, destination: str) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, count, together
+from pyconsul.api.mesh.config_rules.parts import Errors, Fields, count, multierror
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
@@ -24,7 +24,7 @@ def jwt_provider(name: str, fields: Fields) -> Errors:
     if count(keys, ("Local", "Remote")) != 1:
         yield "must specify exactly one of Local or Remote JSON Web key set"
     yield from _remote(keys["Remote"]) if "Remote" in keys else _local(keys["Local"])
-    yield from together(_locations(fields))
+    yield from multierror(_locations(fields))
     if "Forwarding" in fields and "HeaderName" not in fields["Forwarding"]:
         yield "Header name required for forwarding config"
 

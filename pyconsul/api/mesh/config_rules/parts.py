@@ -34,7 +34,7 @@ def within(where: str, errors: Iterable[str]) -> Errors:
     return (where + error for error in errors)
 
 
-def together(errors: Iterable[str]) -> Errors:
+def multierror(errors: Iterable[str]) -> Errors:
     """Combines all errors into one multierror."""
     found = list(errors)
     if found:

@@ -9,9 +9,9 @@ from pyconsul.api.mesh.config_rules.parts import (
     Fields,
     extensions,
     is_domain,
+    multierror,
     mutual_tls_mode,
     tls_range,
-    together,
     within,
 )
 from pyconsul.codec import json
@@ -30,7 +30,7 @@ def service_defaults(name: str, fields: Fields) -> Errors:
         yield "service-defaults name must be the name of a service, and not a wildcard"
     yield from mutual_tls_mode(fields)
     _lowercase_protocol(fields)
-    yield from together(_service_defaults(fields))
+    yield from multierror(_service_defaults(fields))
 
 
 def _service_defaults(fields: Fields) -> Errors:
@@ -71,7 +71,7 @@ def _upstream(upstream: Fields) -> Errors:
     if upstream.get("ConnectTimeoutMs", 0) < 0:
         del upstream["ConnectTimeoutMs"]
     first = [next(errors, "") for errors in (_health(upstream), _limits(upstream), _balance("outbound", upstream))]
-    return together(filter(None, first))
+    return multierror(filter(None, first))
 
 
 def _health(upstream: Fields) -> Errors:
@@ -113,7 +113,7 @@ def _destination(destination: Fields) -> Errors:
 def proxy_defaults(name: str, fields: Fields) -> Errors:
     yield from _access_logs(fields.get("AccessLogs", {}))
     yield from socket_dir_errors(fields.get("Config"))
-    yield from together(extensions(fields))
+    yield from multierror(extensions(fields))
     if fields.get("FailoverPolicy", {}).get("Mode", "") not in _FAILOVER:
         yield "Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"
     yield from by_locality(fields)

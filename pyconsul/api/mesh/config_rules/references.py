@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, together
+from pyconsul.api.mesh.config_rules.parts import Errors, Fields, multierror
 from pyconsul.codec.quote import quote
 from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING, ConfigEntry
 from pyconsul.state.config_entries import ConfigEntries
@@ -13,7 +13,7 @@ _JWT_PROVIDER = "jwt-provider"
 _OTHER_GATEWAY = {INGRESS: TERMINATING, TERMINATING: INGRESS}
 
 
-def against_write(entries: ConfigEntries, new: ConfigEntry) -> Errors:
+def write_conflicts(entries: ConfigEntries, new: ConfigEntry) -> Errors:
     """Conflicts of a new or replaced entry with the existing ones."""
     other = _OTHER_GATEWAY.get(new.kind, "")
     if other and entries.get(other, new.name) is not None:
@@ -28,10 +28,10 @@ def against_write(entries: ConfigEntries, new: ConfigEntry) -> Errors:
         yield f"cannot set MutualTLSMode=permissive because {why}"
     if new.kind == INTENTIONS:
         missing = [name for name in dict.fromkeys(_providers(new.fields)) if entries.get(_JWT_PROVIDER, name) is None]
-        yield from together(f"Referenced JWT Provider does not exist. Provider Name: {name}" for name in missing)
+        yield from multierror(f"Referenced JWT Provider does not exist. Provider Name: {name}" for name in missing)
 
 
-def against_delete(entries: ConfigEntries, kind: str, name: str) -> Errors:
+def delete_conflicts(entries: ConfigEntries, kind: str, name: str) -> Errors:
     for intention in entries.of_kind(INTENTIONS) if kind == _JWT_PROVIDER else ():
         if name in _providers(intention.fields):
             yield (

@@ -10,7 +10,7 @@ from pyconsul.api.call import Call
 from pyconsul.codec.times import format_time, unpack_time
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
-from pyconsul.rpc.consul import for_secondaries, shapes, token_resolution
+from pyconsul.rpc.consul import replication, responses, shapes, token_resolution
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding
 from pyconsul.rpc.consul.methods.mappings import (
@@ -27,9 +27,8 @@ from pyconsul.rpc.consul.methods.mappings import (
     path,
     text,
 )
+from pyconsul.rpc.consul.responses import Form
 from pyconsul.rpc.consul.shapes import Shape
-from pyconsul.rpc.federation import responses
-from pyconsul.rpc.federation.responses import Form
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_bytes
 
@@ -145,7 +144,7 @@ def _encode_clone(call: Call) -> Fields:
 
 def _encode_authorizations(call: Call) -> Fields:
     names = ("Resource", "Segment", "Access")
-    return {"Requests": [{name: each.get(name.lower(), "") for name in names} for each in call.given["questions"]]}
+    return {"Requests": [{name: each.get(name.lower(), "") for name in names} for each in call.fields["questions"]]}
 
 
 def _decode_login(auth: Argument) -> Fields:
@@ -161,7 +160,7 @@ _EXPANDED = flag("expanded", "Expanded")
 _BY_ACCESSOR = fixed("TokenIDType", "accessor")._replace(
     serves=lambda argument: argument.text("TokenIDType") in ("", "accessor")
 )
-_OWN_SECRET = path("TokenID")._replace(encode=lambda call: {"TokenID": call.judged_token})
+_OWN_SECRET = path("TokenID")._replace(encode=lambda call: {"TokenID": call.effective_token})
 _LOCAL_AND_GLOBAL = FieldMap(
     encode=lambda call: {"IncludeLocal": True, "IncludeGlobal": True},
     serves=lambda argument: argument.flag("IncludeLocal") == argument.flag("IncludeGlobal"),
@@ -193,9 +192,9 @@ ROWS: Rows = (
     Refusal("ACL.TokenRead", "unknown operation '{}'", "TokenIDType"),
     RpcBinding("ACL.TokenList", "GET /v1/acl/tokens", _LOCAL_AND_GLOBAL, _OF_POLICY, text("role", "Role"), _OF_METHOD,
                field="Tokens", shape=shapes.TOKEN, respond=_tokens),
-    RpcBinding("ACL.TokenList", f"GET {for_secondaries.OF_ONE_KIND_PATH}", flag("local", "IncludeLocal"),
+    RpcBinding("ACL.TokenList", f"GET {replication.OF_ONE_KIND_PATH}", flag("local", "IncludeLocal"),
                field="Tokens", shape=shapes.TOKEN),
-    _batch("ACL.TokenBatchRead", for_secondaries.TOKENS_PATH, "AccessorIDs", "Tokens", shapes.TOKEN),
+    _batch("ACL.TokenBatchRead", replication.TOKENS_PATH, "AccessorIDs", "Tokens", shapes.TOKEN),
     _new_token("ACL.TokenClone", f"PUT {_TOKEN}/{{accessor}}", *_CLONE),
     _new_token("ACL.TokenSet", f"PUT {_TOKEN}/{{accessor}}", checked(_check_accessor), _TOKEN_BODY,
                _replaced("ACLToken.AccessorID"), FieldMap(encode=lambda call: {"Create": not call.argument})),
@@ -206,7 +205,7 @@ ROWS: Rows = (
     _read("Policy", "policy/name/{name}", path("PolicyName"), shape=shapes.POLICY, form=responses.POLICY),
     _list("Policy", "policies", field="Policies", shape=shapes.POLICY, form=responses.LISTED_POLICY),
     _batch("ACL.PolicyResolve", token_resolution.POLICIES_PATH, "PolicyIDs", "Policies", shapes.POLICY),
-    _batch("ACL.PolicyBatchRead", for_secondaries.POLICIES_PATH, "PolicyIDs", "Policies", shapes.POLICY),
+    _batch("ACL.PolicyBatchRead", replication.POLICIES_PATH, "PolicyIDs", "Policies", shapes.POLICY),
     *_set("Policy", "policy", shapes.POLICY, responses.POLICY),
     _delete("Policy", "policy/{id}", "PolicyID", ""),
 
@@ -214,7 +213,7 @@ ROWS: Rows = (
     _read("Role", "role/name/{name}", path("RoleName"), shape=shapes.ROLE, form=responses.ROLE),
     _list("Role", "roles", _OF_POLICY, field="Roles", shape=shapes.ROLE, form=responses.ROLE),
     _batch("ACL.RoleResolve", token_resolution.ROLES_PATH, "RoleIDs", "Roles", shapes.ROLE),
-    _batch("ACL.RoleBatchRead", for_secondaries.ROLES_PATH, "RoleIDs", "Roles", shapes.ROLE),
+    _batch("ACL.RoleBatchRead", replication.ROLES_PATH, "RoleIDs", "Roles", shapes.ROLE),
     *_set("Role", "role", shapes.ROLE, responses.ROLE),
     _delete("Role", "role/{id}", "RoleID", ""),
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from pyconsul.api.call import Call
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, Asked
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest
 from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, read_options, text
 from pyconsul.rpc.consul.methods.render import Respond
 from pyconsul.rpc.consul.shapes import Shape, same
@@ -71,7 +71,7 @@ class RpcBinding:
                 return False
         return True
 
-    def decode_request(self, argument: Argument) -> Asked:
+    def decode_request(self, argument: Argument) -> EndpointRequest:
         """Raises DecodeError."""
         query: list[tuple[str, str]] = []
         for decode in self._query:
@@ -79,7 +79,7 @@ class RpcBinding:
         parts: Fields = {"query": tuple(query)}
         for into, decode in self._parts:
             parts[into] = decode(argument)
-        return Asked(self.served_by, **parts)
+        return EndpointRequest(self.served_by, **parts)
 
     def forwards(self, call: Call) -> bool:
         return all(each.forwards(call) for each in self.mappings if each.forwards)

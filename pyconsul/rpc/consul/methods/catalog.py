@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import show_health
+from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.health import only_passing
-from pyconsul.api.catalog.reads import node_meta_filter
-from pyconsul.api.catalog.registering import registration_of
+from pyconsul.api.catalog.queries import node_meta_filter
+from pyconsul.api.catalog.registration import registration_of
 from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, PASSING, REGISTERED_NODE, SERVICE
-from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
+from pyconsul.rpc.consul import mesh_reads, responses, service_dump, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding, empty_reply
 from pyconsul.rpc.consul.methods.mappings import (
@@ -28,7 +28,6 @@ from pyconsul.rpc.consul.methods.mappings import (
     text,
     unsupported,
 )
-from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 
 NEAR = text("near", "Source.Node")._replace(
@@ -90,7 +89,7 @@ def _health(kind: str, *mappings: FieldMap) -> RpcBinding:
         "Health.ServiceNodes", f"GET /v1/health/{kind}/{{service}}", path("ServiceName"), *mappings,
         NEAR, _NODE_META, _MERGED, text("peer", "PeerName"), on_reply("passing", _passing),
         field="Nodes", shape=shapes.INSTANCE,
-        respond=render.read(lambda each: show_health(responses.health(each))),
+        respond=render.read(lambda each: serialize_health(responses.health(each))),
     )  # fmt: skip
 
 
@@ -139,7 +138,7 @@ def _decode_registration(argument: Argument) -> Fields:
 
 
 def _encode_registration(call: Call) -> Fields:
-    command = registration_of(call.api, call.given)
+    command = registration_of(call.api, call.fields)
     service = {} if command.service is None else {"Service": SERVICE.to_msgpack(command.service)}
     node, checks = REGISTERED_NODE.to_msgpack(command.node), list(map(CHECK.to_msgpack, command.checks))
     return {**node, **service, "Checks": checks, "SkipNodeUpdate": command.skip_node_update}

@@ -7,20 +7,20 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any
 
-from pyconsul.api.agent.events import event_of, show_event
+from pyconsul.api.agent.events import event_of, serialize_event
 from pyconsul.api.call import Call
+from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
 from pyconsul.api.keys.sessions import NEW_SESSION, session_of
-from pyconsul.api.steps import Steps, answer_in_steps
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, NODE, SERVICE
 from pyconsul.model.kv import encode_entries
 from pyconsul.model.session import SESSION
 from pyconsul.model.user_event import encode_user_event
-from pyconsul.net.http.large_answers import in_parts
 from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, Response, json_response, text_response
-from pyconsul.rpc.consul import shapes
+from pyconsul.net.http.streaming import in_parts
+from pyconsul.rpc.consul import responses, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, id_reply
 from pyconsul.rpc.consul.methods.mappings import (
@@ -37,9 +37,8 @@ from pyconsul.rpc.consul.methods.mappings import (
     path,
     text,
 )
-from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.calls import as_sent
+from pyconsul.rpc.wire.calls import as_wire_string
 from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, TxnOp
 from pyconsul.state.txn import is_read
 
@@ -65,7 +64,7 @@ def _key_names(call: Call, names: Any, reply: Fields) -> Response:
 
 def _entries(call: Call, entries: Any, reply: Fields) -> Response:
     head = render.meta_head(reply)
-    return answer_in_steps(_encoded(entries), head) if entries else Response(404, b"", head)
+    return chunked_response(_encoded(entries), head) if entries else Response(404, b"", head)
 
 
 def _entry(call: Call, entries: Any, reply: Fields) -> Response:
@@ -74,7 +73,7 @@ def _entry(call: Call, entries: Any, reply: Fields) -> Response:
     return _entries(call, entries, reply)
 
 
-def _encoded(entries: Sequence[Any]) -> Steps:
+def _encoded(entries: Sequence[Any]) -> Chunks:
     parts = in_parts(map(responses.entry, entries), lambda entry: len(entry.value))
     first, second = next(parts), next(parts, None)
     if second is None:
@@ -110,7 +109,7 @@ def _decode_operation(operation: Argument) -> Fields:
 
 def _encode_operation(op: TxnOp) -> Fields:
     if isinstance(op, KVOp):
-        entry = {"Key": as_sent(op.key), "Value": op.value, "Flags": op.flags}
+        entry = {"Key": as_wire_string(op.key), "Value": op.value, "Flags": op.flags}
         return {"KV": {"Verb": op.verb, "DirEnt": {**entry, "ModifyIndex": op.index, "Session": op.session}}}
     if isinstance(op, NodeOp):
         return {"Node": {"Verb": op.verb, "Node": NODE.to_msgpack(op.node)}}
@@ -123,7 +122,7 @@ def _encode_operation(op: TxnOp) -> Fields:
 _OPERATIONS = body(
     "",
     lambda argument: list(map(_decode_operation, argument.parts("Ops"))),
-    lambda call: {"Ops": list(map(_encode_operation, call.given["operations"]))},
+    lambda call: {"Ops": list(map(_encode_operation, call.fields["operations"]))},
 )
 _RESULTS = shapes.record(Results=shapes.each(shapes.RESULT))
 _RESULT_OF: dict[str, Callable[[Any], bytes]] = {
@@ -135,7 +134,7 @@ _RESULT_OF: dict[str, Callable[[Any], bytes]] = {
 
 
 def _only_reads(call: Call) -> bool:
-    return is_read(call.given["operations"])
+    return is_read(call.fields["operations"])
 
 
 def _results(call: Call, value: Any, reply: Fields) -> Response:
@@ -166,7 +165,7 @@ def _decode_session(session: Argument) -> Fields:
 
 
 def _encode_session(call: Call) -> Fields:
-    return {**SESSION.to_msgpack(session_of(call.api, call.given)), "ID": ""}
+    return {**SESSION.to_msgpack(session_of(call.api, call.fields)), "ID": ""}
 
 
 def _renewed(call: Call, sessions: Any, reply: Fields) -> Response:
@@ -178,7 +177,7 @@ def _renewed(call: Call, sessions: Any, reply: Fields) -> Response:
 def _encode_event(call: Call) -> Fields:
     """The event gets its ID here, and the response has to name it."""
     event = event_of(call)
-    call.given = {"event": event}
+    call.fields = {"event": event}
     return {"Name": event.name, "Payload": encode_user_event(event)}
 
 
@@ -219,5 +218,5 @@ ROWS: Rows = (
                field="Sessions", shape=shapes.SESSION, respond=_SESSIONS),
 
     RpcBinding("Internal.EventFire", "PUT /v1/event/fire/{name}", _EVENT,
-               respond=lambda call, value, reply: json_response(show_event(call.given["event"]))),
+               respond=lambda call, value, reply: json_response(serialize_event(call.fields["event"]))),
 )  # fmt: skip

@@ -16,7 +16,7 @@ from pyconsul.codec.fields import Field, Kind
 from pyconsul.codec.times import pack_time
 from pyconsul.errors import DecodeError
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.calls import as_sent
+from pyconsul.rpc.wire.calls import as_wire_string
 from pyconsul.server.backend import ReadMode
 
 T = TypeVar("T")
@@ -61,7 +61,7 @@ def _parameter(name: str, field: str, get: Callable[[Argument], object], parse: 
 
 def text(name: str, field: str) -> FieldMap:
     return _parameter(name, field, getter(field, Argument.text), str)._replace(
-        encode=lambda call: {field: as_sent(call.query.raw(name))} if name in call.query else {}
+        encode=lambda call: {field: as_wire_string(call.query.raw(name))} if name in call.query else {}
     )
 
 
@@ -113,14 +113,14 @@ def no_effect(*names: str) -> FieldMap:
 
 def path(field: str) -> FieldMap:
     """The argument in the path."""
-    return FieldMap((), getter(field, Argument.data), lambda call: {field: as_sent(call.argument)}, "argument")
+    return FieldMap((), getter(field, Argument.data), lambda call: {field: as_wire_string(call.argument)}, "argument")
 
 
 def body_fields(call: Call) -> Fields:
     """A JSON body by Consul's names of its fields, with durations and times as RPC has them."""
-    declared = getattr(call.terms, "body", None)
+    declared = getattr(call.access_rules, "body", None)
     assert isinstance(declared, Body)
-    return _named(declared.fields, call.given)
+    return _named(declared.fields, call.fields)
 
 
 def _named(fields: Iterable[Field], found: Fields) -> Fields:

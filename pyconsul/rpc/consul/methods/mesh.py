@@ -12,7 +12,7 @@ from pyconsul.api.mesh.connect_ca import PEM_HEAD, wants_pem
 from pyconsul.api.mesh.intentions import NOT_FOUND, match_query, service_named
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
-from pyconsul.rpc.consul import config_entries, for_secondaries, mesh_reads, service_config, shapes
+from pyconsul.rpc.consul import config_entries, mesh_reads, replication, responses, service_config, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply, id_reply
 from pyconsul.rpc.consul.methods.mappings import (
@@ -30,10 +30,9 @@ from pyconsul.rpc.consul.methods.mappings import (
     text,
     unsupported,
 )
-from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import as_bytes, pack, unpack_all
-from pyconsul.state.archive.config_entry_records import config_entry_to
+from pyconsul.state.archive.config_entry_records import config_entry_to_msgpack
 
 ROOTS = shapes.record(Roots=shapes.each(shapes.ROOT))
 
@@ -56,8 +55,8 @@ def _kind_and_name(call: Call) -> Fields:
 
 
 def _encode_entry(call: Call) -> Fields:
-    fields = call.given["entry"]
-    return {"Kind": fields.get("Kind") or fields.get("kind"), "Entry": config_entry_to(entry_of(fields))}
+    fields = call.fields["entry"]
+    return {"Kind": fields.get("Kind") or fields.get("kind"), "Entry": config_entry_to_msgpack(entry_of(fields))}
 
 
 def _entry(call: Call, value: Any, reply: str) -> Response:
@@ -185,9 +184,9 @@ def _decode_overrides(argument: Argument) -> Fields:
 
 def _encode_overrides(call: Call) -> Fields:
     return {
-        "OverrideProtocol": call.given.get("protocol", ""),
-        "OverrideMeshGateway": {"Mode": call.given.get("gateway_mode", "")},
-        "OverrideConnectTimeout": call.given.get("connect_timeout_ns", 0),
+        "OverrideProtocol": call.fields.get("protocol", ""),
+        "OverrideMeshGateway": {"Mode": call.fields.get("gateway_mode", "")},
+        "OverrideConnectTimeout": call.fields.get("connect_timeout_ns", 0),
     }
 
 
@@ -201,15 +200,15 @@ ROWS: Rows = (
                field="", shape=ROOTS, respond=_roots_or_pem),
     RpcBinding("ConnectCA.Roots", "GET /v1/agent/connect/ca/roots", respond=render.read(responses.ROOTS)),
     RpcBinding("ConnectCA.ConfigurationGet", "GET /v1/connect/ca/configuration",
-               respond=render.plain(responses.AUTHORITY)),
+               respond=render.plain(responses.CA_CONFIG)),
     RpcBinding("ConnectCA.ConfigurationSet", "PUT /v1/connect/ca/configuration", body("Config"),
                shape=empty_reply, respond=render.no_body),
 
     RpcBinding("ConfigEntry.Get", f"GET {_ENTRY}", _NAMED, join=config_entries.get_reply, may_miss=True,
                respond=_entry),
     RpcBinding("ConfigEntry.List", f"GET {_ENTRY}", _OF_KIND, join=config_entries.list_reply, respond=_entries),
-    RpcBinding("ConfigEntry.ListAll", f"GET {for_secondaries.ENTRIES_PATH}",
-               FieldMap(("kind",), for_secondaries.wanted_kinds), join=config_entries.list_all_reply),
+    RpcBinding("ConfigEntry.ListAll", f"GET {replication.ENTRIES_PATH}",
+               FieldMap(("kind",), replication.wanted_kinds), join=config_entries.list_all_reply),
     *_write_entry("ConfigEntry.Apply", "PUT /v1/config", "upsert", body("", config_entries.body_of, _encode_entry),
                   respond=render.true_or_false),
     *_write_entry("ConfigEntry.Delete", f"DELETE {_ENTRY}", "delete", checked(check_named), _DELETED,

@@ -9,7 +9,7 @@ from pyconsul.api.cluster.operator import parse_cas
 from pyconsul.codec.duration import parse_duration
 from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.net.http.response import Response, json_response
-from pyconsul.rpc.consul import shapes
+from pyconsul.rpc.consul import responses, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply
 from pyconsul.rpc.consul.methods.mappings import (
@@ -24,7 +24,6 @@ from pyconsul.rpc.consul.methods.mappings import (
     number,
     text,
 )
-from pyconsul.rpc.federation import responses
 
 _RAFT, _AUTOPILOT = "/v1/operator/raft", "/v1/operator/autopilot"
 

@@ -6,15 +6,14 @@ from typing import Any
 
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.prepared_queries import NOT_FOUND, client_address, parse_connect, parse_limit
-from pyconsul.api.steps import answer_around, shown
+from pyconsul.api.chunked_json import chunked_object_response, encode_rows
 from pyconsul.codec import json
 from pyconsul.net.http.response import Response, json_response
-from pyconsul.rpc.consul import service_dump, shapes
+from pyconsul.rpc.consul import responses, service_dump, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, id_reply
 from pyconsul.rpc.consul.methods.catalog import NEAR
 from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, body, fixed, flag, getter, no_effect, number, path
-from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 
 _LIMIT, _CONNECT = number("limit", "Limit", parse_limit), flag("connect", "Connect", parse_connect)
@@ -34,9 +33,9 @@ def _meta(call: Call, reply: Fields) -> Fields:
 def _executed(call: Call, value: Any, reply: Fields) -> Response:
     names = ("Service", "DNS", "Datacenter", "PeerName", "Failovers")
     found = responses.readable({name: reply[name] for name in names if reply.get(name) is not None})
-    nodes = shown(reply.get("Nodes") or [], responses.found_instance)
+    nodes = encode_rows(reply.get("Nodes") or [], responses.found_instance)
     frame = json.encode({**found, "Nodes": [], **_meta(call, reply)})
-    return answer_around(frame, b"Nodes", nodes, render.full_head(call, reply))
+    return chunked_object_response(frame, b"Nodes", nodes, render.full_head(call, reply))
 
 
 def _explained(call: Call, value: Any, reply: Fields) -> Response:

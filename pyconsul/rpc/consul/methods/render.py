@@ -7,13 +7,13 @@ from typing import Any
 
 from pyconsul.api.cached import cache_head
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.reads import consistency_head
-from pyconsul.api.reading import read_head
-from pyconsul.api.steps import answer_in_steps, shown
+from pyconsul.api.catalog.queries import consistency_head
+from pyconsul.api.chunked_json import chunked_response, encode_rows
+from pyconsul.api.state_query import read_head
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import EMPTY, FALSE, TRUE, Response, json_response
 from pyconsul.rpc.consul.methods.mappings import Fields
-from pyconsul.rpc.federation.responses import Form, readable
+from pyconsul.rpc.consul.responses import Form, readable
 from pyconsul.server.backend import ReadMeta
 
 Respond = Callable[[Call, Any, Any], Response]
@@ -31,7 +31,7 @@ def meta_head(reply: Fields) -> bytes:
 
 def full_head(call: Call, reply: Fields) -> bytes:
     """The same with the consistency mode. Nothing of a remote datacenter is cached."""
-    cached = "cached" in call.query and "cached" in getattr(call.terms, "parameters", ())
+    cached = "cached" in call.query and "cached" in getattr(call.access_rules, "parameters", ())
     miss = cache_head(False, 0) if cached and call.api.config.http.use_cache else b""
     return meta_head(reply) + consistency_head(call.options.mode) + miss
 
@@ -51,7 +51,7 @@ def read(form: Form = readable, *, mode: bool = True, empty: Any = (), or_404: b
         if or_404 and not value:
             return Response(404, b"", head)
         if isinstance(value, list | tuple):
-            return answer_in_steps(shown(value, form), head)
+            return chunked_response(encode_rows(value, form), head)
         return json_response(form(value), head=head)
 
     return respond

@@ -6,18 +6,17 @@ from typing import Any
 
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.ui import Summaries, Summary
+from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows
 from pyconsul.api.mesh.topology import check_kind
-from pyconsul.api.steps import Steps, answer_in_steps, shown
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import Response, json_response
-from pyconsul.rpc.consul import mesh_reads, service_dump, shapes
+from pyconsul.rpc.consul import mesh_reads, responses, service_dump, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding
 from pyconsul.rpc.consul.methods.catalog import unless_of_peer
 from pyconsul.rpc.consul.methods.mappings import FieldMap, Fields, checked, path, text
-from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.system.time_slices import part_by_part
+from pyconsul.system.time_slices import in_batches
 
 _UI = "GET /v1/internal/ui"
 _NODE = responses.form(
@@ -46,13 +45,13 @@ def _node(call: Call, nodes: Any, reply: Fields) -> Response:
 
 
 def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
-    def steps() -> Steps:
+    def steps() -> Chunks:
         summaries = Summaries()
         rows = [row for row in instances or () if row.get("Node")]  # a gateway's service may have no instance
-        yield from part_by_part(rows, lambda part: summaries.add(map(responses.health, part)))
-        yield from shown(summaries.sorted(), Summary.shown)
+        yield from in_batches(rows, lambda part: summaries.add(map(responses.health, part)))
+        yield from encode_rows(summaries.sorted(), Summary.serialize)
 
-    return answer_in_steps(steps(), render.meta_head(reply))
+    return chunked_response(steps(), render.meta_head(reply))
 
 
 def _topology(call: Call, value: Any, reply: Fields) -> Response:
@@ -61,7 +60,7 @@ def _topology(call: Call, value: Any, reply: Fields) -> Response:
     for end in ("Upstream", "Downstream"):
         decisions, sources = found[f"{end}Decisions"] or {}, found[f"{end}Sources"] or {}
         topology[f"{end}s"] = [
-            {**Summary.shown(each), "Source": sources[each.name], "Intention": decisions[each.name]}
+            {**Summary.serialize(each), "Source": sources[each.name], "Intention": decisions[each.name]}
             for each in Summaries(map(responses.health, found[f"{end}s"] or ())).sorted()
             if each.name in decisions
         ]

@@ -32,7 +32,7 @@ def consul() -> Iterator[TestServer]:
 async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
     made = AgentStore(Settings(consul.address), SystemClock())
     await made.self_info()
-    await made.hold_host(HOST, await made.create_session())
+    await made.acquire_host(HOST, await made.create_session())
     yield made
     await made.close()
 
@@ -60,7 +60,7 @@ async def test_a_change_whose_answer_is_lost_is_made_once(
 
 
 async def test_without_a_leader(store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_store, "PATIENCE_S", 0.0)
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_S", 0.0)
     with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
         await store.read()
     with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
@@ -68,11 +68,11 @@ async def test_without_a_leader(store: AgentStore, consul: TestServer, monkeypat
 
 
 async def test_a_host_is_held_by_its_session(store: AgentStore) -> None:
-    known, session = await store.held_host()
+    known, session = await store.read_host()
     assert known == HOST
     assert await store.renew_session(session)
     assert not await store.renew_session("00000000-0000-0000-0000-000000000000")
-    assert not await store.hold_host(HOST, await store.create_session())
+    assert not await store.acquire_host(HOST, await store.create_session())
     view = await store.read()
     assert list(view.hosts.values()) == [Host("192.0.2.1")]
     assert list(view.sessions.values()) == [session]
@@ -82,9 +82,9 @@ async def test_who_may_not_read_does_not_see_an_empty_store(
     store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It looks the same: no hosts and no networks."""
-    monkeypatch.setattr(agent_store, "PATIENCE_S", 0.0)
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_S", 0.0)
     consul.client.kv.delete_all(PREFIX)
     for ask in (store.read(), store.wait(0)):
         with pytest.raises(RetryError, match="has the plugin's token all rights"):
             await ask
-    assert await store.held_host() == (b"", "")
+    assert await store.read_host() == (b"", "")

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from pyconsul.model.kv import KVEntry
 from pyconsul_cli.docker_network.engine import DockerEngine
-from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.known_networks import KnownNetworks
 from pyconsul_cli.docker_network.overlay.changes import Container
 from pyconsul_cli.docker_network.overlay.records import Network, Networks
 from pyconsul_cli.docker_network.overlay.view import NETWORKS, View

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pyconsul_cli.docker_network.known import KnownNetworks
+from pyconsul_cli.docker_network.known_networks import KnownNetworks
 from pyconsul_cli.docker_network.overlay.records import Network
 
 

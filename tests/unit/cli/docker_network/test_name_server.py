@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.dns import wire
-from pyconsul.dns.server import DnsPort
+from pyconsul.dns.server import DnsListener
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul_cli.docker_network import host_resolver
 from pyconsul_cli.docker_network.host_resolver import HostResolver
@@ -31,7 +31,7 @@ Asking = Callable[[str, int], bytes]
 async def served(resolver: HostResolver | None = None, may_ask_it: bool = True) -> AsyncIterator[tuple[str, int]]:
     """Where it answers, by UDP and TCP."""
     server = NameServer(lambda asker, wanted: NAMES.get(wanted), seeded_random(1), resolver, lambda asker: may_ask_it)
-    port = DnsPort(server, SystemClock(), logging.getLogger("test"))
+    port = DnsListener(server, SystemClock(), logging.getLogger("test"))
     listening = await port.serve_tcp(host="127.0.41.1", port=0)
     address: tuple[str, int] = listening.sockets[0].getsockname()
     datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -96,7 +96,7 @@ class Host(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         self.asked += 1
         self.before(data)
-        writer = wire.Writer(wire.read_question(data), compress=True)
+        writer = wire.MessageWriter(wire.read_question(data), compress=True)
         record = wire.address_record("", 60, self.known)
         assert record is not None
         writer.add([record])

@@ -6,7 +6,7 @@ import asyncio
 
 from pyconsul.gossip.pool.backlog import Backlog
 from pyconsul.system.clock import SystemClock
-from pyconsul.system.time_slices import TURN_SECONDS
+from pyconsul.system.time_slices import SLICE_SECONDS
 
 
 class WorkingClock(SystemClock):
@@ -24,7 +24,7 @@ async def test_a_turn_does_some_and_leaves_the_rest_in_order() -> None:
 
     def handle(item: int) -> None:
         done.append(item)
-        clock.time += TURN_SECONDS / 2
+        clock.time += SLICE_SECONDS / 2
 
     backlog = Backlog(clock, handle, 1000)
     for item in range(5):
@@ -44,7 +44,7 @@ async def test_what_has_no_room_is_lost() -> None:
 
     def handle(item: str) -> None:
         done.append(item)
-        clock.time += TURN_SECONDS
+        clock.time += SLICE_SECONDS
 
     backlog = Backlog(clock, handle, 100)
     assert backlog.add("at once", 90)

@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.gossip.messages import Ping, User
 from pyconsul.gossip.packet import Security
-from pyconsul.gossip.pool.streams import CHUNK, HELD_ALWAYS, HELD_MAX, GossipStreams
+from pyconsul.gossip.pool.streams import BUFFERED_GUARANTEED, BUFFERED_MAX, CHUNK, GossipStreams
 from pyconsul.gossip.stream_codec import StreamError, encode_stream, encode_user_stream
 
 SECURITY = Security(nonce=bytes)
@@ -37,7 +37,7 @@ async def test_a_message_arrives_as_it_was_sent(message: Ping | User) -> None:
 
 async def test_half_read_streams_together_hold_a_bounded_number_of_bytes() -> None:
     streams = GossipStreams(SECURITY, compression=True)
-    half = encode_user_stream(bytes(HELD_MAX // 4))[:-1]
+    half = encode_user_stream(bytes(BUFFERED_MAX // 4))[:-1]
     count = 24
     refused = 0
     with ExitStack() as open_streams:
@@ -51,7 +51,7 @@ async def test_half_read_streams_together_hold_a_bounded_number_of_bytes() -> No
                 assert error.silent
                 refused += 1
         assert 0 < refused < count
-        assert streams.buffered <= HELD_MAX + count * (HELD_ALWAYS + CHUNK)
+        assert streams.buffered <= BUFFERED_MAX + count * (BUFFERED_GUARANTEED + CHUNK)
         small = open_streams.enter_context(streams.open(initiator=False))
         assert await small.read(reader_of(Ping("a", 7).encode())) == Ping("a", 7)
     assert streams.buffered == 0

@@ -11,8 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyconsul.net.http.connection import CLOSED, CONTINUE, HEAD, RESPOND, UPLOAD, Connection
-from pyconsul.net.http.encoder import AnswerEncoder
-from pyconsul.net.http.head import Refused
+from pyconsul.net.http.encoder import ResponseEncoder
+from pyconsul.net.http.head import InvalidRequest
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
 from pyconsul.system.clock import SystemClock
@@ -25,7 +25,7 @@ class Rules:
 
     head_bytes_max = 500
     body_max = 100
-    encoder = AnswerEncoder(SystemClock())
+    encoder = ResponseEncoder(SystemClock())
 
     def streams_body(self, request: Request) -> bool:
         return request.target == b"/stream"
@@ -60,7 +60,7 @@ def test_one_request_at_a_time() -> None:
     assert http.respond(Response(200, b"x")).endswith(b"Content-Length: 1\r\n\r\nx")
     second = http.next_event()
     assert isinstance(second, Request) and (second.target, second.body) == (b"/b", b"2")
-    http.ends = True
+    http.must_close = True
     assert b"Connection: close\r\n" in http.respond(Response(200))
     assert http.state is CLOSED
 
@@ -71,7 +71,7 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
     http.receive(whole[:-300])
     assert isinstance(http.next_event(), Request)
     assert http.state is UPLOAD
-    assert (http.invite(), http.invite(), http.take_piece()) == (CONTINUE, b"", b"")
+    assert (http.continue_response(), http.continue_response(), http.take_piece()) == (CONTINUE, b"", b"")
     http.receive(b"x" * 200)
     assert http.take_piece() == b"x" * 200
     http.receive(b"x" * 100 + b"GET ")
@@ -84,14 +84,14 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
     http.receive(whole[:-1])
     assert isinstance(http.next_event(), Request)
     http.respond(Response(403))
-    assert (http.state, http.cut_short) == (CLOSED, True)
+    assert (http.state, http.must_linger) == (CLOSED, True)
 
 
 def test_a_streamed_body_that_is_none() -> None:
     http = Connection(Rules())
     http.receive(b"PUT /stream HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nabXX")
     assert isinstance(http.next_event(), Request)
-    with pytest.raises(Refused):
+    with pytest.raises(InvalidRequest):
         http.take_piece()
 
 

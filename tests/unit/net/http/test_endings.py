@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pyconsul.api.app import App
+from pyconsul.api.blocking import in_task
 from pyconsul.api.call import Call
-from pyconsul.api.waiting import in_task
 from pyconsul.net.http.response import Response
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import META

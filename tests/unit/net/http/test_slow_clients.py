@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 
 from pyconsul.api.app import App
-from pyconsul.net.held_bytes import HeldBytes
+from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.http.body import CHUNKS_MAX, ChunkedBody
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.state.fsm.commands import KVSet
@@ -29,7 +29,7 @@ async def test_a_body_in_tiny_chunks_is_parsed_in_steps() -> None:
 async def test_unfinished_requests_of_all_clients_are_bounded() -> None:
     async with site() as here:
         server = here.server
-        server.unfinished = HeldBytes("unfinished requests", server.unfinished.drop, 1_000_000)
+        server.unfinished = BufferBudget("unfinished requests", server.unfinished.drop, 1_000_000)
         part = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 500000\r\n\r\n" + b"x" * 400_000
         first, second, third = [await here.connect() for _ in range(3)]
         first.writer.write(part)
@@ -48,7 +48,7 @@ async def test_unfinished_requests_of_all_clients_are_bounded() -> None:
 async def test_responses_that_nobody_reads_are_bounded() -> None:
     async with site() as here:
         server = here.server
-        server.unread = HeldBytes("responses", server.unread.drop, 1_000_000)
+        server.unread = BufferBudget("responses", server.unread.drop, 1_000_000)
         here.backend.consensus.apply(KVSet(b"big", b"x" * 500_000))
         for _ in range(10):
             peer = await here.connect()
@@ -181,7 +181,7 @@ async def test_a_client_that_waits_for_its_turn_cannot_send_on() -> None:
     line, protocol = Line(), HttpProtocol(server)
     protocol.connection_made(line)
     assert isinstance(server.app, App)
-    server.app.api.turns.later(lambda: None)  # it is the turn of somebody else
+    server.app.api.time_slices.later(lambda: None)  # it is the turn of somebody else
     protocol.data_received(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 200000\r\n\r\n")
     protocol.data_received(b"x" * 100_000)
     assert not line.reads

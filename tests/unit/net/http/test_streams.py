@@ -27,25 +27,25 @@ from pyconsul.codec.json import encode_keys, pretty
 from pyconsul.model.kv import encode_entries
 from pyconsul.net.connection import UNSENT_BYTES_MAX
 from pyconsul.net.frames import RPC_PROTOCOL
-from pyconsul.net.http import large_answers
-from pyconsul.net.http.large_answers import PART_ROWS
+from pyconsul.net.http import streaming
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.http.response import Response, StreamedResponse, json_bytes
 from pyconsul.net.http.server import HttpServer
+from pyconsul.net.http.streaming import PART_ROWS
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, HttpExchange
 from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp, Serving
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp, ForwardedRequest
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.sorted_map import BLOCK_MAX
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
-from pyconsul_cli.certificates import create_authority, create_certificate
+from pyconsul_cli.certificates import create_ca, create_certificate
 
 DEADLINE_S = 20
 PIECE = bytes(range(256)) * 256
@@ -137,7 +137,7 @@ async def asking(routes: Iterable[Route]) -> AsyncIterator[ClientRpc]:
 def contexts(tmp_path_factory: pytest.TempPathFactory) -> tuple[ssl.SSLContext, ssl.SSLContext]:
     """Of a server, and of a client that trusts who signed its certificate."""
     folder = tmp_path_factory.mktemp("tls")
-    authority = create_authority(1, "consul", "", "x", [])
+    authority = create_ca(1, "consul", "", "x", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 1, ["server", "localhost"], [], True)
     (folder / "both.pem").write_bytes(made.certificate_pem + made.key_pem)
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -302,7 +302,7 @@ async def test_a_long_answer_of_a_transaction_is_sent_in_parts() -> None:
 async def test_others_are_answered_while_a_large_answer_is_compressed(client: Client) -> None:
     _, server, reader, writer = client
     release = threading.Event()
-    large_answers.compressing.submit(release.wait)  # whatever is compressed now has to wait
+    streaming.compressing.submit(release.wait)  # whatever is compressed now has to wait
     try:
         writer.write(b"GET /large HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\n\r\n")
         head = await reader.readuntil(b"\r\n\r\n")
@@ -320,7 +320,7 @@ async def test_forwarded_reads_that_are_given_up_need_no_collector() -> None:
     """It is told to pass over old objects, so that it does not block the event loop."""
 
     def left() -> int:
-        return sum(isinstance(each, (HttpExchange, Serving)) for each in gc.get_objects())
+        return sum(isinstance(each, (HttpExchange, ForwardedRequest)) for each in gc.get_objects())
 
     async with asyncio.timeout(DEADLINE_S), asking(ROUTES) as rpc:
         gc.collect()  # of other tests

@@ -10,14 +10,14 @@ from typing import Any
 import msgpack
 import pytest
 
-from pyconsul.rpc.consul.answers import Answering, Answers
-from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, CertificateAnswers
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, InsecureHandlers
+from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.forwarding.tokens import RemoteTokens, TokenRules
-from pyconsul.rpc.wire.calls import Call
+from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
+from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
@@ -35,10 +35,10 @@ async def endpoints() -> AsyncIterator[Endpoints]:
     backend.consensus.close()
 
 
-async def ask(answers: Answering, method: str, secret: str = MANAGEMENT, **argument: Any) -> Any:
+async def ask(answers: CallHandler, method: str, secret: str = MANAGEMENT, **argument: Any) -> Any:
     """The result, or the error as a text."""
     came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-    answers.begin(Call(method, 1, {"Token": secret, **argument}), Turns(SystemClock()), came.set_result)
+    answers.begin(RpcCall(method, 1, {"Token": secret, **argument}), TimeSlices(SystemClock()), came.set_result)
     unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
     unpacker.feed(await came)
     head, result = unpacker
@@ -46,7 +46,7 @@ async def ask(answers: Answering, method: str, secret: str = MANAGEMENT, **argum
 
 
 async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> None:
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "a" { policy = "read" }'})
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
     secret = token["SecretID"]
@@ -61,7 +61,7 @@ async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> Non
 @pytest.mark.parametrize(("kind", "field"), [("Policy", "Policies"), ("Role", "Roles")])
 async def test_only_what_is_deleted_is_left_out(endpoints: Endpoints, kind: str, field: str) -> None:
     """Agents cache what is left out as deleted, for all tokens."""
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     kept, deleted, taken = [(await ask(answers, f"ACL.{kind}Set", **{kind: {"Name": name}}))["ID"] for name in "abc"]
     token = await ask(answers, "ACL.TokenSet", ACLToken={field: [{"ID": kept}, {"ID": deleted}]}, Create=True)
     await ask(answers, f"ACL.{kind}Delete", **{f"{kind}ID": deleted})
@@ -74,7 +74,7 @@ async def test_only_what_is_deleted_is_left_out(endpoints: Endpoints, kind: str,
 
 
 async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: Endpoints) -> None:
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p"})
     await ask(answers, "ACL.RoleSet", Role={"Name": "r", "Policies": [{"Name": "p"}]})
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Roles": [{"Name": "r"}]}, Create=True)
@@ -83,7 +83,7 @@ async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: Endpoints) 
 
 
 async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints: Endpoints) -> None:
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one"}, Create=True)
     own = {"TokenID": token["SecretID"], "TokenIDType": "secret"}
     first = await ask(answers, "ACL.TokenRead", "", **own)
@@ -97,7 +97,7 @@ async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints
 async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
     endpoints: Endpoints, recwarn: pytest.WarningsRecorder
 ) -> None:
-    waiting = Answers(endpoints).begin(Call("Status.Ping", 1, {}), Turns(SystemClock()), pytest.fail)
+    waiting = RpcDispatcher(endpoints).begin(RpcCall("Status.Ping", 1, {}), TimeSlices(SystemClock()), pytest.fail)
     assert waiting is not None
     waiting.cancel()
     await asyncio.sleep(0)
@@ -107,7 +107,7 @@ async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
 
 
 async def test_tokens_are_cloned_and_asked_about(endpoints: Endpoints) -> None:
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one", "NodeIdentities": []}, Create=True)
     of_one = {"AccessorID": token["AccessorID"]}
     clone = await ask(answers, "ACL.TokenClone", ACLToken=of_one)
@@ -120,7 +120,7 @@ async def test_tokens_are_cloned_and_asked_about(endpoints: Endpoints) -> None:
 
 async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: Endpoints) -> None:
     """A new secondary datacenter of Consul uses no intentions as long as its primary has such."""
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     await ask(
         answers, "Intention.Apply", Op="upsert", Intention={"SourceName": "a", "DestinationName": "b", "Action": "deny"}
     )
@@ -131,7 +131,7 @@ async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: En
 
 
 async def test_rights_are_those_of_the_endpoints(endpoints: Endpoints) -> None:
-    answers = Answers(endpoints)
+    answers = RpcDispatcher(endpoints)
     assert "lacks permission 'key:write'" in await ask(answers, "KVS.Apply", "", Op="set", DirEnt={"Key": "a"})
     assert "lacks permission 'event:write'" in await ask(answers, "Internal.EventFire", "", Name="deploy")
     request = request_for("spiffe://x.consul/ns/default/dc/dc1/svc/web")
@@ -144,9 +144,9 @@ async def test_keys_are_shown_by_a_datacenter_that_has_to_ask_what_a_token_may_d
         return TokenRules("known", None if secret == MANAGEMENT else [])
 
     backend, clock = LocalBackend(), SystemClock()
-    resolver = RemoteTokens(told, clock, 30.0, "extend-cache", default=False, metrics=Metrics())
+    resolver = RemoteResolver(told, clock, 30.0, "extend-cache", default=False, metrics=Metrics())
     http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    answers, wanted = Answers(Endpoints(http, "dc1")), {"Operation": "list", "Forwarded": True}
+    answers, wanted = RpcDispatcher(Endpoints(http, "dc1")), {"Operation": "list", "Forwarded": True}
     assert "keyring:read" in await ask(answers, "Internal.KeyringOperation", "other", **wanted)
     found = await ask(answers, "Internal.KeyringOperation", **wanted)
     assert [each["Datacenter"] for each in found["Responses"]] == ["dc1"]
@@ -156,7 +156,7 @@ async def test_keys_are_shown_by_a_datacenter_that_has_to_ask_what_a_token_may_d
 
 async def test_an_agent_without_a_certificate_may_only_ask_for_one(endpoints: Endpoints) -> None:
     settings = AutoEncrypt(allowed=False, roots=["a root"])
-    answers = CertificateAnswers(endpoints, settings)
+    answers = InsecureHandlers(endpoints, settings)
     request = request_for("spiffe://dummy.trustdomain/agent/client/dc/dc1/id/host1")
     assert "AllowTLS must be enabled" in await ask(answers, "AutoEncrypt.Sign", CSR=request)
     settings.allowed = True

@@ -15,15 +15,15 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509 import DNSName, SubjectAlternativeName, load_pem_x509_certificate
 
 from pyconsul.codec.protobuf import read, text
-from pyconsul.config.introductions import check_introductions
+from pyconsul.config.auto_config import check_auto_config
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
-from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, AutoEncrypt, CertificateAnswers
+from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.wire.calls import Call
+from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
@@ -70,7 +70,7 @@ async def ask() -> AsyncIterator[Ask]:
     backend, clock = LocalBackend(), SystemClock()
     resolver = await tokens_of(backend, MANAGEMENT)
     http = ForwardedHttp(backend, config_of(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    answers = CertificateAnswers(Endpoints(http, "dc1"), AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
+    answers = InsecureHandlers(Endpoints(http, "dc1"), AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
 
     async def asked(node: str, token: str, certified: str = "") -> Any:
         request = (
@@ -80,7 +80,7 @@ async def ask() -> AsyncIterator[Ask]:
         )
         message = (text(2, node) + text(5, token) + text(7, request)).decode("utf-8", "surrogateescape")
         came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        answers.begin(Call(CONFIGURE, 1, message), Turns(clock), came.set_result)
+        answers.begin(RpcCall(CONFIGURE, 1, message), TimeSlices(clock), came.set_result)
         unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
         unpacker.feed(await came)
         head, result = unpacker
@@ -131,7 +131,7 @@ async def test_others_get_nothing(ask: Ask) -> None:
 )
 def test_what_cannot_work_is_no_configuration(given: dict[str, Any], why: str) -> None:
     with pytest.raises(ConfigError, match=why):
-        check_introductions(config_of(**given))
+        check_auto_config(config_of(**given))
 
 
 def test_a_client_agent_ignores_it_and_says_so() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from pyconsul.net.held_bytes import HeldBytes
+from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.yamux import DATA, RST, SYN, WINDOW, header
 from tests.support.consul_client import CallError, ConsulClient
@@ -100,7 +100,7 @@ async def test_what_follows_a_refused_call_is_not_carried_out(client: ConsulClie
 
 
 async def test_half_calls_are_bounded(port: Any) -> None:
-    port.listener.half_frames = HeldBytes("half frames", port.listener.half_frames.drop, 1_000_000)
+    port.listener.partial_frames = BufferBudget("half frames", port.listener.partial_frames.drop, 1_000_000)
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
     writer.write(b"\x04")
     part = b"\xdb\x00\xf0\x00\x00" + bytes(200_000)  # a text of 15 MB, of which only this comes
@@ -108,12 +108,12 @@ async def test_half_calls_are_bounded(port: Any) -> None:
         writer.write(header(WINDOW, SYN, stream, 0) + header(DATA, 0, stream, len(part)) + part)
     with pytest.raises((asyncio.IncompleteReadError, ConnectionResetError)):
         await asyncio.wait_for(reader.readexactly(1_000_000), 30)
-    assert port.listener.half_frames.bytes <= 1_000_000
+    assert port.listener.partial_frames.bytes <= 1_000_000
 
 
 async def test_windows_that_never_open_are_bounded(port: Any, client: ConsulClient) -> None:
     """Who takes nothing of its answers gets no more of them, and is closed in the end."""
-    port.listener.unread = HeldBytes("answers", port.listener.unread.drop, 3_000_000)
+    port.listener.unread = BufferBudget("answers", port.listener.unread.drop, 3_000_000)
     for number in range(10):
         await client.call("KVS.Apply", entry(f"large/{number}", bytes(100_000)))
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)

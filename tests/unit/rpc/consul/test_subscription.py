@@ -14,7 +14,7 @@ from h2.settings import SettingCodes
 
 from pyconsul.codec.protobuf import integer, read, sized, text
 from pyconsul.rpc.consul import subscription
-from pyconsul.rpc.consul.single_answers import HAND_OVER
+from pyconsul.rpc.consul.grpc_unary import TRANSFER_LEADER
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
 from tests.support.consul_client import ConsulClient
 from tests.support.consul_port import served_port
@@ -137,7 +137,7 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
     change: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It answers from what it was told, however long the service stays the same."""
-    monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(subscription, "RECHECK_SECONDS", 0.01)
     backend = LocalBackend()
     async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
         client = await ConsulClient.connect("127.0.0.1", port.number)
@@ -163,7 +163,7 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
 async def test_an_agent_begins_anew_when_an_older_state_is_restored(
     port: Any, client: ConsulClient, follow: Follow, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(subscription, "RECHECK_SECONDS", 0.01)
     machine = port.backend.consensus.machine
     older = list(machine.snapshot())
     await register(client, "n1")
@@ -221,7 +221,7 @@ async def test_the_token_of_a_call_is_in_its_headers() -> None:
     async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
         for secret in ("", MANAGEMENT):
             reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
-            answers = Follower(reader, writer, b"", HAND_OVER.decode(), x_consul_token=secret)
+            answers = Follower(reader, writer, b"", TRANSFER_LEADER.decode(), x_consul_token=secret)
             while await answers.event() is not None:
                 pass
             writer.close()

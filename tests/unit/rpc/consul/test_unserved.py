@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from pyconsul.rpc.consul.unserved import KINDS, unserved
+from pyconsul.rpc.consul.unsupported import KINDS, unsupported_feature
 
 
 def test_config_entries_tell() -> None:
-    assert [unserved({"Kind": kind}) for kind in KINDS] == ["API gateways get no routes", "", ""]
-    assert "transparent" in unserved({"Kind": "service-defaults", "Mode": "transparent"})
-    assert unserved({"Kind": "service-router", "Name": "web"}) == ""
+    assert [unsupported_feature({"Kind": kind}) for kind in KINDS] == ["API gateways get no routes", "", ""]
+    assert "transparent" in unsupported_feature({"Kind": "service-defaults", "Mode": "transparent"})
+    assert unsupported_feature({"Kind": "service-router", "Name": "web"}) == ""

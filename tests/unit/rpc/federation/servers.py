@@ -9,13 +9,13 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from pyconsul.api.app import App
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.gossip.member import ALIVE
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
-from pyconsul.rpc.federation.forward import Elsewhere
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.federation.forward import DatacenterForwarder
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
@@ -62,10 +62,10 @@ async def forwarding_to(remote: LocalBackend) -> AsyncIterator[Server]:
     """A server of dc1 that sends every request to ``remote``, through its RPC port."""
     local = LocalBackend(management_secret=SECRET)
     async with served_port(remote, await tokens_of(remote, SECRET)) as port:
-        router = Neighbours("dc1", "server.{}.consul".format, Dialler(), seeded_random(1))
+        router = WanRouter("dc1", "server.{}.consul".format, Dialer(), seeded_random(1))
         router.update([ServerInfo("s.dc2", "", "dc2", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)])
         server = await server_of(local)
-        server.dc, server.app.api.elsewhere = "dc2", Elsewhere(router)
+        server.dc, server.app.api.forward_dc = "dc2", DatacenterForwarder(router)
         yield server
         await router.stop()
         local.consensus.close()

@@ -10,14 +10,14 @@ import msgspec
 import pytest
 
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Everywhere
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.endpoint import GlobalEndpoint
+from pyconsul.api.in_process import response_of
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred, StreamedResponse
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, told_by
+from pyconsul.rpc.consul import responses
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, query_meta
 from pyconsul.rpc.consul.methods import METHODS
-from pyconsul.rpc.federation import responses
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.testing.local_backend import LocalBackend
 from tests.support.permissions_table import ACCESSOR, IDS, SITE, TABLE
@@ -29,7 +29,7 @@ _OF_NO_DATACENTER = {
     f"{method.decode()} {route.template}"
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
-    if isinstance(endpoint, Everywhere)
+    if isinstance(endpoint, GlobalEndpoint)
 }
 
 
@@ -88,7 +88,7 @@ async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[Server, Ser
     await near.ask("PUT", "/v1/kv/a", b"old")
     archive = await near.ask("GET", "/v1/snapshot")
     assert archive.body.startswith(b"\x1f\x8b")
-    assert told_by(archive.head)["Index"] > 0
+    assert query_meta(archive.head)["Index"] > 0
     await near.ask("PUT", "/v1/kv/a", b"new")
     assert (await near.ask("PUT", "/v1/snapshot", archive.body)).status == 200
     assert (await near.ask("GET", "/v1/kv/a?raw")).body == b"old"

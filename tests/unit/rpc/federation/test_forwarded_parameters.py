@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import Everywhere
+from pyconsul.api.endpoint import GlobalEndpoint
 from pyconsul.api.query import Query, ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
@@ -30,7 +30,7 @@ DECLARED = {
     f"{method.decode()} {route.template}": endpoint.parameters
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
-    if not isinstance(endpoint, Everywhere)
+    if not isinstance(endpoint, GlobalEndpoint)
 }
 """The parameters of each endpoint that can be forwarded."""
 
@@ -278,12 +278,12 @@ def handled() -> Iterator[list[Call]]:
         calls.append(copy(call))
         return handler(call)
 
-    handlers = {endpoint: endpoint.answer for endpoint in ENDPOINTS.values()}
+    handlers = {endpoint: endpoint.respond for endpoint in ENDPOINTS.values()}
     for endpoint, handler in handlers.items():
-        endpoint.answer = partial(spy, handler)
+        endpoint.respond = partial(spy, handler)
     yield calls
     for endpoint, handler in handlers.items():
-        endpoint.answer = handler
+        endpoint.respond = handler
 
 
 @pytest.mark.parametrize(("endpoint", "parameter"), INVISIBLE)

@@ -13,30 +13,30 @@ import pytest
 
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.acl.rules import parse_rules
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.codec.protobuf import text
 from pyconsul.errors import CallerError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.acl import Policy, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery
-from pyconsul.net.admission import Refusals
-from pyconsul.net.dial import Dialler
+from pyconsul.net.admission import RefusalLog
+from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
 from pyconsul.rpc.consul import subscription
 from pyconsul.rpc.consul.config_entries import packed_argument
 from pyconsul.rpc.consul.grpc import GrpcConnection
-from pyconsul.rpc.federation.forward import Elsewhere
-from pyconsul.rpc.federation.search import FarSearch
+from pyconsul.rpc.federation.forward import DatacenterForwarder
+from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.wire import grpc_client
-from pyconsul.rpc.wire.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, EndedError
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.wire.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, GrpcStatusError
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
 from pyconsul.server.tokens import forwarded_secret
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
@@ -57,7 +57,7 @@ class Federation:
     far: Port
 
     def __init__(self, stack: AsyncExitStack) -> None:
-        self.neighbours = Neighbours("dc1", str, Dialler(), seeded_random(1))
+        self.wan_router = WanRouter("dc1", str, Dialer(), seeded_random(1))
         self.came = bytearray()
         """All that dc2 was sent."""
         self._stack = stack
@@ -67,19 +67,19 @@ class Federation:
     async def start(self) -> None:
         here, there = LocalBackend(), LocalBackend(datacenter="dc2")
         resolver = await tokens_of(here, MANAGEMENT)
-        self.neighbours.forwarded_secret = partial(forwarded_secret, resolver)
+        self.wan_router.forwarded_secret = partial(forwarded_secret, resolver)
         here.consensus.apply(AclSet(Token("l", LOCAL, local=True)))
         self.far = await self._stack.enter_async_context(served_port(there, await tokens_of(there, MANAGEMENT)))
-        self.near = await self._stack.enter_async_context(served_port(here, resolver, self.neighbours))
+        self.near = await self._stack.enter_async_context(served_port(here, resolver, self.wan_router))
         for accessor, secret, service in ((ANONYMOUS_ID, ANONYMOUS_SECRET, "public"), ("g", GLOBAL, "web")):
             self.allow(service, READS % service)
             there.consensus.apply(AclSet(Token(accessor, secret, policies=[service])))
             self.register("n1", service)
         tap = await asyncio.start_server(self._tap, "127.0.0.1", 0)
         self._stack.callback(tap.close)
-        self._stack.push_async_callback(self.neighbours.stop)
+        self._stack.push_async_callback(self.wan_router.stop)
         self.server = server_at(tap.sockets[0].getsockname()[1])
-        self.neighbours.update([self.server])
+        self.wan_router.update([self.server])
 
     async def _tap(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, seen: bytearray) -> None:
@@ -119,7 +119,7 @@ class Federation:
 
 @pytest.fixture
 async def federation(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Federation]:
-    monkeypatch.setattr(subscription, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(subscription, "RECHECK_SECONDS", 0.01)
     async with AsyncExitStack() as stack:
         made = Federation(stack)
         await made.start()
@@ -134,7 +134,7 @@ async def status_of(events: Follower) -> int:
 async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: Federation) -> None:
     """The anonymous token of the other one counts."""
     server = await local_server(backend=LocalBackend())
-    server.app.api.elsewhere = Elsewhere(federation.neighbours)
+    server.app.api.forward_dc = DatacenterForwarder(federation.wan_router)
 
     async def over_http(method: bytes, target: bytes) -> int:
         request = Request(method, target + b"?dc=dc2", {b"x-consul-token": LOCAL.encode()})
@@ -154,7 +154,7 @@ async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: 
         await client.call("ConfigEntry.Apply", packed_argument(entry))
     await client.close()
 
-    search = FarSearch(federation.neighbours, lambda: ["dc1", "dc2"], bool, logging.getLogger("test"))
+    search = RemoteSearch(federation.wan_router, lambda: ["dc1", "dc2"], bool, logging.getLogger("test"))
     assert len((await search.service("dc2", "public", "", False, LOCAL)).instances) == 1
     query = PreparedQuery(service=ServiceQuery("public", failover=Failover(nearest_n=1)))
     assert len((await search.fail_over(query, LOCAL)).instances) == 1
@@ -194,11 +194,11 @@ async def test_a_refusal_is_passed_on_in_its_words(federation: Federation) -> No
 async def test_a_subscription_goes_to_the_next_server_and_ends_with_it(federation: Federation) -> None:
     refusing = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     broken = server_at(refusing.sockets[0].getsockname()[1], "broken")
-    federation.neighbours.update([broken])
-    federation.neighbours.update([broken, federation.server])
+    federation.wan_router.update([broken])
+    federation.wan_router.update([broken, federation.server])
     events = await federation.following("web", GLOBAL)
     assert federation.came[0] == GRPC
-    federation.neighbours.update([broken])
+    federation.wan_router.update([broken])
     assert await status_of(events) == UNAVAILABLE
     refusing.close()
 
@@ -207,13 +207,13 @@ async def test_a_subscription_goes_to_the_next_server_and_ends_with_it(federatio
 async def test_servers_that_do_not_stream_are_polled(federation: Federation, lacks: str) -> None:
     class WithoutStreaming(GrpcConnection):
         def _reply(self, stream: Any) -> Any:
-            raise EndedError(UNIMPLEMENTED, "unknown service")
+            raise GrpcStatusError(UNIMPLEMENTED, "unknown service")
 
     protocols = federation.far.listener.protocols
     del protocols[GRPC]
     if lacks == "the method":
-        refusals = Refusals(logging.getLogger("test"), "")
-        protocols[GRPC] = lambda: WithoutStreaming(None, Turns(SystemClock()), refusals)
+        refusals = RefusalLog(logging.getLogger("test"), "")
+        protocols[GRPC] = lambda: WithoutStreaming(None, TimeSlices(SystemClock()), refusals)
     events = await federation.following("web", GLOBAL)
     federation.allow("web", "")
     assert changes(await events.event()) == [(1, "n1", "web")]
@@ -223,7 +223,7 @@ async def test_a_slow_reader_holds_up_no_other_and_takes_no_memory(federation: F
     for number in range(2, 200):
         federation.register(f"n{number}", "web", "x" * 4096)
     request = asked("web") + text(3, GLOBAL)
-    slow, quick = (federation.neighbours.stream("dc2", subscription.SUBSCRIBE, request) for _ in range(2))
+    slow, quick = (federation.wan_router.stream("dc2", subscription.SUBSCRIBE, request) for _ in range(2))
     await anext(slow)
     size = 0
     while size < 198 * 4096:
@@ -239,7 +239,7 @@ async def test_streams_share_connections_which_close_after_the_last(
     monkeypatch.setattr(grpc_client, "STREAMS_MAX", 4)
     watches = federation.far.backend.consensus.store.watches
     before = len(watches)
-    streams = [federation.neighbours.stream("dc2", subscription.SUBSCRIBE, asked("public")) for _ in range(10)]
+    streams = [federation.wan_router.stream("dc2", subscription.SUBSCRIBE, asked("public")) for _ in range(10)]
     await asyncio.gather(*map(anext, streams))
     assert federation.came.count(b"PRI * HTTP/2.0") == 3
     async with asyncio.timeout(30):

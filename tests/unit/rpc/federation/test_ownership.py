@@ -12,21 +12,21 @@ import msgpack
 import pytest
 
 from pyconsul.api.app import App
-from pyconsul.api.own_requests import response_of
+from pyconsul.api.in_process import response_of
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.acl import Token
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
-from pyconsul.rpc.consul.answers import Answers
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
-from pyconsul.rpc.federation.forward import Elsewhere
+from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.wire.calls import Call
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.rpc.wire.calls import RpcCall
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
@@ -41,7 +41,7 @@ class Datacenters(NamedTuple):
     app: Any
     here: Store
     there: Store
-    neighbours: Neighbours
+    wan_router: WanRouter
 
     async def ask(self, method: str, target: str, data: Any = None) -> tuple[int, Any]:
         body = b"" if data is None else json.dumps(data).encode()
@@ -63,14 +63,14 @@ async def datacenters(request: pytest.FixtureRequest) -> AsyncIterator[Datacente
     there = LocalBackend(management_secret=SECRET)
     here = LocalBackend(datacenter="dc2", management_secret=SECRET)
     async with served_port(there, await tokens_of(there, SECRET)) as port:
-        neighbours = Neighbours("dc2", "server.{}.consul".format, Dialler(), seeded_random(1))
+        wan_router = WanRouter("dc2", "server.{}.consul".format, Dialer(), seeded_random(1))
         server = ServerInfo("s.dc1", "", "dc1", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)
-        neighbours.update([server])
+        wan_router.update([server])
         app = (await local_server(config, backend=here)).app
         assert isinstance(app, App)
-        app.api.elsewhere = Elsewhere(neighbours)
-        yield Datacenters(app, here.consensus.store, there.consensus.store, neighbours)
-        await neighbours.stop()
+        app.api.forward_dc = DatacenterForwarder(wan_router)
+        yield Datacenters(app, here.consensus.store, there.consensus.store, wan_router)
+        await wan_router.stop()
         here.consensus.close()
 
 
@@ -124,20 +124,20 @@ async def test_without_their_replication_all_tokens_are_the_primarys(datacenters
 async def test_agents_of_consul_learn_there_what_a_token_may_do(
     datacenters: Datacenters, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    api, neighbours = datacenters.app.api, datacenters.neighbours
+    api, wan_router = datacenters.app.api, datacenters.wan_router
     http = ForwardedHttp(api.backend, api.config, api.clock, api.random, Metrics(), resolver=api.resolver)
-    answers = Answers(Endpoints(http, "dc2", neighbours))
+    answers = RpcDispatcher(Endpoints(http, "dc2", wan_router))
     _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Description": "t"})
     argument = {"TokenID": token["SecretID"], "TokenIDType": "secret", "Datacenter": "dc2", "Token": token["SecretID"]}
     came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-    begin, named = neighbours.begin, list[str]()
+    begin, named = wan_router.begin, list[str]()
 
     def noted(datacenter: str, method: str, argument: Any, *more: Any) -> Any:
         named.extend((datacenter, argument["Datacenter"]))
         return begin(datacenter, method, argument, *more)
 
-    monkeypatch.setattr(neighbours, "begin", noted)
-    answers.begin(Call("ACL.TokenRead", 1, argument), Turns(SystemClock()), came.set_result)
+    monkeypatch.setattr(wan_router, "begin", noted)
+    answers.begin(RpcCall("ACL.TokenRead", 1, argument), TimeSlices(SystemClock()), came.set_result)
     unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
     unpacker.feed(await came)
     _, result = unpacker

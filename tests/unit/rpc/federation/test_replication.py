@@ -15,23 +15,23 @@ from cryptography import x509
 
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_ID, UnknownTokenError
-from pyconsul.api.acl.as_json import show_policy, show_role, show_token
+from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import AclRecord, Policy, Role, Token
-from pyconsul.model.authority import Authority
+from pyconsul.model.ca import CaState
 from pyconsul.model.config_entry import ConfigEntry
-from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, ask_primary
-from pyconsul.rpc.forwarding.tokens import RemoteTokens
-from pyconsul.rpc.wire.calls import as_sent, pack
+from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_primary
+from pyconsul.rpc.forwarding.tokens import RemoteResolver
+from pyconsul.rpc.wire.calls import as_wire_string, pack
 from pyconsul.server import certificates
-from pyconsul.server.secondary.access import POLICY, ROLE, TOKEN, AccessRound, Kind
-from pyconsul.server.secondary.authority import SecondaryAuthority
-from pyconsul.server.secondary.entries import EntriesRound
+from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRound, Kind
+from pyconsul.server.secondary.ca import SecondaryCa
+from pyconsul.server.secondary.config_entry_replication import ConfigEntryRound
 from pyconsul.server.secondary.primary import Primary
-from pyconsul.server.secondary.work import SecondaryWork
-from pyconsul.server.tokens import judged
+from pyconsul.server.secondary.replication import SecondaryReplication
+from pyconsul.server.tokens import resolve_token
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
-from pyconsul.state.archive.authority_records import authority_from, authority_to
+from pyconsul.state.archive.ca_records import ca_from_records, ca_to_records
 from pyconsul.state.fsm.commands import AclDelete, AclSet, ConfigEntrySet
 from pyconsul.system.clock import SystemClock, random_uuid, seeded_random
 from pyconsul.telemetry.metrics import Metrics
@@ -59,7 +59,7 @@ class Secondary:
 
     async def follow(self, *kinds: Kind) -> None:
         for kind in kinds or (POLICY, ROLE, TOKEN):
-            one_round = AccessRound(kind, self.primary, self.consensus, LOGGER)
+            one_round = AclRound(kind, self.primary, self.consensus, LOGGER)
             self.reached[kind.noun] = await one_round(self.reached[kind.noun])
 
 
@@ -107,7 +107,7 @@ async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
 
 async def test_what_a_restore_takes_back_is_taken_back(there: PrimaryInMemory) -> None:
     here, store = Secondary(there), there.backend.consensus.store
-    entries = EntriesRound(here.primary, here.consensus, LOGGER)
+    entries = ConfigEntryRound(here.primary, here.consensus, LOGGER)
 
     def write(name: str, secret: str) -> None:
         for command in (
@@ -160,11 +160,11 @@ async def test_links_to_what_is_deleted_cause_no_writes(there: PrimaryInMemory) 
 )
 async def test_a_copy_has_nothing_of_its_own(there: PrimaryInMemory, own: Any, is_copy: bool) -> None:
     here = Secondary(there)
-    work = SecondaryWork(here.primary, here.consensus, SystemClock(), LOGGER, access=True, tokens=True)
+    work = SecondaryReplication(here.primary, here.consensus, SystemClock(), LOGGER, acls=True, tokens=True)
     assert not await work.is_copy(), "nothing was copied"
     there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
     await here.follow()
-    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    await ConfigEntryRound(here.primary, here.consensus, LOGGER)(0)
     there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "later", {"Protocol": "http"})))
     if own is not None:
         here.consensus.apply(own)
@@ -197,7 +197,7 @@ async def test_a_token_that_may_not_see_secrets_replicates_none(there: PrimaryIn
 async def test_config_entries_are_the_same(there: PrimaryInMemory) -> None:
     here, reached = Secondary(there), 0
     entries = here.consensus.store.config_entries
-    follow = EntriesRound(here.primary, here.consensus, LOGGER)
+    follow = ConfigEntryRound(here.primary, here.consensus, LOGGER)
     here.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "stale", {"Protocol": "http"})))
     source = {"Name": "api", "Action": "allow", "Precedence": 9, "Type": "consul"}
     for entry in (
@@ -221,8 +221,8 @@ async def test_config_entries_are_the_same(there: PrimaryInMemory) -> None:
 async def test_a_server_of_the_primary_that_is_behind_deletes_nothing(
     there: PrimaryInMemory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    here, ask = Secondary(there), there.ask
-    follow = EntriesRound(here.primary, here.consensus, LOGGER)
+    here, ask = Secondary(there), there.call
+    follow = ConfigEntryRound(here.primary, here.consensus, LOGGER)
     there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
     await there.do("ACL.RoleSet", Role={"Name": "r"})
 
@@ -230,10 +230,10 @@ async def test_a_server_of_the_primary_that_is_behind_deletes_nothing(
         if not argument.get("AllowStale"):
             return await ask(datacenter, method, argument, seconds_max)
         if method == "ConfigEntry.ListAll":
-            return as_sent(pack(0) + pack({"Index": 1}))
+            return as_wire_string(pack(0) + pack({"Index": 1}))
         return {"Index": 1, "Policies": None, "Roles": None, "Tokens": None}
 
-    monkeypatch.setattr(there, "ask", just_started)
+    monkeypatch.setattr(there, "call", just_started)
     await here.follow()
     reached = await follow(0)
     assert shown(here.acl) == shown(there.backend.consensus.store.acl)
@@ -246,20 +246,20 @@ async def test_a_server_of_the_primary_that_is_behind_deletes_nothing(
 async def test_entries_that_the_token_may_not_see_are_not_taken_for_deleted(there: PrimaryInMemory) -> None:
     there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
     here = Secondary(there)
-    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    await ConfigEntryRound(here.primary, here.consensus, LOGGER)(0)
     await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'service "other" { policy = "read" }'})
     limited = (await there.do("ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True))["SecretID"]
     for secret in ("", limited):
         with pytest.raises(CallerError, match="may not see all config entries"):
-            await EntriesRound(Primary("dc1", there, lambda: secret), here.consensus, LOGGER)(0)  # noqa: B023
+            await ConfigEntryRound(Primary("dc1", there, lambda: secret), here.consensus, LOGGER)(0)  # noqa: B023
     assert len(here.consensus.store.config_entries.table) == 1
 
 
 async def test_the_root_is_the_primarys_and_signs_through_a_certificate_of_its_own(there: PrimaryInMemory) -> None:
     consensus = LocalConsensus(SystemClock(), "n", "", "")
-    here = SecondaryAuthority(consensus, SystemClock(), LOGGER, "dc2", {}, Primary("dc1", there, lambda: MANAGEMENT))
+    here = SecondaryCa(consensus, SystemClock(), LOGGER, "dc2", {}, Primary("dc1", there, lambda: MANAGEMENT))
     duty = asyncio.create_task(here.lead())
-    _, request = certificates.new_request()
+    _, request = certificates.new_csr()
     leaf = await here.certify("web", request)
     theirs = current(there.backend.consensus)
     assert leaf.uri == f"spiffe://{theirs.trust_domain}/ns/default/dc/dc2/svc/web"
@@ -271,7 +271,7 @@ async def test_the_root_is_the_primarys_and_signs_through_a_certificate_of_its_o
     assert (first.roots[0].id, first.roots[0].signer != "") == (theirs.roots[0].id, True)
     assert rows_to_and_back(first) == first
     await there.do("ConnectCA.ConfigurationSet", Config={"Provider": "consul", "Config": {"PrivateKeyBits": 384}})
-    await here.another_root(first.roots[0].id)
+    await here.wait_for_new_root(first.roots[0].id)
     second = current(consensus)
     assert [bool(root.retired) for root in second.roots] == [False, True]
     assert consensus.machine.applied_index == written + 1
@@ -279,7 +279,7 @@ async def test_the_root_is_the_primarys_and_signs_through_a_certificate_of_its_o
     duty.cancel()
 
 
-def current(consensus: LocalConsensus) -> Authority:
+def current(consensus: LocalConsensus) -> CaState:
     found = consensus.store.authority.current
     assert found is not None
     return found
@@ -289,16 +289,16 @@ def key_id(certificate: x509.Certificate, kind: Any) -> Any:
     return certificate.extensions.get_extension_for_class(kind).value
 
 
-def rows_to_and_back(authority: Authority) -> Authority | None:
+def rows_to_and_back(authority: CaState) -> CaState | None:
     """Through an archive."""
-    records = list(authority_to(authority))
-    return authority_from(records)
+    records = list(ca_to_records(authority))
+    return ca_from_records(records)
 
 
 async def test_a_datacenter_signs_only_for_its_own_trust_domain_and_with_the_right_to(there: PrimaryInMemory) -> None:
     await there.do("ConnectCA.Roots")
     key = certificates.new_key("ec", 256)
-    stranger = certificates.signer_request("11111111-0000-0000-0000-000000000000.consul", "dc2", key)
+    stranger = certificates.intermediate_csr("11111111-0000-0000-0000-000000000000.consul", "dc2", key)
     with pytest.raises(CallerError, match="is not valid for our domain"):
         await there.do("ConnectCA.SignIntermediate", CSR=stranger)
     with pytest.raises(CallerError, match="lacks permission 'operator:write'"):
@@ -312,37 +312,39 @@ async def test_tokens_that_are_not_here_are_judged_as_the_primary_says(there: Pr
     token = {"Policies": [{"Name": "p"}, {"Name": "q"}], "NodeIdentities": [{"NodeName": "n", "Datacenter": "dc2"}]}
     secret = (await there.do("ACL.TokenSet", ACLToken=token, Create=True))["SecretID"]
     primary, clock = Primary("dc1", there, str), MovableClock()
-    asked = RemoteTokens(
-        partial(ask_primary, primary, "dc2"), clock, 30.0, "extend-cache", default=False, metrics=Metrics()
+    asked = RemoteResolver(
+        partial(query_primary, primary, "dc2"), clock, 30.0, "extend-cache", default=False, metrics=Metrics()
     )
     resolver = SecondaryResolver(asked, asked, lambda: False)
-    found = await judged(resolver, secret)
+    found = await resolve_token(resolver, secret)
     wanted = ("key:read", "a"), ("node:write", "n"), ("operator:read", ""), ("key:read", "b")
     assert [found.allows(right, name) for right, name in wanted] == [True, True, False, False]
-    assert (await judged(resolver, MANAGEMENT)).authorizer is MANAGE_ALL
-    assert (await judged(resolver, "")).accessor_id == ANONYMOUS_ID
+    assert (await resolve_token(resolver, MANAGEMENT)).authorizer is MANAGE_ALL
+    assert (await resolve_token(resolver, "")).accessor_id == ANONYMOUS_ID
     with pytest.raises(UnknownTokenError):
-        await judged(resolver, "nobody's")
+        await resolve_token(resolver, "nobody's")
     there.away, clock.offset_s = True, 60.0
-    assert (await judged(resolver, secret)).allows("key:read", "a"), "what is known holds while the primary is away"
-    assert not (await judged(resolver, "new")).allows("key:read", "a")
+    assert (await resolve_token(resolver, secret)).allows("key:read", "a"), (
+        "what is known holds while the primary is away"
+    )
+    assert not (await resolve_token(resolver, "new")).allows("key:read", "a")
     await asked.stop()
 
 
 @pytest.mark.parametrize("answer", [{"Token": None}, {"Token": 5}, {}, [], {"Token": {}, "ExpandedPolicies": [7]}])
 async def test_nobody_waits_for_ever_when_the_primary_says_nothing_of_a_token(answer: Any) -> None:
     class Odd:
-        async def ask(self, *arguments: Any, seconds_max: float) -> Any:
+        async def call(self, *arguments: Any, seconds_max: float) -> Any:
             assert seconds_max < 5, "a request waits for it"
             return answer
 
-    asked = RemoteTokens(
-        partial(ask_primary, Primary("dc1", Odd(), str), "dc2"), SystemClock(), 30.0, "extend-cache", default=False,
+    asked = RemoteResolver(
+        partial(query_primary, Primary("dc1", Odd(), str), "dc2"), SystemClock(), 30.0, "extend-cache", default=False,
         metrics=Metrics(),
     )  # fmt: skip
     async with asyncio.timeout(5):
         try:
-            assert not (await judged(asked, "secret")).allows("key:read", "a")
+            assert not (await resolve_token(asked, "secret")).allows("key:read", "a")
         except UnknownTokenError:
             assert answer == {"Token": None}
 
@@ -356,9 +358,9 @@ async def test_the_rights_of_the_reference_page_are_enough(there: PrimaryInMemor
         there.backend.consensus.apply(ConfigEntrySet(ConfigEntry(kind, "web", {})))
     here = Secondary(there, secret)
     await here.follow()
-    await EntriesRound(here.primary, here.consensus, LOGGER)(0)
+    await ConfigEntryRound(here.primary, here.consensus, LOGGER)(0)
     assert len(here.acl.tokens) == 3 and len(here.consensus.store.config_entries.table) == 5
-    authority = SecondaryAuthority(here.consensus, SystemClock(), LOGGER, "dc2", {}, here.primary)
+    authority = SecondaryCa(here.consensus, SystemClock(), LOGGER, "dc2", {}, here.primary)
     await authority.begin()
     assert current(here.consensus).roots[0].signer
 
@@ -400,9 +402,9 @@ async def test_after_any_changes_and_interruptions_both_have_the_same(there: Pri
 
 def shown(acl: AclTables) -> list[Any]:
     """What has been given rights by something that is gone is shown, and copied, without it."""
-    rows = [show_policy(policy) for policy in acl.policies.values()]
-    rows += [show_role(acl, role) for role in acl.roles.values()]
-    rows += [show_token(acl, token) for token in acl.tokens.values() if not token.local]
+    rows = [serialize_policy(policy) for policy in acl.policies.values()]
+    rows += [serialize_role(acl, role) for role in acl.roles.values()]
+    rows += [serialize_token(acl, token) for token in acl.tokens.values() if not token.local]
     volatile = ("Hash", "CreateIndex", "ModifyIndex")
     return [{name: value for name, value in row.items() if name not in volatile} for row in rows]
 
@@ -412,13 +414,13 @@ async def test_it_goes_on_as_soon_as_the_primary_is_back(
 ) -> None:
     monkeypatch.setattr("pyconsul.server.secondary.primary.asyncio.timeout", lambda seconds: nullcontext())
     here, there.away = Secondary(there), True
-    work = SecondaryWork(here.primary, here.consensus, SystemClock(), LOGGER, access=True, tokens=True)
+    work = SecondaryReplication(here.primary, here.consensus, SystemClock(), LOGGER, acls=True, tokens=True)
     duties = [asyncio.create_task(duty) for duty in work.duties()]
     while not all(progress.error for progress in work.progress().values()):
         await asyncio.sleep(0)
     assert work.status().error == "no server of dc1 answers"
     there.away = False
-    here.primary.server_came()
+    here.primary.on_server_added()
     while not all(progress.healthy for progress in work.progress().values()):
         await asyncio.sleep(0)
     assert work.status().tokens == there.backend.consensus.store.acl.index(TOKENS)

@@ -10,9 +10,9 @@ import pytest
 
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery, Target
-from pyconsul.net.dial import Dialler
-from pyconsul.rpc.federation.search import FarSearch
-from pyconsul.rpc.wire.router import Neighbours
+from pyconsul.net.dial import Dialer
+from pyconsul.rpc.federation.search import RemoteSearch
+from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.system.clock import seeded_random
 
 NODE = {"Node": "n", "Address": "10.0.0.1", "TaggedAddresses": {"wan": "192.0.2.1"}}
@@ -23,20 +23,20 @@ Answer = Callable[[str, str], Any]
 """Gives the result, from datacenter and method."""
 
 
-class Answered(Neighbours):
+class Answered(WanRouter):
     def __init__(self, answer: Answer) -> None:
-        super().__init__("dc1", str, Dialler(), seeded_random(1))
+        super().__init__("dc1", str, Dialer(), seeded_random(1))
         self.asked: list[str] = []
         self._answer = answer
 
-    async def ask(self, datacenter: str, method: str, *arguments: Any, **more: Any) -> Any:
+    async def call(self, datacenter: str, method: str, *arguments: Any, **more: Any) -> Any:
         self.asked.append(datacenter)
         return self._answer(datacenter, method)
 
 
-def searching(answer: Answer, translates: bool = False) -> tuple[FarSearch, Answered]:
-    neighbours = Answered(answer)
-    return FarSearch(neighbours, lambda: NEAREST, lambda: translates, logging.getLogger("test")), neighbours
+def searching(answer: Answer, translates: bool = False) -> tuple[RemoteSearch, Answered]:
+    wan_router = Answered(answer)
+    return RemoteSearch(wan_router, lambda: NEAREST, lambda: translates, logging.getLogger("test")), wan_router
 
 
 @pytest.mark.parametrize(
@@ -49,9 +49,9 @@ def searching(answer: Answer, translates: bool = False) -> tuple[FarSearch, Answ
     ],
 )
 async def test_datacenters_are_asked_in_their_order_and_once(failover: Failover, asked: list[str]) -> None:
-    far, neighbours = searching(lambda datacenter, method: {"Nodes": []})
+    far, wan_router = searching(lambda datacenter, method: {"Nodes": []})
     found = await far.fail_over(PreparedQuery(service=ServiceQuery("web", failover=failover)), "")
-    assert neighbours.asked == asked
+    assert wan_router.asked == asked
     assert (found.tried if found is not None else 0) == len(asked)
 
 
@@ -61,9 +61,9 @@ async def test_the_first_with_instances_counts_and_those_that_do_not_answer_are_
             raise RpcError("gone", sent=False)
         return {"Nodes": [INSTANCE], "Datacenter": datacenter, "DNS": {"TTL": "7s"}, "Service": "web"}
 
-    far, neighbours = searching(answer)
+    far, wan_router = searching(answer)
     found = await far.fail_over(PreparedQuery(service=ServiceQuery("web", failover=Failover(nearest_n=3))), "")
-    assert neighbours.asked == ["dc3", "dc2"]
+    assert wan_router.asked == ["dc3", "dc2"]
     assert found is not None
     assert (found.datacenter, found.tried, found.ttl, len(found.instances)) == ("dc2", 2, "7s", 1)
 

@@ -8,12 +8,12 @@ from typing import Any
 import msgpack
 
 from pyconsul.errors import CallerError, RpcError
-from pyconsul.rpc.consul.answers import Answers
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.wire.calls import Call
+from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
@@ -24,7 +24,7 @@ MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 class PrimaryInMemory:
     """``Datacenters`` for a secondary one. ``away``: nobody answers."""
 
-    def __init__(self, backend: LocalBackend, answers: Answers) -> None:
+    def __init__(self, backend: LocalBackend, answers: RpcDispatcher) -> None:
         self.backend = backend
         self.away = False
         self.asked: list[str] = []
@@ -36,15 +36,15 @@ class PrimaryInMemory:
         resolver = await tokens_of(backend, MANAGEMENT)
         settings = agent_config(connect={"enabled": True})
         http = ForwardedHttp(backend, settings, clock, seeded_random(1), Metrics(), resolver=resolver)
-        return cls(backend, Answers(Endpoints(http, backend.datacenter)))
+        return cls(backend, RpcDispatcher(Endpoints(http, backend.datacenter)))
 
-    async def ask(self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0) -> Any:
+    async def call(self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0) -> Any:
         self.asked.append(method)
         if self.away:
             raise RpcError("no server of dc1 answers", sent=False)
         came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        call = Call(method, 1, {**argument, "Datacenter": datacenter})
-        waiting = self._answers.begin(call, Turns(SystemClock()), came.set_result)
+        call = RpcCall(method, 1, {**argument, "Datacenter": datacenter})
+        waiting = self._answers.begin(call, TimeSlices(SystemClock()), came.set_result)
         try:
             data = await came
         except asyncio.CancelledError:
@@ -60,4 +60,4 @@ class PrimaryInMemory:
 
     async def do(self, method: str, **argument: Any) -> Any:
         """As an operator of the primary does."""
-        return await self.ask("dc1", method, {"Token": MANAGEMENT, **argument})
+        return await self.call("dc1", method, {"Token": MANAGEMENT, **argument})

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import RpcError
-from pyconsul.model.authority import Certificate
+from pyconsul.model.ca import Certificate
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.rpc.forwarding.agent_certificate import CERTIFY_AGENT, NOT_ALLOWED, AgentCertificates
+from pyconsul.rpc.forwarding.agent_certificate import CERTIFY_AGENT, NOT_ALLOWED, AutoEncryptHandlers
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
@@ -27,12 +27,12 @@ class Signer:
     async def certify(self, name: str, request: str, kind: str = "service") -> Certificate:
         return Certificate("01", request, f"{kind}/{name}", "root", 0, 1)
 
-    async def certify_signer(self, request: str) -> str:
+    async def sign_intermediate(self, request: str) -> str:
         return request
 
     async def configure(self, provider: str, config: Mapping[str, Any]) -> None: ...
 
-    async def another_root(self, root_id: str) -> None: ...
+    async def wait_for_new_root(self, root_id: str) -> None: ...
 
 
 @pytest.mark.parametrize(
@@ -42,7 +42,7 @@ class Signer:
 async def test_who_gets_a_certificate(allowed: bool, may_write: bool, refusal: str) -> None:
     store = LocalBackend().consensus.store
     resolver = TokenResolver(lambda: store, SystemClock(), "dc1", default=may_write)
-    certificates = AgentCertificates(Signer(), resolver)
+    certificates = AutoEncryptHandlers(Signer(), resolver)
     certificates.allowed = allowed
     listener = Listener(logging.getLogger("test"))
     listener.protocols[CERTIFY_PROTOCOL] = certificates.accept
@@ -51,10 +51,10 @@ async def test_who_gets_a_certificate(allowed: bool, may_write: bool, refusal: s
     try:
         if refusal:
             with pytest.raises(RpcError) as caught:
-                await client.ask(CERTIFY_AGENT, argument)
+                await client.invoke(CERTIFY_AGENT, argument)
             assert refusal in str(caught.value)
         else:
-            assert (await client.ask(CERTIFY_AGENT, argument)).uri == "agent/docker1"
+            assert (await client.invoke(CERTIFY_AGENT, argument)).uri == "agent/docker1"
     finally:
         client.close()
         await certificates.stop()

@@ -12,14 +12,14 @@ from pyconsul.errors import CallerError, PyconsulError, RpcError
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
-from pyconsul.rpc.forwarding.answer_body import AnswerBody
 from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc
-from pyconsul.rpc.forwarding.http_messages import PIECE_BYTES, HttpAnswer, HttpCall
-from pyconsul.rpc.forwarding.http_service import Done, HttpService, Pieces
+from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_service import Chunks, Done, HttpService
+from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 
 
 def info(name: str, port: int) -> ServerInfo:
@@ -59,7 +59,9 @@ class FakeServer:
         self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
         self.port = 0
 
-    def serve(self, call: HttpCall, turns: Turns, body: AsyncIterator[bytes] | None, done: Done) -> Answering:
+    def serve(
+        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done
+    ) -> Answering:
         self.calls.append(call)
         answering = Answering()
         if call.target.startswith(b"/now"):
@@ -72,7 +74,7 @@ class FakeServer:
             self.waiting.append((answering, done))
         return answering
 
-    async def body_in_pieces(self) -> Pieces:
+    async def body_in_pieces(self) -> Chunks:
         try:
             for piece in self.pieces:
                 self.taken += 1
@@ -83,7 +85,7 @@ class FakeServer:
     async def add_up(self, body: AsyncIterator[bytes], done: Done) -> None:
         size = 0
         async for piece in body:
-            assert len(piece) <= PIECE_BYTES
+            assert len(piece) <= CHUNK_BYTES
             self.taken += 1
             size += len(piece)
         done(HttpAnswer(200, b"", False, b"%d" % size), None)
@@ -137,7 +139,7 @@ async def test_a_request_arrives_as_it_is(start: Start) -> None:
 
 async def test_a_body_in_pieces_is_fetched_as_it_is_read(start: Start) -> None:
     server = await start("a")
-    server.pieces = [b"1", b"", b"22", *([b"x" * PIECE_BYTES] * 5)]
+    server.pieces = [b"1", b"", b"22", *([b"x" * CHUNK_BYTES] * 5)]
     client = client_of(info("a", server.port))
     assert (await client.request("n", b"GET", b"/pieces")).body == b"".join(server.pieces)
     assert server.service.in_progress == 0
@@ -183,9 +185,9 @@ async def test_answers_in_pieces_outlive_the_replacement_of_their_connection(sta
     client.pool.close()
 
 
-async def begun(client: ClientRpc) -> AnswerBody:
+async def begun(client: ClientRpc) -> ResponseBody:
     """The body of an answer in pieces."""
-    head: asyncio.Future[AnswerBody | None] = asyncio.get_running_loop().create_future()
+    head: asyncio.Future[ResponseBody | None] = asyncio.get_running_loop().create_future()
     client.http("n", b"GET", b"/pieces", {}, b"", 0, lambda answer, body: head.set_result(body))
     body = await head
     assert body is not None
@@ -198,8 +200,8 @@ async def test_a_request_is_sent_in_pieces_as_the_server_takes_them(start: Start
     client = client_of(info("gone", gone.port), info("there", server.port))
     sent: list[int] = []
 
-    async def pieces() -> Pieces:
-        for size in (1, 3 * PIECE_BYTES + 1, 7):
+    async def pieces() -> Chunks:
+        for size in (1, 3 * CHUNK_BYTES + 1, 7):
             assert len(sent) <= server.taken, "no piece before the one before it was taken"
             sent.append(size)
             yield bytes(size)
@@ -252,7 +254,7 @@ async def test_who_goes_is_forgotten_and_who_hurries_is_told(start: Start) -> No
     client = client_of(info("a", server.port))
     answers: list[HttpAnswer | PyconsulError] = []
 
-    def keep(answer: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    def keep(answer: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         answers.append(answer)
 
     first = client.http("n", b"GET", b"/later", {}, b"", 0, keep)
@@ -275,7 +277,7 @@ async def test_reads_that_nobody_waits_for_any_more_leave_nothing_behind(start: 
     client = client_of(info("a", server.port))
     answers: list[HttpAnswer | PyconsulError] = []
 
-    def keep(answer: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    def keep(answer: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         answers.append(answer)
 
     for _ in range(10):

@@ -13,11 +13,11 @@ from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
-from pyconsul.net.rpc import ASK_VERSION, Reply, RpcServer
+from pyconsul.net.rpc import GET_VERSION, Reply, RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding import first_release
-from pyconsul.rpc.forwarding.answer_body import AnswerBody
-from pyconsul.rpc.forwarding.client_side import ClientRpc, ask_server
+from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, AntiEntropyHandlers, CatalogSlice
+from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
 from pyconsul.rpc.forwarding.first_release import (
     APPLY,
     CALL,
@@ -26,17 +26,17 @@ from pyconsul.rpc.forwarding.first_release import (
     PART_BYTES,
     FirstAnswer,
     FirstCall,
-    FirstClients,
+    FirstReleaseHandlers,
 )
 from pyconsul.rpc.forwarding.http_messages import HTTP_END, HttpAnswer, HttpCall, encode
-from pyconsul.rpc.forwarding.http_service import Done, HttpService, Pieces
-from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice, ClientAnswers
+from pyconsul.rpc.forwarding.http_service import Chunks, Done, HttpService
+from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.forwarding.tokens import ask_for_rules
+from pyconsul.rpc.forwarding.tokens import fetch_rules
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend
 
 LARGE = bytes(range(256)) * 10_000
@@ -49,12 +49,12 @@ async def listener() -> AsyncIterator[Listener]:
     await listener.stop()
 
 
-async def pieces() -> Pieces:
+async def pieces() -> Chunks:
     for begin in range(0, len(LARGE), 100_000):
         yield LARGE[begin : begin + 100_000]
 
 
-def serve(call: HttpCall, turns: Turns, body: AsyncIterator[bytes] | None, done: Done) -> Any:
+def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done) -> Any:
     if call.target == b"/large":
         done(HttpAnswer(200, b"", False, b"", True), pieces())
     else:
@@ -65,23 +65,23 @@ async def test_its_client_agents_fetch_large_answers_in_parts(listener: Listener
     rpc, backend = RpcServer(), LocalBackend()
     http = HttpService(serve, SystemClock())
     http.register(rpc)
-    answers = FirstClients(rpc, http, ClientAnswers(rpc, backend.consensus, None))
+    answers = FirstReleaseHandlers(rpc, http, AntiEntropyHandlers(rpc, backend.consensus, None))
     listener.protocols[RPC_PROTOCOL] = rpc.accept
     client = RpcClient(f"127.0.0.1:{await listener.start('127.0.0.1', 0)}")
 
     def call(number: int, target: bytes) -> FirstCall:
         return FirstCall(number, "n", b"PUT", target, {b"accept-encoding": b"gzip"}, b"body", 4)
 
-    answer = await client.ask(CALL, call(1, b"/small"))
+    answer = await client.invoke(CALL, call(1, b"/small"))
     assert answer == FirstAnswer(200, b"", True, 4, b"body")
-    answer = await client.ask(CALL, call(2, b"/large"))
+    answer = await client.invoke(CALL, call(2, b"/large"))
     assert (answer.size, len(answer.body)) == (len(LARGE), PART_BYTES)
     body = answer.body
     while len(body) < answer.size:
-        body += await client.ask(PART, (2, len(body)))
+        body += await client.invoke(PART, (2, len(body)))
     assert body == LARGE
-    await client.ask(CALL, call(3, b"/large"))
-    await client.ask(HTTP_END, (3, False))
+    await client.invoke(CALL, call(3, b"/large"))
+    await client.invoke(HTTP_END, (3, False))
     assert not any(answers._bodies.values()) and not http.in_progress
     client.close()
     backend.consensus.close()
@@ -92,7 +92,7 @@ class FirstRelease:
 
     def __init__(self) -> None:
         self.rpc = RpcServer()
-        del self.rpc._handlers[ASK_VERSION.name]
+        del self.rpc._handlers[GET_VERSION.name]
         self.calls: list[FirstCall] = []
         self.ended: list[tuple[int, bool]] = []
         self.rpc.register_for_clients(CALL, self.call)
@@ -132,12 +132,12 @@ async def client(listener: Listener, server: FirstRelease) -> AsyncIterator[Clie
 async def test_its_servers_get_requests_as_they_know_them(server: FirstRelease, client: ClientRpc) -> None:
     assert await client.request("n", b"PUT", b"/small", b"body") == HttpAnswer(200, b"", True, b"body")
     assert (await client.request("n", b"GET", b"/large")).body == LARGE
-    assert await ask_server(client, CLIENT_APPLY, ("secret", b"command")) == b"command"
-    assert await ask_server(client, CLIENT_CATALOG, ("secret", "n", ReadMode.STALE)) == CatalogSlice([], [], [])
+    assert await await_server_call(client, CLIENT_APPLY, ("secret", b"command")) == b"command"
+    assert await await_server_call(client, CLIENT_CATALOG, ("secret", "n", ReadMode.STALE)) == CatalogSlice([], [], [])
     with pytest.raises(
         CallerError, match=r"server 127.* has to be upgraded first: it runs pyconsul 0.1.0 .*client.token"
     ):
-        await ask_for_rules(client, "secret")
+        await fetch_rules(client, "secret")
 
 
 @pytest.mark.parametrize("limit", [first_release.REQUEST_BYTES_MAX, 100_000])
@@ -147,7 +147,7 @@ async def test_its_servers_get_uploads_as_a_whole(
     monkeypatch.setattr(first_release, "REQUEST_BYTES_MAX", limit)
     answered: asyncio.Future[HttpAnswer | PyconsulError] = asyncio.get_running_loop().create_future()
 
-    def done(answer: HttpAnswer | PyconsulError, body: AnswerBody | None) -> None:
+    def done(answer: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         answered.set_result(answer)
 
     client.http("n", b"PUT", b"/upload", {}, b"", None, done, pieces())

@@ -11,16 +11,16 @@ import pytest
 from pyconsul.model.catalog import Node, Service
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.rpc.forwarding.first_release import FirstClients
+from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, AntiEntropyHandlers
+from pyconsul.rpc.forwarding.first_release import FirstReleaseHandlers
 from pyconsul.rpc.forwarding.http_messages import encode
 from pyconsul.rpc.forwarding.http_service import HttpService
-from pyconsul.rpc.forwarding.own_node import CLIENT_APPLY, CLIENT_CATALOG, ClientAnswers
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import AnyCommand, KVSet, Register
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import Turns
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
@@ -44,7 +44,7 @@ class Connection:
     """The part of a FrameConnection that this needs."""
 
     from_server = closed = False
-    turns: Turns | None = None
+    time_slices: TimeSlices | None = None
 
 
 def served(server: RpcServer, method: Method[A, Any], argument: A, reply: Reply) -> None:
@@ -57,7 +57,7 @@ def served(server: RpcServer, method: Method[A, Any], argument: A, reply: Reply)
 )
 async def test_only_what_client_agents_send_is_taken(command: AnyCommand, allowed: bool) -> None:
     server, backend = RpcServer(), LocalBackend()
-    ClientAnswers(server, backend.consensus, None)
+    AntiEntropyHandlers(server, backend.consensus, None)
     answers: list[object] = []
     served(server, CLIENT_APPLY, ("", commands.encode(command)), lambda failure, result: answers.append(failure))
     while not answers:
@@ -67,7 +67,7 @@ async def test_only_what_client_agents_send_is_taken(command: AnyCommand, allowe
 
 async def test_an_agent_gets_its_own_node_and_no_other() -> None:
     server, backend = RpcServer(), LocalBackend()
-    ClientAnswers(server, backend.consensus, None)
+    AntiEntropyHandlers(server, backend.consensus, None)
     for name in ("n1", "n2"):
         backend.consensus.apply(Register(Node("", name, "10.0.0.1", "dc1"), Service(name, "web", "web")))
     answers: list[bytes] = []
@@ -99,7 +99,7 @@ async def test_agents_of_all_releases_tell_of_their_nodes(
     server, backend, clock = RpcServer(), LocalBackend(), SystemClock()
     http = HttpService(ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics()).serve, clock)
     http.register(server)
-    FirstClients(server, http, ClientAnswers(server, backend.consensus, None))
+    FirstReleaseHandlers(server, http, AntiEntropyHandlers(server, backend.consensus, None))
     connection: Any = Connection()
     answers: asyncio.Queue[Any] = asyncio.Queue()
 

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from pyconsul.api.app import App
-from pyconsul.api.request_times import RequestTimes
+from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.rpc.forwarding.client_side import ClientRpc
@@ -64,7 +64,7 @@ async def test_the_words_about_wrong_methods_are_those_of_a_server() -> None:
 def test_what_is_passed_on_is_not_counted_twice() -> None:
     """The connection to the servers counts it."""
     metrics = Metrics()
-    times = RequestTimes(metrics)
+    times = RequestMetrics(metrics)
     for routes in (ROUTES, client_routes(ROUTES, cast(ClientRpc, Passed()), "c1")):
         [endpoint] = [route.endpoints[b"GET"] for route in routes if route.template == "/v1/catalog/nodes"]
         times.take([(Request(b"GET", b"/v1/catalog/nodes", subject=endpoint), 0.0, "")], 0.0)

@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from pyconsul.acl.resolver import LocalTokenError, Resolved, UnknownTokenError
+from pyconsul.acl.resolver import LocalTokenError, ResolvedToken, UnknownTokenError
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.model.acl import Rule
-from pyconsul.rpc.forwarding.tokens import AGAIN_SECONDS, SPARED_SECONDS, RemoteTokens, TokenRules
+from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RETRY_SECONDS, RemoteResolver, TokenRules
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.telemetry.names import ACL_ASKED, ACL_KNOWN, ACL_RESOLVE
+from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
 
 READS = TokenRules("some", [Rule("key", "a", False, "read")])
@@ -33,13 +33,13 @@ class Server:
             raise self.says
         return self.says
 
-    def tokens(self, down_policy: str = "extend-cache") -> RemoteTokens:
-        return RemoteTokens(self.ask, self.clock, 30.0, down_policy, default=False, metrics=self.metrics)
+    def tokens(self, down_policy: str = "extend-cache") -> RemoteResolver:
+        return RemoteResolver(self.ask, self.clock, 30.0, down_policy, default=False, metrics=self.metrics)
 
 
-async def resolved(tokens: RemoteTokens, secret: str = "secret") -> Resolved:
+async def resolved(tokens: RemoteResolver, secret: str = "secret") -> ResolvedToken:
     """As a request does it."""
-    ask = tokens.learn(secret)
+    ask = tokens.prefetch(secret)
     if ask is not None:
         known: asyncio.Future[PyconsulError | None] = asyncio.get_running_loop().create_future()
         ask(known.set_result)
@@ -58,7 +58,7 @@ async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(dow
         server.says = says
         server.clock.now += 100
         asked = server.asked
-        ask = tokens.learn("secret")
+        ask = tokens.prefetch("secret")
         if ask is not None:
             ask(lambda error: None)
         while server.asked == asked:
@@ -79,7 +79,7 @@ async def test_a_server_is_asked_once_in_a_while() -> None:
     server.says = TokenRules("", [])
     server.clock.now += 29
     assert await resolved(tokens) is first and server.asked == 1
-    assert (server.metrics.count(ACL_KNOWN).total, server.metrics.count(ACL_ASKED).total) == (1, 2)
+    assert (server.metrics.count(ACL_CACHE_HIT).total, server.metrics.count(ACL_CACHE_MISS).total) == (1, 2)
     server.clock.now += 2
     with pytest.raises(UnknownTokenError):
         await resolved(tokens)
@@ -96,7 +96,7 @@ async def test_without_servers_the_down_policy_decides(policy: str, known: bool,
     server.clock.now += 31
     for error in (NoLeaderError(), CallerError("No known Consul servers", 500)):
         server.says = error
-        server.clock.now += AGAIN_SECONDS
+        server.clock.now += RETRY_SECONDS
         assert (await resolved(tokens)).allows("key:read", "a") is known
         assert (await resolved(tokens, f"never seen {error}")).allows("key:read", "a") is unknown
     await tokens.stop()
@@ -108,12 +108,12 @@ async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
     await resolved(tokens)
     server.says = NoLeaderError()
     server.clock.now += 31
-    assert tokens.learn("secret") is not None
+    assert tokens.prefetch("secret") is not None
     await resolved(tokens)
     await resolved(tokens, "new")
-    server.clock.now += AGAIN_SECONDS
-    assert tokens.learn("new") is not None, "it may be good"
-    assert tokens.learn("secret") is None and tokens.resolve("secret").allows("key:read", "a")
+    server.clock.now += RETRY_SECONDS
+    assert tokens.prefetch("new") is not None, "it may be good"
+    assert tokens.prefetch("secret") is None and tokens.resolve("secret").allows("key:read", "a")
     server.says = TokenRules("", [])
     while server.asked < 4:
         await asyncio.sleep(0)
@@ -123,7 +123,7 @@ async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
 
 
 async def test_what_is_known_is_not_crowded_out_by_secrets_that_are_no_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.rpc.forwarding.tokens.KEPT_MAX", 8)
+    monkeypatch.setattr("pyconsul.rpc.forwarding.tokens.CACHE_ENTRIES_MAX", 8)
     server = Server()
     tokens = server.tokens()
     for number in range(9):
@@ -145,7 +145,7 @@ async def test_old_rights_do_not_hold_for_requests_that_come_much_later() -> Non
     server.clock.now += 31
     await resolved(tokens)
     server.says = TokenRules("", [])
-    server.clock.now += AGAIN_SECONDS + SPARED_SECONDS
+    server.clock.now += RETRY_SECONDS + GRACE_SECONDS
     with pytest.raises(UnknownTokenError):
         await resolved(tokens)
 

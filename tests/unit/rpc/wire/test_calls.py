@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
-from pyconsul.rpc.wire.calls import VALUES_MAX, Call, CallReader, encode_answer, pack
+from pyconsul.rpc.wire.calls import VALUES_MAX, CallReader, RpcCall, encode_reply, pack
 
 scalars = (
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats(allow_nan=False) | st.text(max_size=300)
@@ -21,14 +21,14 @@ arguments = st.recursive(
 )
 
 
-def packed(call: Call, *, old: bool = True) -> bytes:
+def packed(call: RpcCall, *, old: bool = True) -> bytes:
     pack_: Callable[[Any], bytes] = msgpack.Packer(use_bin_type=not old).pack
     return pack_({"ServiceMethod": call.method, "Seq": call.number}) + pack_(call.argument)
 
 
 @given(st.lists(arguments, min_size=1, max_size=3), st.integers(1, 50), st.booleans())
 def test_calls_are_read_as_they_were_written(given_: list[Any], size: int, old: bool) -> None:
-    calls = [Call("A.B", number, argument) for number, argument in enumerate(given_)]
+    calls = [RpcCall("A.B", number, argument) for number, argument in enumerate(given_)]
     data = b"".join(packed(call, old=old) for call in calls)
     reader, found = CallReader(1_000_000), []
     for begin in range(0, len(data), size):
@@ -75,5 +75,5 @@ def test_what_is_no_call_is_refused(data: bytes) -> None:
 
 def test_an_answer_names_its_call_and_has_a_result() -> None:
     unpacker = msgpack.Unpacker()
-    unpacker.feed(encode_answer(Call("KVS.Get", 5, None), pack({"Index": 1}), "why not"))
+    unpacker.feed(encode_reply(RpcCall("KVS.Get", 5, None), pack({"Index": 1}), "why not"))
     assert list(unpacker) == [{"ServiceMethod": "KVS.Get", "Seq": 5, "Error": "why not"}, {"Index": 1}]

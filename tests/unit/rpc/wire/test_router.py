@@ -9,11 +9,11 @@ import pytest
 
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.net.dial import Dialler
+from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
-from pyconsul.rpc.wire.router import Neighbours
-from pyconsul.rpc.wire.yamux import STREAM_IDS, OpeningSession
+from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend
@@ -28,9 +28,9 @@ def server(number: int, datacenter: str = "dc1", status: int = ALIVE) -> ServerI
 
 
 @pytest.fixture
-async def neighbours(port: Port) -> Any:
+async def wan_router(port: Port) -> Any:
     """Of dc2; the port is that of a server in dc1."""
-    made = Neighbours("dc2", "server.{}.consul".format, Dialler(), seeded_random(1))
+    made = WanRouter("dc2", "server.{}.consul".format, Dialer(), seeded_random(1))
     made.update([server(port.number)])
     yield made
     await made.stop()
@@ -40,125 +40,125 @@ def entry(key: str, value: str = "") -> dict[str, Any]:
     return {"Op": "set", "DirEnt": {"Key": key, "Value": value}}
 
 
-async def test_many_calls_share_a_connection(neighbours: Neighbours) -> None:
+async def test_many_calls_share_a_connection(wan_router: WanRouter) -> None:
     keys = [f"k{number}" for number in range(600)]
-    written = await asyncio.gather(*(neighbours.ask("dc1", "KVS.Apply", entry(key, key)) for key in keys))
+    written = await asyncio.gather(*(wan_router.call("dc1", "KVS.Apply", entry(key, key)) for key in keys))
     assert written == [True] * 600
-    found = await asyncio.gather(*(neighbours.ask("dc1", "KVS.Get", {"Key": key}) for key in keys))
+    found = await asyncio.gather(*(wan_router.call("dc1", "KVS.Get", {"Key": key}) for key in keys))
     assert [each["Entries"][0]["Value"] for each in found] == keys
 
 
 async def test_a_connection_without_stream_ids_is_replaced(
-    neighbours: Neighbours, monkeypatch: pytest.MonkeyPatch
+    wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Twice, with a restart of the server in between, and with a blocking query on the old connection."""
-    left, begin = 5, OpeningSession.__init__
+    left, begin = 5, ClientSession.__init__
 
-    def near_the_end(session: OpeningSession) -> None:
+    def near_the_end(session: ClientSession) -> None:
         begin(session)
         session._newest += 2 * (STREAM_IDS - left)
 
-    monkeypatch.setattr(OpeningSession, "__init__", near_the_end)
+    monkeypatch.setattr(ClientSession, "__init__", near_the_end)
     monkeypatch.setattr(caller, "STREAM_IDS", left)
     for _ in range(2):
         async with served_port() as port, asyncio.timeout(60):
-            neighbours.update([server(port.number)])
-            index = (await neighbours.ask("dc1", "KVS.Get", {"Key": "a"}))["Index"]
-            waiting = asyncio.create_task(neighbours.ask("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 60))
+            wan_router.update([server(port.number)])
+            index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
+            waiting = asyncio.create_task(wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 60))
             for number in range(4 * left):
-                assert await neighbours.ask("dc1", "KVS.Apply", entry(f"k{number}"), repeatable=False)
+                assert await wan_router.call("dc1", "KVS.Apply", entry(f"k{number}"), repeatable=False)
             assert not waiting.done()
-            await neighbours.ask("dc1", "KVS.Apply", entry("a", "1"))
+            await wan_router.call("dc1", "KVS.Apply", entry("a", "1"))
             assert (await waiting)["Entries"][0]["Value"] == "1"
             while len(port.listener.accepted) > 1:
                 await asyncio.sleep(0)
 
 
-async def test_an_answer_larger_than_a_window(neighbours: Neighbours) -> None:
+async def test_an_answer_larger_than_a_window(wan_router: WanRouter) -> None:
     for number in range(4):
-        await neighbours.ask("dc1", "KVS.Apply", entry(f"a{number}", "x" * 400_000))
-    found = await neighbours.ask("dc1", "KVS.List", {"Key": "a"})
+        await wan_router.call("dc1", "KVS.Apply", entry(f"a{number}", "x" * 400_000))
+    found = await wan_router.call("dc1", "KVS.List", {"Key": "a"})
     assert [len(each["Value"]) for each in found["Entries"]] == [400_000] * 4
 
 
 async def test_a_waiting_read_returns_with_the_change_or_ends_there_with_its_caller(
-    neighbours: Neighbours, port: Port
+    wan_router: WanRouter, port: Port
 ) -> None:
     watches = port.backend.consensus.store.watches
-    index = (await neighbours.ask("dc1", "KVS.Get", {"Key": "a"}))["Index"]
+    index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     before = len(watches)
     reads = [
-        asyncio.create_task(neighbours.ask("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index})) for _ in range(2)
+        asyncio.create_task(wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index})) for _ in range(2)
     ]
     while len(watches) < before + 2:
         await asyncio.sleep(0)
     reads[0].cancel()
     while len(watches) > before + 1:
         await asyncio.sleep(0)
-    await neighbours.ask("dc1", "KVS.Apply", entry("a", "1"))
+    await wan_router.call("dc1", "KVS.Apply", entry("a", "1"))
     assert (await reads[1])["Entries"][0]["Value"] == "1"
 
 
-async def test_who_does_not_answer_in_time_is_named(neighbours: Neighbours) -> None:
-    index = (await neighbours.ask("dc1", "KVS.Get", {"Key": "a"}))["Index"]
+async def test_who_does_not_answer_in_time_is_named(wan_router: WanRouter) -> None:
+    index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     with pytest.raises(RpcError, match=r"KVS\.Get in datacenter dc1: no answer in 0\.01 s"):
-        await neighbours.ask("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 0.01)
+        await wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 0.01)
 
 
-async def test_refusals_are_told_in_the_words_of_the_server(neighbours: Neighbours) -> None:
+async def test_refusals_are_told_in_the_words_of_the_server(wan_router: WanRouter) -> None:
     with pytest.raises(CallerError, match=r"can't find method No\.Such"):
-        await neighbours.ask("dc1", "No.Such", {})
+        await wan_router.call("dc1", "No.Such", {})
     with pytest.raises(CallerError, match="No path to datacenter"):
-        await neighbours.ask("dc3", "Status.Leader", {})
+        await wan_router.call("dc3", "Status.Leader", {})
 
 
 async def test_the_next_server_is_asked_when_one_is_gone(
-    neighbours: Neighbours, port: Port, caplog: pytest.LogCaptureFixture
+    wan_router: WanRouter, port: Port, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with served_port() as other:
         gone = other.number
-    neighbours.update([server(gone)])
+    wan_router.update([server(gone)])
     with pytest.raises(RpcError, match=r"in datacenter dc1: failed to get conn: dial tcp .*connection refused"):
-        await neighbours.ask("dc1", "Status.Leader", {})
+        await wan_router.call("dc1", "Status.Leader", {})
     assert [record.message for record in caplog.records] == ["RPC failed to server in DC"]
-    neighbours.update([server(gone), server(port.number)])
-    assert (await neighbours.ask("dc1", "Status.Leader", {})).endswith(":8300")
+    wan_router.update([server(gone), server(port.number)])
+    assert (await wan_router.call("dc1", "Status.Leader", {})).endswith(":8300")
 
 
-async def test_a_server_that_failed_is_not_asked(neighbours: Neighbours, port: Port) -> None:
-    neighbours.update([server(port.number, status=FAILED)])
-    assert neighbours.datacenters() == ["dc1"]
+async def test_a_server_that_failed_is_not_asked(wan_router: WanRouter, port: Port) -> None:
+    wan_router.update([server(port.number, status=FAILED)])
+    assert wan_router.datacenters() == ["dc1"]
     with pytest.raises(CallerError, match="no server currently reachable: dc1"):
-        await neighbours.ask("dc1", "Status.Leader", {})
+        await wan_router.call("dc1", "Status.Leader", {})
 
 
-async def test_calls_that_wait_at_a_server_that_goes_are_asked_elsewhere(neighbours: Neighbours, port: Port) -> None:
+async def test_calls_that_wait_at_a_server_that_goes_are_asked_elsewhere(wan_router: WanRouter, port: Port) -> None:
     async with served_port() as other:
-        neighbours.update([server(other.number)])
-        index = (await neighbours.ask("dc1", "KVS.Get", {"Key": "a"}))["Index"]
+        wan_router.update([server(other.number)])
+        index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
         before = len(other.backend.consensus.store.watches)
-        read = asyncio.create_task(neighbours.ask("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}))
+        read = asyncio.create_task(wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}))
         while len(other.backend.consensus.store.watches) == before:
             await asyncio.sleep(0)
-        neighbours.update([server(port.number)])
-        await neighbours.ask("dc1", "KVS.Apply", entry("a", "1"))
+        wan_router.update([server(port.number)])
+        await wan_router.call("dc1", "KVS.Apply", entry("a", "1"))
         assert (await read)["Entries"][0]["Value"] == "1"
 
 
-async def test_who_asked_a_server_that_fails_is_told(neighbours: Neighbours, port: Port) -> None:
-    index = (await neighbours.ask("dc1", "KVS.Get", {"Key": "a"}))["Index"]
+async def test_who_asked_a_server_that_fails_is_told(wan_router: WanRouter, port: Port) -> None:
+    index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     watches = port.backend.consensus.store.watches
     before = len(watches)
-    read = asyncio.create_task(neighbours.ask("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}))
+    read = asyncio.create_task(wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}))
     while len(watches) == before:
         await asyncio.sleep(0)
-    neighbours.update([server(port.number, status=FAILED)])
+    wan_router.update([server(port.number, status=FAILED)])
     with pytest.raises(RpcError, match="in datacenter dc1: the server has failed or left"):
         await read
 
 
-async def test_calls_of_consuls_agents_are_passed_on_as_they_are(neighbours: Neighbours) -> None:
-    async with served_port(LocalBackend(datacenter="dc2"), neighbours=neighbours) as near:
+async def test_calls_of_consuls_agents_are_passed_on_as_they_are(wan_router: WanRouter) -> None:
+    async with served_port(LocalBackend(datacenter="dc2"), wan_router=wan_router) as near:
         client = await ConsulClient.connect("127.0.0.1", near.number)
         assert await client.call("KVS.Apply", {**entry("a", "1"), "Datacenter": "dc1"}) is True
         assert (await client.call("KVS.Get", {"Key": "a"}))["Entries"] is None
@@ -170,11 +170,11 @@ async def test_calls_of_consuls_agents_are_passed_on_as_they_are(neighbours: Nei
         await client.close()
 
 
-async def test_a_restarted_server_gets_calls_again(neighbours: Neighbours, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_restarted_server_gets_calls_again(wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "REBALANCE_SECONDS", (0.0, 0.0))
-    neighbours.update([server(1), server(2)])
-    before = neighbours.servers("dc1").current
-    task = asyncio.create_task(neighbours.rebalance())
-    while neighbours.servers("dc1").current == before:
+    wan_router.update([server(1), server(2)])
+    before = wan_router.servers("dc1").current
+    task = asyncio.create_task(wan_router.rebalance())
+    while wan_router.servers("dc1").current == before:
         await asyncio.sleep(0)
     task.cancel()

@@ -17,7 +17,7 @@ from pyconsul.model.proxy import PROXY
 from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta
 from pyconsul.state.archive.state_reader import StateReader
 from pyconsul.state.archive.state_writer import write_state
-from pyconsul.state.store import MARKS, NODES, SERVICES, Contents, Store
+from pyconsul.state.store import INDEX_TABLE, NODES, SERVICES, Contents, Store
 from pyconsul.testing.local_api import LocalApi
 from tests.unit.state.archive import consul_format
 
@@ -42,7 +42,7 @@ def contents_of(archive: bytes, size: int = 1 << 20) -> Contents:
     outer.end()
     for kind, row in inner.end():
         rows[kind].append(row)
-    rows[MARKS].sort()
+    rows[INDEX_TABLE].sort()
     rows[3].reverse()
     return Contents(inner.index, inner.key_index, rows)
 
@@ -182,10 +182,10 @@ def test_reads_of_a_restored_service_have_the_index_of_the_state() -> None:
     proxy = {"Kind": "connect-proxy", "ID": "p", "Service": "p", "Proxy": {"DestinationServiceName": "Web"}}
     reader = StateReader()
     list(reader.feed(msgpack.packb({"LastIndex": 9}) + b"\0" + msgpack.packb({"Node": "n", "Service": proxy})))
-    marks = [row for part, row in reader.end() if part == MARKS]
+    marks = [row for part, row in reader.end() if part == INDEX_TABLE]
     assert ("service/p", 9) in marks and ("connect/web", 9) in marks
     rows: dict[int, list[Any]] = {kind: [] for kind in Store().parts}
-    written = archive_of(Contents(9, 0, {**rows, MARKS: marks}))
+    written = archive_of(Contents(9, 0, {**rows, INDEX_TABLE: marks}))
     assert not [record for _, record in consul_format.read(written)[2] if b"connect" in record.get("Key", b"")]
 
 

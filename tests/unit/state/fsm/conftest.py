@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.model.acl import AuthMethod, BindingRule, NodeIdentity, Policy, Role, Rule, ServiceIdentity, Token
-from pyconsul.model.authority import Authority, Root
+from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.session import Session
@@ -39,7 +39,7 @@ LOG: list[c.AnyCommand] = [
     c.KVSet(b"\xff\x00", b"\x00"),
     c.KVSet(b"large", b"l" * 200_000),
     c.AutopilotConfigSet({"CleanupDeadServers": True, "MaxTrailingLogs": 250}),
-    c.AuthoritySet(Authority("11111111-2222-4333-8444-555555555555", {"LeafCertTTL": "72h"}, [ROOT]), 0),
+    c.AuthoritySet(CaState("11111111-2222-4333-8444-555555555555", {"LeafCertTTL": "72h"}, [ROOT]), 0),
     c.ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})),
     c.ConfigEntrySet(ConfigEntry("service-defaults", "api", {}), 0),
     c.ConfigEntryDelete("service-defaults", "api"),

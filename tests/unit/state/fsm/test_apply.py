@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.errors import ApplyError, InvariantError, StorageError
 from pyconsul.formats import FORMAT
-from pyconsul.state.effects import SessionCreated, TombstonesLeft
+from pyconsul.state.effects import SessionCreated, TombstonesCreated
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
@@ -62,7 +62,7 @@ def test_every_command_says_what_it_does() -> None:
 
 def test_effects_are_told_once_in_order(machine: StateMachine) -> None:
     effects = machine.drain_effects()
-    assert [type(effect) for effect in effects] == [SessionCreated] * 2 + [TombstonesLeft] * 3
+    assert [type(effect) for effect in effects] == [SessionCreated] * 2 + [TombstonesCreated] * 3
     assert machine.drain_effects() == []
 
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FORMAT
 from pyconsul.model.acl import AuthMethod, Token
-from pyconsul.model.authority import Authority, Root
+from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.history import Author, Change
@@ -44,7 +44,7 @@ ALL = [
     ),
     c.TombstoneReap(9),
     c.AutopilotConfigSet({"CleanupDeadServers": True, "MaxTrailingLogs": 5, "ServerStabilizationTime": "10s"}, 3),
-    c.AuthoritySet(Authority("i", {"LeafCertTTL": "72h"}, [Root("a", 1, "b", 2, 3, "c", "d", "ec", 256)]), 4),
+    c.AuthoritySet(CaState("i", {"LeafCertTTL": "72h"}, [Root("a", 1, "b", 2, 3, "c", "d", "ec", 256)]), 4),
     c.ConfigEntrySet(ConfigEntry("mesh", "mesh", {"TLS": {}}), 0),
     c.ConfigEntryDelete("mesh", "mesh", 3),
     c.AclSet(AuthMethod("ci", "jwt", config={"BoundAudiences": ["a"]})),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.effects import StateGivenUp, StateReplaced
+from pyconsul.state.effects import RestoreAborted, StateReplaced
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet, RestoreEnd, RestorePiece
 from pyconsul.state.fsm.state_stream import encode_rows
@@ -69,7 +69,7 @@ def test_what_is_given_up_is_left_to_be_freed_in_steps() -> None:
     second = state.store.restoring
     state.apply(4, RestoreEnd("y"))
     assert first is not None and second is not None and state.store.restoring is None
-    assert state.drain_effects() == [StateGivenUp(first.store), StateGivenUp(second.store)]
+    assert state.drain_effects() == [RestoreAborted(first.store), RestoreAborted(second.store)]
 
 
 def test_a_missing_piece_is_noticed() -> None:

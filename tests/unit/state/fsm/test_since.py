@@ -13,7 +13,7 @@ from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND, THIRD
 from pyconsul.model.acl import FOLLOWS, Policy, Rule, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm import commands as c
-from pyconsul.state.fsm.needs import Need, needed, newest, without_dispensable
+from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
 from pyconsul.state.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import NODES, POLICIES, TOKENS, Store
@@ -89,23 +89,26 @@ def test_released_records_keep_the_number_of_their_fields() -> None:
 @pytest.mark.parametrize(
     ("command", "need"),
     [
-        (c.KVSet(b"a", b""), Need(FIRST, "")),
-        (c.Register(Node("", "n", "10.0.0.1", "dc1"), Service("n", "s", "s"), [Check("n", "c", "c")]), Need(FIRST, "")),
-        (c.Register(LOCATED), Need(SECOND, "locality")),
-        (c.Txn([c.KVOp("set", b"a"), c.NodeOp("get", Node("", "n", "", ""))]), Need(FIRST, "")),
-        (c.Txn([c.KVOp("set", b"a"), c.KVOp("get-or-empty", b"a")]), Need(SECOND, "get-or-empty")),
-        (c.Txn([c.NodeOp("set", LOCATED)]), Need(SECOND, "locality")),
-        (c.AclSet(Token("a", "s")), Need(SECOND, "")),
-        (c.AclSet(POLICY), Need(SECOND, "")),
-        (c.RestorePiece("i", 0, NODES, next(encode_rows([LOCATED]))), Need(SECOND, "")),
-        (c.RestorePiece("i", 0, TOKENS, next(encode_rows([Token("a", "s")]))), Need(SECOND, "")),
-        (c.FormatSet(THIRD, "0.2.0"), Need(THIRD, "")),
+        (c.KVSet(b"a", b""), Requirement(FIRST, "")),
+        (
+            c.Register(Node("", "n", "10.0.0.1", "dc1"), Service("n", "s", "s"), [Check("n", "c", "c")]),
+            Requirement(FIRST, ""),
+        ),
+        (c.Register(LOCATED), Requirement(SECOND, "locality")),
+        (c.Txn([c.KVOp("set", b"a"), c.NodeOp("get", Node("", "n", "", ""))]), Requirement(FIRST, "")),
+        (c.Txn([c.KVOp("set", b"a"), c.KVOp("get-or-empty", b"a")]), Requirement(SECOND, "get-or-empty")),
+        (c.Txn([c.NodeOp("set", LOCATED)]), Requirement(SECOND, "locality")),
+        (c.AclSet(Token("a", "s")), Requirement(SECOND, "")),
+        (c.AclSet(POLICY), Requirement(SECOND, "")),
+        (c.RestorePiece("i", 0, NODES, next(encode_rows([LOCATED]))), Requirement(SECOND, "")),
+        (c.RestorePiece("i", 0, TOKENS, next(encode_rows([Token("a", "s")]))), Requirement(SECOND, "")),
+        (c.FormatSet(THIRD, "0.2.0"), Requirement(THIRD, "")),
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_what_a_command_needs(command: c.Command[Any], need: Need) -> None:
-    assert needed(command) == need
-    assert newest(type(command)) >= need.format
+def test_what_a_command_needs(command: c.Command[Any], need: Requirement) -> None:
+    assert required_format(command) == need
+    assert newest_format(type(command)) >= need.format
 
 
 def test_what_older_servers_can_do_without_is_left_out_for_them() -> None:

@@ -1,0 +1,33 @@
+"""Writes snapshot files atomically: under a temporary name, which is renamed on success and deleted on failure."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import BinaryIO
+
+TEMPORARY_SUFFIX = ".unverified"
+
+
+@contextmanager
+def atomic_file(path: str) -> Iterator[BinaryIO]:
+    """The file is readable only by its owner, since it holds all token secrets. A symlink's target is replaced, not the
+    link.
+
+    Raises OSError, also for devices and pipes.
+    """
+    path = os.path.realpath(path)
+    if os.path.exists(path) and not os.path.isfile(path):
+        raise OSError(f"{path} is not a regular file")
+    unfinished = path + TEMPORARY_SUFFIX
+    try:
+        with open(os.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600), "w+b") as file:
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(unfinished, path)
+    except BaseException:
+        with suppress(OSError):
+            os.unlink(unfinished)
+        raise

@@ -1,0 +1,137 @@
+"""Takes snapshots periodically. Several such processes elect a leader by a lock; the others are standbys."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import time
+from typing import Any
+
+from pyconsul.client.aio import LoopTransport
+from pyconsul.client.client import AsyncClient
+from pyconsul.client.http.errors import ClientError
+from pyconsul.codec.times import format_time
+from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
+from pyconsul_cli.backups.save import SavedSnapshot, save_snapshot
+from pyconsul_cli.backups.schedule import (
+    OVERDUE_INTERVALS,
+    beyond_retention,
+    is_overdue,
+    snapshot_names,
+    taken_at,
+    wait_s,
+)
+from pyconsul_cli.backups.storage import Storage, storage_from_flags
+from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.progress import Progress, format_size
+
+SECOND_NS = 1_000_000_000
+RETRY_S = 60.0
+"""The retry delay after a failure, unless the interval is shorter."""
+SLACK_S = 60
+SHUTDOWN_S = 2.0
+"""The timeout of each request at shutdown. The agent may have been stopped first."""
+
+
+class SnapshotAgent:
+    """``interval_s``: the time between two snapshots."""
+
+    def __init__(self, context: Context, interval_s: float) -> None:
+        """Raises CommandError."""
+        flags = context.flags
+        self._context = context
+        self._interval_s = interval_s
+        self._retain = flags.integer("retain")
+        self._lock_key = flags.string("lock-key")
+        self._deregister_after = flags.string("deregister-after")
+        self._storage: Storage = storage_from_flags(context)
+        self._storage.names()  # fail early on wrong settings
+        self._blocking = context.client()
+
+    def take(self) -> SavedSnapshot:
+        """Raises CommandError."""
+        with Progress(self._context.io.stderr) as progress:
+            taken = save_snapshot(self._blocking, self._storage, progress)
+        self._log("INFO", f"Saved snapshot: name={taken.name} index={taken.index} size={format_size(taken.size)}")
+        try:
+            for name in beyond_retention(self._storage.names(), self._retain, time.time()):
+                self._storage.delete(name)
+                self._log("INFO", f"Deleted old snapshot: name={name}")
+        except CommandError as error:  # the new one is saved
+            self._log("ERROR", f"Old snapshots stay: {error}")
+        return taken
+
+    async def run(self) -> None:
+        """Takes snapshots until SIGTERM or SIGINT."""
+        working = asyncio.ensure_future(self._work())
+        stop = asyncio.Event()
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        stopping = asyncio.ensure_future(stop.wait())
+        await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
+        while not working.done():
+            working.cancel()
+            await asyncio.wait({working}, timeout=SHUTDOWN_S)
+        if not working.cancelled():
+            working.result()
+
+    async def _work(self) -> None:
+        async with AsyncClient(transport=LoopTransport(self._blocking.settings)) as client:
+            while True:
+                lost = asyncio.Event()
+                try:
+                    self._log("INFO", f"Waiting for the lock: key={self._lock_key}")
+                    async with client.lock(self._lock_key, on_lost=lost.set):
+                        await self._lead(client, lost)
+                except (ClientError, CommandError) as error:
+                    self._log("ERROR", str(error))
+                    await asyncio.sleep(min(RETRY_S, self._interval_s))
+
+    async def _lead(self, client: AsyncClient, lost: asyncio.Event) -> None:
+        """Takes snapshots until the lock is ``lost``."""
+        self._log("INFO", f"Taking snapshots: place={self._storage.name} interval={self._interval_s:g}s")
+        names = snapshot_names(await asyncio.to_thread(self._storage.names))
+        good_at = (taken_at(names[-1]) if names else None) or time.time()
+        pause_s = wait_s(names, self._interval_s, time.time())
+        try:
+            await self._report(client, names[-1] if names else "", "")
+            while not await _is_set_within(lost, pause_s):
+                try:
+                    taken = await asyncio.to_thread(self.take)
+                    await self._report(client, taken.name, f", index {taken.index}, {format_size(taken.size)}")
+                    good_at, pause_s = time.time(), self._interval_s
+                except CommandError as error:
+                    self._log("ERROR", str(error))
+                    pause_s = min(RETRY_S, self._interval_s)
+                    status = "critical" if is_overdue(good_at, self._interval_s, time.time()) else "warning"
+                    await client.services.report(SNAPSHOT_SERVICE, status, str(error))
+        except asyncio.CancelledError:  # on any other exit, the check must turn critical
+            if not lost.is_set():
+                await client.services.deregister(SNAPSHOT_SERVICE)
+            raise
+
+    async def _report(self, client: AsyncClient, name: str, about: str) -> None:
+        """Reports the newest good snapshot. The TTL check turns critical when reports stop, for whatever reason."""
+        at = taken_at(name)
+        text = "" if at is None else format_time(int(at) * SECOND_NS)
+        check: dict[str, Any] = {
+            "Name": "Consul Snapshot Agent Saving Snapshots",
+            "Notes": text,
+            "TTL": f"{int(OVERDUE_INTERVALS * self._interval_s) + SLACK_S}s",
+            "DeregisterCriticalServiceAfter": self._deregister_after,
+        }
+        await client.services.register(SNAPSHOT_SERVICE, meta={LAST_SNAPSHOT: text}, check=check)
+        status, output = ("passing", f"{name} in {self._storage.name}{about}") if name else ("warning", "none yet")
+        await client.services.report(SNAPSHOT_SERVICE, status, output)
+
+    def _log(self, level: str, text: str) -> None:
+        self._context.log(level, text)
+
+
+async def _is_set_within(event: asyncio.Event, seconds: float) -> bool:
+    try:
+        async with asyncio.timeout(seconds):
+            await event.wait()
+    except TimeoutError:
+        return False
+    return True

@@ -1,0 +1,164 @@
+"""Snapshot storage: a local folder, or a bucket of an S3-compatible object store."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, BinaryIO, Protocol, TypeVar
+from urllib.parse import urlsplit
+
+from pyconsul.storage.large_files import SyncingWriter
+from pyconsul.system.oserrors import go_error
+from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
+from pyconsul_cli.backups.schedule import snapshot_names
+from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.extras import how_to_install
+
+T = TypeVar("T")
+
+ABANDONED_S = 3600
+"""A temporary file that is unchanged for this long counts as abandoned."""
+
+
+class Storage(Protocol):
+    """All methods raise CommandError. ``name``: for messages."""
+
+    name: str
+
+    def names(self) -> list[str]: ...
+
+    def write(self, name: str, file: BinaryIO) -> None:
+        """Copies the file from its start, atomically: the name appears only when the upload is complete."""
+
+    def read(self, name: str, file: BinaryIO) -> None: ...
+
+    def delete(self, name: str) -> None: ...
+
+
+def storage_from_flags(context: Context) -> Storage:
+    """The storage that the flags select."""
+    flags = context.flags
+    if not flags.string("aws-s3-bucket"):
+        return Folder(flags.string("local-path"))
+    return Bucket(
+        flags.string("aws-s3-bucket"),
+        flags.string("aws-s3-key-prefix"),
+        flags.string("aws-s3-region"),
+        flags.string("aws-s3-endpoint"),
+    )
+
+
+class Folder:
+    def __init__(self, path: str) -> None:
+        self.name = os.path.abspath(path)
+
+    def names(self) -> list[str]:
+        try:
+            return os.listdir(self.name)
+        except OSError as error:
+            raise _failed("open", self.name, error) from error
+
+    def write(self, name: str, file: BinaryIO) -> None:
+        path = os.path.join(self.name, name)
+        for left in snapshot_names(
+            each.removesuffix(TEMPORARY_SUFFIX) for each in self.names() if each.endswith(TEMPORARY_SUFFIX)
+        ):
+            self._remove_if_abandoned(os.path.join(self.name, left + TEMPORARY_SUFFIX))
+        file.seek(0)
+        try:
+            with atomic_file(path) as copy:
+                shutil.copyfileobj(file, SyncingWriter(copy))
+        except OSError as error:
+            raise _failed("write", path, error) from error
+
+    def read(self, name: str, file: BinaryIO) -> None:
+        path = os.path.join(self.name, name)
+        try:
+            with open(path, "rb") as found:
+                shutil.copyfileobj(found, file)
+        except OSError as error:
+            raise _failed("open", path, error) from error
+
+    def _remove_if_abandoned(self, unfinished: str) -> None:
+        """Deletes a temporary file left by a killed process, but not one that is still being written."""
+        try:
+            if time.time() - os.stat(unfinished).st_mtime > ABANDONED_S:
+                os.unlink(unfinished)
+        except FileNotFoundError:
+            pass  # it was completed and renamed
+        except OSError as error:
+            raise _failed("remove", unfinished, error) from error
+
+    def delete(self, name: str) -> None:
+        path = os.path.join(self.name, name)
+        try:
+            os.unlink(path)
+        except OSError as error:
+            raise _failed("remove", path, error) from error
+
+
+def _failed(verb: str, path: str, error: OSError) -> CommandError:
+    return CommandError(f"Error in the folder of the snapshots: {go_error(verb, path, error)}")
+
+
+class Bucket:
+    """Credentials come from boto3's usual chain: environment variables, ``~/.aws``, the instance role."""
+
+    def __init__(self, bucket: str, prefix: str, region: str, endpoint: str) -> None:
+        """Raises CommandError."""
+        try:
+            import boto3
+            import botocore.exceptions as errors
+        except ImportError as error:
+            raise CommandError(f"-aws-s3-bucket needs another package: {how_to_install('boto3')}") from error
+        self.name = f"s3://{bucket}/{prefix}"
+        self._bucket = bucket
+        self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
+        self._errors = (errors.BotoCoreError, errors.ClientError, boto3.exceptions.Boto3Error)
+        try:
+            connect = partial(boto3.client, "s3", region_name=region or None, endpoint_url=endpoint or None)
+            self._client: Any = connect()
+            if not _is_amazon(self._client.meta.endpoint_url):  # variables and profiles can set the endpoint, too
+                self._client = connect(config=_without_checksums())
+        except (errors.BotoCoreError, ValueError) as error:
+            raise CommandError(f"Error in the settings for {self.name}: {error}") from error
+
+    def names(self) -> list[str]:
+        def listed() -> list[str]:
+            pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix)
+            return [found["Key"].removeprefix(self._prefix) for page in pages for found in page.get("Contents", ())]
+
+        return self._request(listed)
+
+    def write(self, name: str, file: BinaryIO) -> None:
+        file.seek(0)
+        self._request(lambda: self._client.upload_fileobj(file, self._bucket, self._prefix + name))
+
+    def read(self, name: str, file: BinaryIO) -> None:
+        self._request(lambda: self._client.download_fileobj(self._bucket, self._prefix + name, file))
+
+    def delete(self, name: str) -> None:
+        self._request(lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
+
+    def _request(self, request: Callable[[], T]) -> T:
+        try:
+            return request()
+        except self._errors as error:
+            raise CommandError(f"Error asking {self.name}: {error}") from error
+
+
+def _is_amazon(endpoint: str) -> bool:
+    return (urlsplit(endpoint).hostname or "").endswith((".amazonaws.com", ".amazonaws.com.cn", ".api.aws"))
+
+
+def _without_checksums() -> Any:
+    """Many stores reject the trailing checksums that boto3 sends from 1.36 on."""
+    from botocore.config import Config
+
+    try:
+        return Config(request_checksum_calculation="when_required", response_checksum_validation="when_required")
+    except TypeError:  # an older boto3, which sends none
+        return None

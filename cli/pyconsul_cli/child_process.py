@@ -1,0 +1,147 @@
+"""Starts and terminates the child processes of ``lock`` and ``watch``."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import suppress
+
+from pyconsul.codec.quote import quote
+from pyconsul.system.oserrors import exec_error
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+    from typing import BinaryIO
+
+    from pyconsul_cli.command import Io
+
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
+GRACE_S = 5
+POLL_S = 0.02
+
+
+class StartError(Exception):
+    """The program cannot be started; the text is Go's."""
+
+
+def start(
+    words: Sequence[str],
+    shell: bool,
+    io: Io,
+    environ: Mapping[str, str],
+    stdin: BinaryIO | int,
+    before: Callable[[], None] | None = None,
+) -> subprocess.Popen[bytes]:
+    """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. Raises StartError.
+
+    ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do.
+    """
+    argv = [environ.get("SHELL") or "/bin/sh", "-c", " ".join(words)] if shell else list(words)
+    io.stdout.flush()
+    io.stderr.flush()
+    try:
+        return subprocess.Popen(
+            argv, stdin=stdin, stdout=io.stdout, stderr=io.stderr, env=dict(environ), preexec_fn=before
+        )
+    except FileNotFoundError as error:
+        if "/" in argv[0]:
+            raise StartError(exec_error(argv[0], error)) from error
+        raise StartError(f"exec: {quote(argv[0])}: executable file not found in $PATH") from error
+    except OSError as error:
+        raise StartError(exec_error(argv[0], error)) from error
+
+
+def send_signal(child: subprocess.Popen[bytes], number: int) -> None:
+    """Signals the child, unless it has become another user's, as under ``sudo``."""
+    with suppress(PermissionError):
+        child.send_signal(number)
+
+
+def die_with_parent() -> Callable[[], None] | None:
+    """A ``preexec_fn`` that kills the child when this process dies, so that it never runs on without the lock.
+
+    On Linux only. Everything is looked up before the fork, and the child only makes system calls, so locks held by
+    other threads do no harm.
+    """
+    if sys.platform != "linux":
+        return None
+    import ctypes
+
+    prctl = ctypes.CDLL(None).prctl
+    parent = os.getpid()
+    number = int(signal.SIGKILL)
+
+    def before() -> None:
+        prctl(PR_SET_PDEATHSIG, number, 0, 0, 0)
+        if os.getppid() != parent:
+            os._exit(1)  # the parent died before the call
+
+    return before
+
+
+def terminate(
+    child: subprocess.Popen[bytes], number: int, others: set[int], log: Callable[[str], None] = lambda text: None
+) -> int:
+    """Terminates the child and its orphaned descendants; returns its exit code.
+
+    ``number``: the signal that we got, which is forwarded first. ``others``: children that existed before it, and are
+    left alone.
+    """
+    if number != signal.SIGTERM:  # SIGTERM follows anyway
+        send_signal(child, number)
+    log(f"Terminating child pid {child.pid}")
+    _adopt_orphans()
+    send_signal(child, signal.SIGTERM)
+    try:
+        code = child.wait(GRACE_S)
+        log("Child terminated")
+    except subprocess.TimeoutExpired:
+        log(f"Child did not exit after grace period of {GRACE_S}s")
+        log(f"Killing child pid {child.pid}")
+        send_signal(child, signal.SIGKILL)
+        code = child.wait()
+    _terminate_orphans(others)
+    return code
+
+
+def _adopt_orphans() -> None:
+    """Makes this process a subreaper, so that orphaned descendants become its children. On Linux only."""
+    if sys.platform == "linux":
+        import ctypes
+
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def _terminate_orphans(spared: set[int]) -> None:
+    """Terminates all children but ``spared``, and their descendants: by SIGTERM, then by SIGKILL."""
+    kill_at = time.monotonic() + GRACE_S
+    signalled: set[int] = set()
+    with suppress(ChildProcessError):  # no children are left
+        while time.monotonic() < kill_at + GRACE_S:
+            if os.waitpid(-1, os.WNOHANG)[0]:
+                continue
+            left = children() - spared
+            if not left:
+                break
+            killing = time.monotonic() >= kill_at
+            for child in left - (set() if killing else signalled):
+                signalled.add(child)
+                with suppress(PermissionError):  # it may run as another user
+                    os.kill(child, signal.SIGKILL if killing else signal.SIGTERM)
+            time.sleep(POLL_S)
+
+
+def children() -> set[int]:
+    """The children of this process, which may include those of a shell that exec'd it. On Linux only."""
+    found: set[int] = set()
+    if sys.platform != "linux":
+        return found
+    for thread in os.listdir("/proc/self/task"):
+        with suppress(FileNotFoundError), open(f"/proc/self/task/{thread}/children", encoding="ascii") as file:
+            found.update(map(int, file.read().split()))
+    return found

@@ -1,0 +1,236 @@
+"""The diagnostics of ``pyconsul doctor``: derives findings from what was probed of a cluster. No IO."""
+
+from __future__ import annotations
+
+import datetime
+import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any, NamedTuple
+
+from pyconsul_cli.commands.secure import is_host_name
+
+EVERYTHING = ("everything",)
+"""What anonymous requests may do when ACLs are disabled."""
+SOON_DAYS = 30
+_YEAR_1970 = "1970"
+"""Earlier times mean never."""
+
+
+class AgentProbe(NamedTuple):
+    """The result of probing an agent.
+
+    - ``version``: pyconsul's own; empty before 0.2.0.
+    - ``self_info``: its ``/v1/agent/self``; None if that cannot be read.
+    - ``anonymous_access``: what its ports allow without a token, by ``http`` or ``https``. Closed ports are missing.
+    - ``expiries``: when the certificates of its ports expire, by port.
+    """
+
+    name: str
+    version: str
+    self_info: dict[str, Any] | None
+    anonymous_access: Mapping[str, Sequence[str]]
+    expiries: Mapping[int, datetime.datetime]
+
+    def setting(self, *names: str) -> Any:
+        """A setting of its configuration; None where it is not known."""
+        value: Any = (self.self_info or {}).get("DebugConfig")
+        for name in names:
+            value = value.get(name) if isinstance(value, dict) else None
+        return value
+
+
+Datacenters = Mapping[str, Mapping[str, Any] | str]
+"""By name: each one's ACL replication status (``/v1/acl/replication``), or why it cannot be read."""
+
+
+class Finding(NamedTuple):
+    """``secured``: the files of ``pyconsul secure`` fix it, too."""
+
+    what: str
+    remedy: str
+    secured: bool = False
+
+
+def find(
+    agents: Sequence[AgentProbe],
+    pools: Iterable[Mapping[str, Any]],
+    anonymous: Sequence[str],
+    now: datetime.datetime,
+    datacenters: Datacenters = MappingProxyType({}),
+    warnings: Iterable[str] = (),
+) -> Iterator[Finding]:
+    """``pools``: as ``/v1/operator/keyring`` lists them. ``anonymous``: policies and roles of the anonymous token.
+    ``warnings``: of the servers, each a sentence followed by its remedy."""
+    for warning in warnings:
+        what, _, remedy = warning.partition(". ")
+        yield Finding(f"{what}.", f"{remedy}.")
+    yield from _http(agents)
+    yield from _anonymous_permissions(agents, anonymous)
+    yield from _between_agents(agents)
+    yield from _gossip_keys(pools)
+    yield from _certificates(agents, now)
+    yield from _datacenters(datacenters)
+    if len({agent.version for agent in agents}) > 1:
+        versions = ", ".join(f"{agent.name} has {agent.version or 'one before 0.2.0'}" for agent in agents)
+        yield Finding(f"The agents have different versions: {versions}.", "Update the older ones, one after the other.")
+
+
+def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], datacenter: str) -> str:
+    """How ``pyconsul secure`` fixes several findings at once. Empty if it does not, or would reject a name.
+
+    ``members``: as ``/v1/agent/members`` lists them.
+    """
+    numbers = [str(number) for number, finding in enumerate(findings, 1) if finding.secured]
+    hosts: dict[str, list[str]] = {"-host": [], "-client": []}
+    for member in members:
+        flag = "-host" if (member.get("Tags") or {}).get("role") == "consul" else "-client"
+        hosts[flag].append(f" {flag} {member['Name']}={shlex.quote(member['Addr'])}")
+    if len(numbers) < 2 or not hosts["-host"] or len({member["Addr"] for member in members}) < len(members):
+        return ""
+    if not all(is_host_name(member["Name"]) for member in members):
+        return ""
+    where = "" if datacenter in ("", "dc1") else f" -datacenter {shlex.quote(datacenter)}"
+    text = f"{', '.join(numbers[:-1])} and {numbers[-1]} are mended at once by files for each host, which this makes:\n"
+    text += f"    pyconsul secure secured{where}{''.join(hosts['-host'])}"
+    if hosts["-client"]:
+        text += f"\nand when the servers run with them:\n    pyconsul secure secured{''.join(hosts['-client'])}"
+    return text
+
+
+def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
+    open_ones = [agent for agent in agents if EVERYTHING in agent.anonymous_access.values()]
+    if names := _names(open_ones):
+        yield Finding(
+            f"Everybody who reaches {names} over the network may read and change everything: access control is off.",
+            'Set acl { enabled = true }, or client_addr = "127.0.0.1" so that only the host itself can ask.',
+            secured=True,
+        )
+    if names := _names(agent for agent in open_ones if agent.setting("EnableRemoteScriptChecks")):
+        yield Finding(
+            f"Everybody who reaches {names} may also run programs there, as checks.",
+            "Set enable_local_script_checks instead of enable_script_checks: then only files can name programs.",
+            secured=True,
+        )
+    if names := _names(agent for agent in agents if agent.anonymous_access.get("http", EVERYTHING) != EVERYTHING):
+        yield Finding(
+            f"{names} can be asked over HTTP without encryption: tokens and data can be read on the way.",
+            "Set ports { http = -1  https = 8501 } and a certificate in tls { https }.",
+            secured=True,
+        )
+
+
+def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str]) -> Iterator[Finding]:
+    remedy = 'Set acl { default_policy = "deny" }, and no acl.tokens.default where others can ask.'
+    if anonymous:
+        yield Finding(
+            f"Everybody has the rights of the anonymous token, from: {', '.join(anonymous)}.",
+            "Take them from it on the web page, or change them with pyconsul acl policy update.",
+        )
+        remedy += " Look at the anonymous token first."
+    names: dict[str, list[str]] = {}
+    for agent in agents:
+        allowed = {
+            permission
+            for permissions in agent.anonymous_access.values()
+            if permissions != EVERYTHING
+            for permission in permissions
+        }
+        if allowed:
+            names.setdefault(", ".join(sorted(allowed)), []).append(agent.name)
+    for permissions, who in names.items():
+        yield Finding(f"Without a token, everybody may do this at {', '.join(who)}: {permissions}.", remedy)
+
+
+def _between_agents(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
+    plain = [agent for agent in agents if agent.self_info and not _is_gossip_encrypted(agent)]
+    if plain:
+        yield Finding(
+            f"Gossip is not encrypted at {_names(plain)}: whoever reaches port 8301 can join the cluster.",
+            "Give all agents the same key, made by pyconsul keygen: encrypt = KEY.",
+            secured=True,
+        )
+    servers = [agent for agent in agents if agent.setting("ServerMode")]
+    verifying = [each for each in servers if each.setting("TLS", "InternalRPC", "VerifyIncoming")]
+    if names := _names(each for each in servers if each not in verifying):
+        yield Finding(
+            f"Whoever reaches port 8300 of {names} can act as a server: no certificate is asked for.",
+            "Set tls { internal_rpc { verify_incoming, verify_outgoing, verify_server_hostname } } and certificates.",
+            secured=True,
+        )
+    if names := _names(each for each in verifying if not each.setting("TLS", "InternalRPC", "VerifyServerHostname")):
+        yield Finding(
+            f"Every agent's certificate can act as a server at port 8300 of {names}.",
+            "Set tls { internal_rpc { verify_server_hostname = true } } on all agents. The certificates of servers "
+            "need the name server.<datacenter>.<domain>.",
+            secured=True,
+        )
+
+
+def _is_gossip_encrypted(agent: AgentProbe) -> bool:
+    stats = (agent.self_info or {}).get("Stats", {}).get("serf_lan", {})
+    refuses_others = agent.setting("StaticRuntimeConfig", "EncryptVerifyIncoming") is not False
+    return stats.get("encrypted") == "true" and refuses_others
+
+
+def _gossip_keys(pools: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+    for pool in pools:
+        name = "WAN gossip" if pool.get("WAN") else "Gossip"
+        keys, nodes = pool.get("Keys") or {}, pool.get("NumNodes", 0)
+        if len(keys) > 1:
+            yield Finding(
+                f"{name} has {len(keys)} keys. Whoever got hold of an old one can still take part.",
+                "pyconsul keyring -list-primary shows the one in use. Remove the others with keyring -remove=KEY.",
+            )
+        if any(count < nodes for count in keys.values()):
+            yield Finding(
+                f"Not all agents have the same keys for {name}. They may lose each other.",
+                "pyconsul keyring -list shows how many have each. Give it to all with keyring -install=KEY.",
+            )
+
+
+def _certificates(agents: Sequence[AgentProbe], now: datetime.datetime) -> Iterator[Finding]:
+    for agent in agents:
+        soon = {port: end for port, end in agent.expiries.items() if (end - now).days < SOON_DAYS}
+        if not soon:
+            continue
+        end = min(soon.values())
+        when = "has ended" if end <= now else f"ends in {(end - now).days} days"
+        ports = " and ".join(str(port) for port in sorted(soon))
+        yield Finding(
+            f"The certificate of {agent.name} (port {ports}) {when}: {end:%Y-%m-%d}.",
+            "Make new ones with pyconsul secure DIR -renew, or replace the file and send SIGHUP to the agent.",
+        )
+
+
+def _datacenters(datacenters: Datacenters) -> Iterator[Finding]:
+    for name, told in datacenters.items():
+        if isinstance(told, str):
+            yield Finding(
+                f"The datacenter {name} cannot be asked: {told}.",
+                "Its servers must run, and be reached from here at port 8300, and at port 8302 over UDP and TCP.",
+            )
+        elif told.get("Enabled") and _is_secondary(datacenters.get(told["SourceDatacenter"])):
+            yield Finding(
+                f"{name} takes its rights from {told['SourceDatacenter']}, which has its own from another one.",
+                "Set the same primary_datacenter on the servers of all datacenters.",
+            )
+        elif told.get("Enabled") and told["LastSuccess"] < told["LastError"]:
+            yield Finding(
+                f"{name} no longer learns of changes in the rights: {told['LastErrorMessage']}.",
+                f"Its servers must reach those of {told['SourceDatacenter']} at port 8300, and acl.tokens.replication "
+                "must name a token there with the rights that the page on access control lists.",
+            )
+        elif told.get("Enabled") and told["LastSuccess"] < _YEAR_1970:
+            yield Finding(
+                f"{name} has no copy of the rights of {told['SourceDatacenter']}.",
+                "Set acl.tokens.replication on its servers: pyconsul acl set-agent-token replication TOKEN.",
+            )
+
+
+def _is_secondary(self_info: Mapping[str, Any] | str | None) -> bool:
+    return isinstance(self_info, Mapping) and bool(self_info.get("Enabled"))
+
+
+def _names(agents: Iterable[AgentProbe]) -> str:
+    return ", ".join(agent.name for agent in agents)

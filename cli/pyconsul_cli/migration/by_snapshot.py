@@ -1,0 +1,63 @@
+"""Moves the whole state by a snapshot. Writes to the source meanwhile are lost, so the duration is reported."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
+from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.commands.snapshot import download, upload
+from pyconsul_cli.migration.diff import difference
+from pyconsul_cli.migration.side import Side
+from pyconsul_cli.progress import Progress
+from pyconsul_cli.temporary_file import temporary_file
+
+
+async def move(context: Context, source: Settings, target: Settings) -> int:
+    """Raises ClientError, CommandError."""
+    old, new = Side(source, ""), Side(target, "")
+    try:
+        found = await new.read()
+        if found.keys and not context.flags.boolean("overwrite"):
+            context.out(f"The whole state of {new.url} is replaced, with its {len(found.keys):,} keys.")
+            if not context.confirm():
+                raise CommandError("Nothing was changed. -overwrite replaces the state without a question.")
+        begun = time.monotonic()
+        await _transfer_in_thread(context, Client(source), Client(target))
+        took_s = time.monotonic() - begun
+        # The target has the source's tokens now.
+        target.token = source.token
+        await new.close()
+        new = Side(target, "")
+        before, after = await asyncio.gather(old.read(), new.read())
+        sessions = len(await old.sessions()), len(await new.sessions())
+    finally:
+        await old.close()
+        await new.close()
+    context.out(f"Moved {len(after.keys):,} keys, {after.locked:,} locks and {sessions[1]:,} sessions.")
+    context.out(f"This took {took_s:.1f} s. What was written to the source meanwhile is not in the target.")
+    left = difference(before.keys, after.keys)
+    if left or before.locked != after.locked or sessions[0] != sessions[1]:
+        context.out(f"{len(left):,} keys differ: somebody writes to one of the sides. Stop that and run this again.")
+        return 1
+    context.out("Both sides have the same keys.")
+    return 0
+
+
+async def _transfer_in_thread(context: Context, old: Client, new: Client) -> None:
+    """Cancellation aborts the thread's requests, too."""
+    try:
+        await asyncio.to_thread(_transfer, context, old, new)
+    except asyncio.CancelledError:
+        old.abort()
+        new.abort()
+        raise
+
+
+def _transfer(context: Context, old: Client, new: Client) -> None:
+    with temporary_file() as file, Progress(context.io.stderr) as progress, old, new:
+        download(old, file, progress)
+        response = upload(new, file, progress)
+    context.warn(response)

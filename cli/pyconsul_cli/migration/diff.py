@@ -1,0 +1,93 @@
+"""The diff of two KV trees: what to write and delete so that the target equals the source. No IO.
+
+Keys that only the target has are deleted, so the user must confirm before others' keys are touched. Those are
+recognized by index: each of our transactions also writes a marker key, so anything newer was written by others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+import msgspec
+
+MARKER = ".pyconsul-migration"
+"""The marker key's name, after the prefix."""
+
+STEPS_MAX = 64
+"""Consul 1.10's limit of operations per transaction; later versions allow more."""
+TRANSACTION_BYTES_MAX = 512 * 1024
+"""Consul's default limit."""
+BATCH_BYTES_MAX = TRANSACTION_BYTES_MAX // 2
+STEP_BYTES = 100
+"""An upper bound for an operation's size without its key and value."""
+
+
+class Pair(msgspec.Struct, rename="pascal", frozen=True, gc=False):
+    """A KV pair as the HTTP API returns it."""
+
+    key: str
+    value: bytes | None = None
+    flags: int = 0
+    session: str = ""
+    modify_index: int = 0
+
+    def is_like(self, other: Pair) -> bool:
+        """Whether value and flags are equal. Locks and indexes are specific to a cluster."""
+        return (self.value or b"") == (other.value or b"") and self.flags == other.flags
+
+    @property
+    def size(self) -> int:
+        """An upper bound for its operation's size in a transaction."""
+        return len(self.value or b"") * 4 // 3 + 4 * len(self.key) + STEP_BYTES
+
+
+Tree = Mapping[str, Pair]
+
+
+@dataclass(slots=True)
+class Changes:
+    """The writes and deletions for the target."""
+
+    written: list[Pair] = field(default_factory=list)
+    deleted: list[str] = field(default_factory=list)
+
+    def __len__(self) -> int:
+        return len(self.written) + len(self.deleted)
+
+    @property
+    def keys(self) -> list[str]:
+        return sorted([*(pair.key for pair in self.written), *self.deleted])
+
+
+def keys_to_copy(pairs: Iterable[Pair], mark: str, temporary: Collection[str]) -> dict[str, Pair]:
+    """The keys to copy: all but the marker and the ephemeral keys of the ``temporary`` sessions."""
+    return {pair.key: pair for pair in pairs if pair.key != mark and pair.session not in temporary}
+
+
+def difference(source: Tree, target: Tree) -> Changes:
+    written = [pair for key, pair in source.items() if key not in target or not pair.is_like(target[key])]
+    return Changes(written, [key for key in target if key not in source])
+
+
+def written_by_others(changes: Changes, target: Tree, mark_index: int) -> list[str]:
+    """Keys that others wrote and that would be overwritten or deleted. ``mark_index``: 0 without a marker."""
+    return [key for key in changes.keys if key in target and target[key].modify_index > mark_index]
+
+
+def batches(changes: Changes) -> Iterator[Changes]:
+    """Batches that fit into one transaction each, with the marker. An oversized value gets a batch of its own."""
+    batch, size = Changes(), 0
+    steps: list[Pair | str] = [*changes.written, *changes.deleted]
+    for step in steps:
+        added = step.size if isinstance(step, Pair) else 4 * len(step) + STEP_BYTES
+        if batch and (len(batch) == STEPS_MAX - 1 or size + added > BATCH_BYTES_MAX):
+            yield batch
+            batch, size = Changes(), 0
+        if isinstance(step, Pair):
+            batch.written.append(step)
+        else:
+            batch.deleted.append(step)
+        size += added
+    if batch:
+        yield batch

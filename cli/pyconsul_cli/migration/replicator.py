@@ -1,0 +1,126 @@
+"""Replicates the source's keys to the target: an initial copy, then each change."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Literal, NamedTuple
+
+from pyconsul.client.http.errors import ClientError, RequestError, StatusError
+from pyconsul_cli.migration.diff import Changes, Pair, batches, difference, written_by_others
+from pyconsul_cli.migration.side import Listing, Side, marker_value
+from pyconsul_cli.progress import Progress
+
+CONCURRENCY = 4
+"""Concurrent transactions."""
+RETRY_S = 2.0
+CANCEL_AGAIN_S = 1.0
+REST = 1.0
+"""Each change costs the source a full listing. The pause afterwards is the time of the copy, times this."""
+
+
+class Plan(NamedTuple):
+    """``others``: keys at the target that others wrote and that would be overwritten or deleted."""
+
+    source: Listing
+    target: Listing
+    changes: Changes
+    others: list[str]
+
+
+class KeyReplicator:
+    """``progress`` gets frequent status updates."""
+
+    def __init__(self, source: Side, target: Side, progress: Progress) -> None:
+        self._source, self._target, self._progress = source, target, progress
+        self.known: dict[str, Pair] = {}
+        """The target's keys, as last read or written."""
+
+    async def compare(self) -> Plan:
+        """Compares both sides. Call it first."""
+        await asyncio.gather(self._source.require_access("read"), self._target.require_access("write"))
+        source, target = await asyncio.gather(self._source.read(), self._target.read())
+        is_ours = target.mark is not None and target.mark.value == marker_value(self._source.url)
+        mark_index = target.mark.modify_index if target.mark is not None and is_ours and source.keys else 0
+        changes = difference(source.keys, target.keys)
+        self.known = target.keys
+        self._progress.clear()
+        return Plan(source, target, changes, written_by_others(changes, target.keys, mark_index))
+
+    async def _read_source(self, index: int = 0) -> Listing:
+        """Raises ClientError if the source is suddenly empty: more likely a reset server than an intended deletion."""
+        source = await self._source.read(index)
+        if self.known and not source.keys:
+            raise ClientError("the source has no keys any more; the target keeps its own. Start again if that is right")
+        return source
+
+    async def apply(self, source: Listing, since: float) -> int:
+        """Makes the target equal to the source as read at the time ``since``. Returns the number of changed keys."""
+        changes = difference(source.keys, self.known)
+        waiting, done = batches(changes), 0
+
+        async def send() -> None:
+            nonlocal done
+            for batch in waiting:
+                await self._target.write(batch, self._source.url)
+                done += len(batch)
+                behind_s = time.monotonic() - since
+                self._progress(f"{done:,} of {len(changes):,} changed keys copied, {behind_s:.1f} s behind")
+
+        # Nothing is cancelled: a transaction still in flight could overwrite a later one.
+        results = await asyncio.gather(*(send() for _ in range(CONCURRENCY)), return_exceptions=True)
+        for result in results:
+            if isinstance(result, BaseException):
+                raise result
+        self.known = source.keys
+        self._progress.clear()
+        return len(changes)
+
+    async def follow(self, index: int, stop: asyncio.Event) -> None:
+        """Replicates changes until ``stop`` is set. Retries transient errors, and raises ClientError for others."""
+        ending = asyncio.ensure_future(stop.wait())
+        try:
+            while not stop.is_set():
+                self._progress(f"{len(self.known):,} keys, the same on both sides", at_once=True)
+                try:
+                    content = await self._next_content(index, ending)
+                    if content is None:
+                        break
+                    since = time.monotonic()
+                    await self.apply(content, since)
+                    index = content.index if content.index >= index else 0
+                    pause_s = REST * (time.monotonic() - since)
+                except ClientError as error:
+                    if not _is_transient(error):
+                        raise
+                    self._progress(f"{error}; trying again", at_once=True)
+                    index, pause_s = 0, RETRY_S
+                await asyncio.wait((ending,), timeout=pause_s)
+        finally:
+            ending.cancel()
+        self._progress.clear()
+
+    async def _next_content(self, index: int, ending: asyncio.Future[Literal[True]]) -> Listing | None:
+        """The source's keys after its next change; None if ``ending`` was done first."""
+        reading = asyncio.ensure_future(self._read_source(index))
+        try:
+            await asyncio.wait((reading, ending), return_when=asyncio.FIRST_COMPLETED)
+            return reading.result() if reading.done() else None
+        finally:
+            # Cancel until it ends: a request may mistake a cancellation for its own timeout, and retry.
+            while not reading.done():
+                reading.cancel()
+                await asyncio.wait((reading,), timeout=CANCEL_AGAIN_S)
+
+    async def finish(self) -> Changes:
+        """Copies the last changes and compares both sides key by key. Returns the remaining difference."""
+        await self.apply(await self._read_source(), time.monotonic())
+        source, target = await asyncio.gather(self._source.read(), self._target.read())
+        left = difference(source.keys, target.keys)
+        if not left:
+            await self._target.delete_marker()
+        return left
+
+
+def _is_transient(error: ClientError) -> bool:
+    return isinstance(error, RequestError) or (isinstance(error, StatusError) and error.code >= 500)

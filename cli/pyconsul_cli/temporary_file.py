@@ -1,0 +1,20 @@
+"""Anonymous temporary files."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import BinaryIO
+
+from pyconsul_cli.command import CommandError
+
+
+@contextmanager
+def temporary_file() -> Iterator[BinaryIO]:
+    """Raises CommandError when it cannot be created or written, for example because the disk is full."""
+    try:
+        with tempfile.TemporaryFile() as file:
+            yield file
+    except OSError as error:
+        raise CommandError(f"Error in a temporary file: {error.strerror}. TMPDIR can name another folder.") from error

@@ -1,0 +1,52 @@
+"""Warns in the log, once a day, of certificates that expire soon: after that, agents cannot connect to each other."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+
+from pyconsul.errors import ConfigError
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.pem import read_blocks
+
+DAY_SECONDS = 86400.0
+SOON_DAYS = 30
+
+
+async def warn_of_expiry(files: Callable[[], Iterable[str]], clock: Clock, logger: logging.Logger) -> None:
+    """``files``: returns the files that may hold certificates; called each day. Runs until it is cancelled."""
+    while True:
+        for file, days in await asyncio.to_thread(expiring_soon, files(), clock.wall()):
+            text = "A certificate ends soon, replace it" if days >= 0 else "A certificate has ended, replace it"
+            logger.warning(text, extra=pairs(file=file, days_left=max(days, 0)))
+        await asyncio.sleep(DAY_SECONDS)
+
+
+def expiring_soon(files: Iterable[str], now_s: float) -> list[tuple[str, int]]:
+    """Files with a certificate that expires soon, and the days left; negative if it has expired."""
+    wanted = sorted(set(files))
+    if not wanted:
+        return []
+    found = []
+    for file in wanted:
+        expiries_s = _expiry_times(file)
+        days = int((min(expiries_s) - now_s) // DAY_SECONDS) if expiries_s else SOON_DAYS
+        if days < SOON_DAYS:
+            found.append((file, days))
+    return found
+
+
+def _expiry_times(file: str) -> list[float]:
+    """The expiry times of a file's certificates. Empty for a key, or for an unreadable file, which a reload reports."""
+    from cryptography import x509  # slow to import
+
+    found = []
+    with suppress(ConfigError):
+        for block in read_blocks(file):
+            with suppress(ValueError):  # a damaged one among others, which TLS skips too
+                if block.is_certificate:
+                    found.append(x509.load_pem_x509_certificate(block.text.encode()).not_valid_after_utc.timestamp())
+    return found

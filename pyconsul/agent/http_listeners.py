@@ -1,0 +1,113 @@
+"""Opens the listeners of the HTTP API: HTTP, HTTPS and Unix sockets."""
+
+from __future__ import annotations
+
+import grp
+import logging
+import os
+import pwd
+from collections.abc import Callable
+from pathlib import Path
+
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.config.addresses import ListenAddress, is_any
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import UnixSockets
+from pyconsul.config.tls_context import incoming_context
+from pyconsul.errors import ConfigError
+from pyconsul.net.admission import ClientLimit, RefusalLog
+from pyconsul.net.http.server import HttpServer
+from pyconsul.net.tls import TlsServer
+from pyconsul.system.log import pairs
+from pyconsul.system.oserrors import errno_text, go_error
+
+FAILED = "Failed setting up socket"
+PLAINTEXT_RESPONSE = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+
+
+def _id_of(kind: str, name: str, find: Callable[[str], int]) -> int:
+    """A user or group ID; -1, which changes nothing, if there is no name. Raises ConfigError."""
+    if not name:
+        return -1
+    try:
+        return int(name) if name.isdigit() else find(name)
+    except KeyError as error:
+        text = f"{FAILED}: failed to look up {kind} {name}: {kind}: unknown {kind} {name}"
+        raise ConfigError(text) from error
+
+
+def socket_owner(settings: UnixSockets) -> tuple[int, int, int]:
+    """User, group and mode of sockets. Raises ConfigError."""
+    user = _id_of("user", settings.user, lambda name: pwd.getpwnam(name).pw_uid)
+    group = _id_of("group", settings.group, lambda name: grp.getgrnam(name).gr_gid)
+    try:
+        mode = int(settings.mode or "0", 8)
+    except ValueError as error:
+        raise ConfigError(f"{FAILED}: invalid mode specified: {settings.mode}") from error
+    return user, group, mode
+
+
+def set_socket_permissions(path: str, settings: UnixSockets) -> None:
+    """Sets owner and mode of a socket. Raises ConfigError."""
+    user, group, mode = socket_owner(settings)
+    try:
+        os.chown(path, user, group)
+        if settings.mode:
+            Path(path).chmod(mode)
+    except OSError as error:
+        raise ConfigError(f"{FAILED}: {go_error('chown', path, error)}") from error
+
+
+class HttpListeners:
+    """The listeners of one HTTP server."""
+
+    def __init__(self, http: HttpServer, logger: logging.Logger) -> None:
+        self._http = http
+        self._logger = logger
+        self._tls: TlsServer | None = None
+
+    async def open(self, config: RuntimeConfig) -> None:
+        """Raises ConfigError if an address is not available, or a certificate is unusable."""
+        for listen in config.addresses.http:
+            await self._open(listen, "http", None, config)
+        if config.addresses.https:
+            part = config.tls.https
+            if not (part.cert_file and part.key_file):
+                self._logger.warning("HTTPS has no certificate, so all connections to it will fail: set tls.https")
+            refusals = RefusalLog(self._logger.getChild("http"), "HTTPS connection refused")
+            self._tls = TlsServer(
+                incoming_context(part),
+                self._http.app.time_slices,
+                refusals,
+                config.limits.https_handshake_seconds,
+                PLAINTEXT_RESPONSE,
+                handshakes=ClientLimit(config.limits.http_max_conns_per_client),
+            )
+        for listen in config.addresses.https:
+            await self._open(listen, "https", self._tls, config)
+
+    def configure(self, config: RuntimeConfig) -> None:
+        """Reads the certificates again, for new connections. Raises ConfigError, with nothing changed."""
+        if self._tls is not None:
+            self._tls.context = incoming_context(config.tls.https)
+            self._tls.handshake_seconds = config.limits.https_handshake_seconds
+            self._tls.handshakes.maximum = config.limits.http_max_conns_per_client
+
+    async def _open(self, listen: ListenAddress, scheme: str, tls: TlsServer | None, config: RuntimeConfig) -> None:
+        network = "unix" if listen.unix else "tcp"
+        try:
+            if listen.unix:
+                await self._http.start(unix_sockets=[listen.host], tls=tls)
+                set_socket_permissions(listen.host, config.unix_sockets)
+                address = str(listen)
+            else:
+                [bound] = await self._http.start([listen.host], listen.port, tls=tls)
+                address = join_host_port(*bound)
+        except OSError as error:
+            why = errno_text(error)
+            raise ConfigError(f"Failed to start HTTP: listen {network} {listen}: bind: {why}") from error
+        self._logger.info("Starting server", extra=pairs(address=address, network=network, protocol=scheme))
+        if config.ui.enabled and not listen.unix:
+            reached = config.addresses.advertise if is_any(bound[0]) else bound[0]
+            url = f"{scheme}://{join_host_port(reached, bound[1])}{config.ui.content_path}"
+            self._logger.info("Serving the web page", extra=pairs(url=url))

@@ -1,0 +1,27 @@
+"""Mounts the web UI on the HTTP API, if it is enabled."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+
+from pyconsul.api.context import Api
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.errors import ConfigError
+from pyconsul.system.log import pairs
+
+
+def mount_ui(api: Api, config: RuntimeConfig, logger: logging.Logger) -> None:
+    ui = config.ui
+    if not ui.is_served:
+        return
+    from pyconsul.api.ui.files import BuiltFiles, FolderFiles
+    from pyconsul.api.ui.handler import UiHandler
+
+    try:
+        files = FolderFiles(Path(ui.dir)) if ui.dir else BuiltFiles(ui.content_path, config.datacenter)
+    except ConfigError as error:  # an unbuilt checkout: everything else works
+        logger.error("Cannot serve the web page", extra=pairs(error=error))
+        return
+    api.ui_path = ui.content_path.encode()
+    api.ui_handler = UiHandler(files, api, by_token=config.acl.enabled)

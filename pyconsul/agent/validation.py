@@ -1,0 +1,83 @@
+"""Validates a configuration, as far as that is possible without starting an agent.
+
+Startup, reload, ``pyconsul.Server`` and the command ``validate`` all use these checks, so they agree.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+from pathlib import Path
+
+import msgspec
+
+from pyconsul.agent.definition_validation import validate_definitions
+from pyconsul.agent.definitions import configured_checks, configured_services
+from pyconsul.agent.dns import dns_settings
+from pyconsul.agent.http_listeners import socket_owner
+from pyconsul.agent.joining import check_retry_addresses
+from pyconsul.agent.node_id import check_node_id
+from pyconsul.agent.settings import bootstrap_entries
+from pyconsul.agent.watch_plans import plans_of
+from pyconsul.codec.redact import redacted_errors
+from pyconsul.config.checks import check_protection, check_setup, check_start
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.errors import CallerError, ConfigError, StorageError
+from pyconsul.local.check_runner import PROBES
+from pyconsul.local.persistence import LocalFiles
+from pyconsul.local.services import reject_orphan_checks
+from pyconsul.logs.agent_log import facility_of
+from pyconsul.server.secondary.own_data import is_unconfirmed, what_is_at_stake
+
+NEEDS_FLAG = (
+    "These files have script checks and do not allow them: the agent starts only with -enable-local-script-checks or "
+    "-enable-script-checks"
+)
+
+
+@redacted_errors()
+def check_before_banner(config: RuntimeConfig) -> None:
+    """Checks whose errors an agent prints as one line, without banner or log. Raises ConfigError."""
+    for _ in bootstrap_entries(config):
+        pass
+    validate_definitions(config)
+    check_retry_addresses(config.join)
+
+
+@redacted_errors()
+def check_after_banner(config: RuntimeConfig) -> None:
+    """Checks whose errors an agent logs as ``Error starting agent``. Raises ConfigError."""
+    check_start(config)
+    check_protection(config)
+    plans_of(config.watches)
+    dns_settings(config)
+    if any(listen.unix for listen in (*config.addresses.http, *config.addresses.https)):
+        socket_owner(config.unix_sockets)
+
+
+def check_all(config: RuntimeConfig) -> list[str]:
+    """For ``validate``: also the checks that startup does along the way. Returns warnings. Raises ConfigError."""
+    check_setup(config)
+    check_before_banner(config)
+    check_node_id(config.node_id)
+    facility_of(config.log)
+    check_after_banner(config)
+    with_flag = msgspec.structs.replace(config, enable_local_script_checks=True)
+    services, checks = configured_services(with_flag, {}), configured_checks(with_flag)
+    known = {service.id for service, _ in services}
+    try:
+        if any(check.service_id not in ("", *known) for check in checks):
+            known.update(service.id for service in LocalFiles(Path(config.data_dir)).load()[0])
+        reject_orphan_checks(checks, known)
+    except (CallerError, StorageError) as error:
+        raise ConfigError(str(error)) from error
+    kinds = {check.kind for check in chain(checks, *(own for _, own in services))}
+    has_scripts = any(PROBES[kind].is_script for kind in kinds & PROBES.keys())
+    warnings = list(config.warnings)
+    if has_scripts and not config.enable_local_script_checks:
+        warnings.append(NEEDS_FLAG)
+    if config.server and is_unconfirmed(config):
+        warnings.append(
+            f'primary_datacenter = "{config.primary_datacenter}" is not in force on data of a version before 0.2.0, '
+            f"which ignored it. {what_is_at_stake(config)}"
+        )
+    return warnings

@@ -1,0 +1,194 @@
+"""The ACL filter: removes from results what a token may not read.
+
+Queries get a ``FilteredStore``, so their handlers need not filter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from copy import copy
+from functools import cached_property
+from itertools import repeat
+from typing import Any, TypeVar
+
+import msgspec
+
+from pyconsul.acl.authorizer import MANAGE_ALL
+from pyconsul.acl.config_entries import read_permission
+from pyconsul.acl.resolver import ANONYMOUS_ID, ResolvedToken
+from pyconsul.model.catalog import Check, Coordinate, Node, Service
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.model.prepared_query import HIDDEN, PreparedQuery
+from pyconsul.model.session import Session
+from pyconsul.state.catalog import Catalog
+from pyconsul.state.config_entries import ConfigEntries
+from pyconsul.state.filtered_table import FilteredTable
+from pyconsul.state.prepared_queries import PreparedQueries
+from pyconsul.state.sessions import SessionTable
+from pyconsul.state.sorted_map import Slice
+from pyconsul.state.store import Store
+
+T = TypeVar("T")
+
+FILTERED_HEAD = b"X-Consul-Results-Filtered-By-Acls: true\r\n"
+
+
+def filtered_head(access: ResolvedToken, filtered_by_acls: bool) -> bytes:
+    """The header that reports filtered results. Anonymous requests do not get it."""
+    return FILTERED_HEAD if filtered_by_acls and access.accessor_id != ANONYMOUS_ID else b""
+
+
+class AclFilter:
+    """The filter for one response.
+
+    ``allows_all``: the token may read everything. ``filtered_by_acls``: something was removed.
+    """
+
+    __slots__ = ("_decisions", "access", "allows_all", "filtered_by_acls")
+
+    def __init__(self, access: ResolvedToken) -> None:
+        self.access = access
+        self.allows_all = access.authorizer is MANAGE_ALL
+        self.filtered_by_acls = False
+        self._decisions: dict[tuple[str, str | bytes], bool] = {}
+        """Caches decisions: thousands of records may be on the same nodes."""
+
+    def allows(self, permission: str, name: str | bytes) -> bool:
+        allowed = self._decisions.get((permission, name))
+        if allowed is None:
+            allowed = self._decisions[permission, name] = self.access.allows(permission, name)
+            self.filtered_by_acls |= not allowed
+        return allowed
+
+    def only(self, rows: Iterable[T], permission: str, name_of: Callable[[T], str | bytes]) -> list[T]:
+        """The rows that the token may read."""
+        return [row for row in rows if self.allows(permission, name_of(row))]
+
+    def keys(self, prefix: bytes, entries: Slice[T]) -> Slice[T]:
+        """Like ``only``, for all keys with the prefix. Fast for any number of them."""
+        found = entries.within(self.access.authorizer.readable(prefix))
+        self.filtered_by_acls |= len(found) < len(entries)
+        return found
+
+    @property
+    def head(self) -> bytes:
+        return filtered_head(self.access, self.filtered_by_acls)
+
+    def rows(self, rows: Sequence[T]) -> list[T]:
+        """The readable rows of a table, redacted where necessary."""
+        readable = map(_FILTER_BY_TYPE[type(rows[0])], repeat(self), rows) if rows else ()
+        return [row for row in readable if row is not None]
+
+    # Per table: the row, perhaps redacted; None if the token may not read it
+
+    def node(self, node: Node) -> Node | None:
+        return node if self.allows("node:read", node.node) else None
+
+    def coordinate(self, coordinate: Coordinate) -> Coordinate | None:
+        return coordinate if self.allows("node:read", coordinate.node) else None
+
+    def service(self, service: Service) -> Service | None:
+        """Checks only the service. Queries for instances look up the node too, which is filtered then."""
+        return service if self.allows("service:read", service.service) else None
+
+    def check(self, check: Check) -> Check | None:
+        sees = self.allows("node:read", check.node)
+        return check if sees and (not check.service_id or self.allows("service:read", check.service_name)) else None
+
+    def session(self, session: Session) -> Session | None:
+        return session if self.allows("session:read", session.node) else None
+
+    def prepared_query(self, query: PreparedQuery) -> PreparedQuery | None:
+        """Unnamed queries, whose ID is a secret, are listed only with ``acl:write``."""
+        if self.access.allows("acl:write"):
+            return query
+        if query.resource is None:
+            self.filtered_by_acls = True
+            return None
+        return redact_token(query) if self.allows("query:read", query.resource) else None
+
+    def config_entry(self, entry: ConfigEntry) -> ConfigEntry | None:
+        permission = read_permission(entry.kind)
+        return entry if not permission or self.allows(permission, entry.name) else None
+
+    def sources(self, intentions: ConfigEntry) -> list[dict[str, Any]]:
+        """The readable sources: all if the token may read the destination's intentions, else those it may read by
+        name.
+        """
+        sources: list[dict[str, Any]] = intentions.fields["Sources"]
+        if self.config_entry(intentions) is not None:
+            return sources
+        return self.only(sources, read_permission(INTENTIONS), lambda source: source["Name"])
+
+
+_FILTER_BY_TYPE: dict[type, Callable[[AclFilter, Any], Any]] = {
+    Node: AclFilter.node,
+    Coordinate: AclFilter.coordinate,
+    Service: AclFilter.service,
+    Check: AclFilter.check,
+    Session: AclFilter.session,
+    PreparedQuery: AclFilter.prepared_query,
+    ConfigEntry: AclFilter.config_entry,
+}
+
+
+class FilteredStore(Store):
+    """A read-only view of the store, with the ACL filter applied to catalog, sessions, queries and config entries."""
+
+    def __init__(self, store: Store, acl_filter: AclFilter) -> None:
+        self.applied_index = store.applied_index
+        self.epoch = store.epoch
+        self.viewer = acl_filter.access.authorizer
+        self.watches = store.watches
+        self.kv = store.kv  # KV reads filter the keys themselves, see kv.py
+        self.authority = store.authority  # the CA roots are public
+        self.unfiltered = store
+        self.acl_filter = acl_filter
+
+    @cached_property
+    def catalog(self) -> Catalog:  # type: ignore[override]
+        acl_filter, catalog = self.acl_filter, copy(self.unfiltered.catalog)
+        catalog.node_table = FilteredTable(catalog.node_table, acl_filter.node)
+        catalog.service_table = FilteredTable(catalog.service_table, acl_filter.service)
+        catalog.check_table = FilteredTable(catalog.check_table, acl_filter.check)
+        catalog.coordinate_table = FilteredTable(catalog.coordinate_table, acl_filter.coordinate)
+        return catalog
+
+    @property
+    def filtered_by_acls(self) -> bool:
+        """Whether the filter has removed anything so far."""
+        return self.acl_filter.filtered_by_acls
+
+    def services_by_id(self, node: str) -> list[Service]:
+        """The services of a node, filtered by their ID instead of their name."""
+        return self.acl_filter.only(
+            self.unfiltered.catalog.services_of_node(node), "service:read", lambda service: service.id
+        )
+
+    @cached_property
+    def sessions(self) -> SessionTable:  # type: ignore[override]
+        sessions = copy(self.unfiltered.sessions)
+        sessions.table = FilteredTable(sessions.table, self.acl_filter.session)
+        return sessions
+
+    @cached_property
+    def prepared_queries(self) -> PreparedQueries:  # type: ignore[override]
+        queries = copy(self.unfiltered.prepared_queries)
+        queries.table = FilteredTable(queries.table, self.acl_filter.prepared_query)
+        return queries
+
+    @cached_property
+    def config_entries(self) -> ConfigEntries:  # type: ignore[override]
+        entries = copy(self.unfiltered.config_entries)
+        entries.table = FilteredTable(entries.table, self.acl_filter.config_entry)
+        return entries
+
+
+def redact_token(query: PreparedQuery) -> PreparedQuery:
+    """Redacts the token that the query is executed with, for readers without ``acl:write``."""
+    return msgspec.structs.replace(query, token=HIDDEN) if query.token else query
+
+
+def acl_filtered(access: ResolvedToken, store: Store) -> Store:
+    """The store, filtered for this token."""
+    return store if access.authorizer is MANAGE_ALL else FilteredStore(store, AclFilter(access))

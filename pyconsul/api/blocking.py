@@ -1,0 +1,173 @@
+"""Deferred responses: to blocking queries, after an asynchronous step, or from a coroutine."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import partial
+from inspect import CORO_CREATED, getcoroutinestate
+from typing import Any, Protocol
+
+from pyconsul.api.call import UNCHECKED, Call
+from pyconsul.api.context import Api, AsyncStep
+from pyconsul.api.errors import error_response
+from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import PyconsulError
+from pyconsul.net.http.response import Answer, Deferred
+from pyconsul.system.time_slices import TimeSlices
+
+Wake = Callable[[], None]
+
+
+class WatchHandle(Protocol):
+    """A registered watch."""
+
+    def cancel(self) -> None: ...
+
+
+class BlockingQuery(Protocol):
+    """A query that can block until its result changes."""
+
+    def has_changed(self) -> bool: ...
+
+    def watch(self, wake: Wake) -> WatchHandle:
+        """Calls ``wake`` once, after the next change that may affect the result."""
+
+    def respond(self) -> Answer: ...
+
+
+class BlockedRequest(Deferred):
+    """Blocks until the result of the query changes or the timeout expires.
+
+    It is one small object with a timer and a watch, not a task, so ten thousand idle ones need no CPU time. Until
+    ``_finish`` or ``cancel`` is called, there is a timer, and either a registered watch or a pending call of
+    ``_recheck``.
+    """
+
+    __slots__ = ("_call", "_finished", "_query", "_timer", "_watch")
+
+    def __init__(self, call: Call, query: BlockingQuery, seconds: float) -> None:
+        super().__init__()
+        self._call = call
+        self._query = query
+        self._finished = False
+        self._watch = query.watch(self._woken)
+        self._timer = asyncio.get_running_loop().call_later(seconds, call.api.time_slices.later, self._finish)
+
+    def cancel(self) -> None:
+        self._stop_waiting()
+        super().cancel()
+
+    @property
+    def waits_for_news(self) -> bool:
+        return not self._finished
+
+    def hurry(self) -> None:
+        self._finish()
+
+    def _woken(self) -> None:
+        # One change may wake thousands of watchers, so the responses are built in time slices.
+        self._call.api.time_slices.later(self._recheck)
+
+    def _recheck(self) -> None:
+        if self._finished:
+            return
+        if self._query.has_changed():
+            self._finish()
+        else:
+            self._watch = self._query.watch(self._woken)
+
+    def _finish(self) -> None:
+        if self._finished:
+            return
+        self._stop_waiting()
+        api = self._call.api
+        prepare = api.prepare_token_resolution(self._call.token, None) if api.resolver is not None else None
+        self.follow(
+            self._reauthorize()
+            if prepare is None
+            else respond_after(prepare, api.time_slices, lambda _: self._reauthorize())
+        )
+
+    def _reauthorize(self) -> Answer:
+        """The token may have been revoked, or have lost permissions, while the query blocked."""
+        call = self._call
+        if call.access is not UNCHECKED:
+            try:
+                if call.access_rules.keeps_permissions:
+                    call.resolve_token()  # the token must still exist
+                else:
+                    call.authorize()
+            except PyconsulError as error:
+                return call.failed(error)
+        return self._query.respond()
+
+    def _stop_waiting(self) -> None:
+        self._finished = True
+        self._watch.cancel()
+        self._timer.cancel()
+
+
+def wait_seconds(api: Api, wait_ns: int) -> float:
+    """The timeout of a blocking query. Includes jitter, so that many queries do not return at the same moment."""
+    config = api.config
+    seconds = min(wait_ns / SECOND if wait_ns > 0 else config.default_query_seconds, config.max_query_seconds)
+    return seconds + api.random.uniform(0, seconds / BLOCKING_JITTER_FRACTION)
+
+
+def respond_after(
+    prepare: AsyncStep, time_slices: TimeSlices, respond: Callable[[Any], Answer], error_head: bytes = b""
+) -> Deferred:
+    """Responds after an asynchronous step, such as fetching the read index from the leader.
+
+    ``respond`` gets the result of ``prepare``. It may itself return a deferred response.
+    """
+    cancelled = False
+
+    def cancel() -> None:
+        nonlocal cancelled
+        cancelled = True
+
+    deferred = Deferred(cancel)
+
+    def on_result(found: object) -> None:
+        if time_slices.is_over():
+            time_slices.later(partial(respond_now, found))
+        else:
+            respond_now(found)
+
+    def respond_now(found: object) -> None:
+        if cancelled:
+            return
+        if isinstance(found, PyconsulError):
+            deferred.resolve(error_response(found, head=error_head))
+            return
+        try:
+            made = respond(found)
+        except Exception as error:
+            made = error_response(error)
+        deferred.follow(made)
+
+    prepare(on_result)
+    return deferred
+
+
+def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:
+    """Runs a coroutine as a task and responds with its result. An exception becomes an error response."""
+
+    async def run() -> None:
+        try:
+            made = await coroutine
+        except Exception as error:
+            made = error_response(error)
+        deferred.follow(made)
+
+    def stop() -> None:
+        task.cancel()
+        if getcoroutinestate(coroutine) == CORO_CREATED:
+            coroutine.close()  # the task never started: avoids Python's "never awaited" warning
+
+    task = asyncio.get_running_loop().create_task(run())
+    deferred = Deferred(stop)
+    return deferred

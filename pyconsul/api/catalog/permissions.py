@@ -1,0 +1,79 @@
+"""ACL enforcement for catalog writes. HTTP reference, "Access control"."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+
+from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
+from pyconsul.errors import CallerError
+from pyconsul.model.catalog import Check, Node
+from pyconsul.state.catalog import Catalog, is_same
+from pyconsul.state.fsm.commands import Deregister, Register
+
+Requirement = tuple[str, str | bytes]
+"""A permission, and the name of the resource."""
+
+
+def may_register(access: ResolvedToken, catalog: Catalog, command: Register) -> None:
+    """Raises CallerError (403). A registration that leaves the node unchanged needs no ``node:write``."""
+    name, service = command.node.node, command.service
+    if _changes_node(catalog, command.node, command.skip_node_update):
+        for needed in for_node(catalog, command.node):
+            access.require(*needed)
+    if service is not None:
+        access.require("service:write", service.service)
+        old = catalog.service(name, service.id)
+        if old is not None and not access.allows("service:write", old.service):
+            raise CallerError(PERMISSION_DENIED, 403)
+    for check in command.checks:
+        replaced = catalog.check(name, check.check_id)
+        if replaced is not None:
+            access.require(*for_check(catalog, replaced))
+        if not check.service_id:
+            access.require("node:write", name)
+        elif service is None or service.id.lower() != check.service_id.lower():
+            of = catalog.service(name, check.service_id)
+            if of is not None:  # without it, the command will fail
+                access.require("service:write", of.service)
+
+
+def for_node(catalog: Catalog, node: Node) -> Iterator[Requirement]:
+    """The permissions to write a node. If another node has its ID, that one is removed, so it counts too."""
+    yield "node:write", node.node
+    other = catalog.node_by_id(node.id) if node.id else None
+    if other is not None and other.node.lower() != node.node.lower():
+        yield "node:write", other.node
+
+
+def for_check(catalog: Catalog, check: Check) -> Requirement:
+    """The permission to write a check: that on its service, or else on its node."""
+    if not check.service_id:
+        return "node:write", check.node
+    service = catalog.service(check.node, check.service_id)
+    return "service:write", service.service if service is not None else check.service_name
+
+
+def _changes_node(catalog: Catalog, node: Node, skip_update: bool) -> bool:
+    old = catalog.node(node.node)
+    return old is None or not (skip_update or is_same(old, msgspec.structs.replace(node, node=old.node)))
+
+
+def may_deregister(access: ResolvedToken, catalog: Catalog, command: Deregister) -> None:
+    """Raises CallerError: 403, or 500 for an unknown ID. ``node:write`` allows removing anything on the node."""
+    node = command.node
+    if access.allows("node:write", node):
+        return
+    service_id = command.service_id
+    if not service_id and command.check_id:
+        check = catalog.check(node, command.check_id)
+        if check is None:
+            raise CallerError(f"Unknown check ID '{command.check_id}'", 500)
+        service_id = check.service_id
+    if not service_id:
+        access.require("node:write", node)
+    service = catalog.service(node, service_id)
+    if service is None:
+        raise CallerError(f"Unknown service ID '{service_id}'", 500)
+    access.require("service:write", service.service)

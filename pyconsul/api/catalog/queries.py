@@ -1,0 +1,201 @@
+"""Shared by the reads of catalog and health: headers, watches, filters by node metadata and tags."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Any, cast
+
+import msgspec
+
+from pyconsul.api.acl_filter import FilteredStore
+from pyconsul.api.blocking import Wake, WatchHandle
+from pyconsul.api.cached import cache_head
+from pyconsul.api.call import Call
+from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
+from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody
+from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler
+from pyconsul.api.errors import error_response
+from pyconsul.api.params import agent_cache_key
+from pyconsul.api.state_query import read_head, run_query
+from pyconsul.errors import CallerError
+from pyconsul.model.catalog import Node, Service
+from pyconsul.net.http.response import Answer, Response, json_bytes
+from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.cache import SHARE_MAX
+from pyconsul.state.distance import nearest_first
+from pyconsul.state.store import Store
+
+
+class WatchSet:
+    """Several watches that together wake a reader once."""
+
+    __slots__ = ("_handles", "_wake")
+
+    def __init__(self, wake: Wake) -> None:
+        self._handles: list[WatchHandle] = []
+        self._wake = wake
+
+    def add(self, handle: WatchHandle) -> None:
+        self._handles.append(handle)
+
+    def fire(self) -> None:
+        if self._handles:
+            self.cancel()
+            self._wake()
+
+    def cancel(self) -> None:
+        handles, self._handles = self._handles, []
+        for handle in handles:
+            handle.cancel()
+
+
+def watch_tables(*names: str) -> Callable[[Store, Wake], WatchHandle]:
+    """Calls ``wake`` once, when the index of any of the tables changes."""
+
+    def watch(store: Store, wake: Wake) -> WatchHandle:
+        if len(names) == 1:
+            return store.watches.table(names[0], wake)
+        several = WatchSet(wake)
+        for name in names:
+            several.add(store.watches.table(name, several.fire))
+        return several
+
+    return watch
+
+
+def consistency_head(mode: ReadMode) -> bytes:
+    return b"X-Consul-Effective-Consistency: %b\r\n" % mode.value.encode()
+
+
+class CatalogQuery:
+    """A ``StateQuery`` made of three functions: index, watch and body.
+
+    ``hit``: whether it is a cache hit; None without ``?cached``. ``mode``: reported in a header unless it is None.
+    """
+
+    __slots__ = ("_body", "_consistency", "hit", "index", "watch")
+
+    def __init__(
+        self,
+        mode: ReadMode | None,
+        index: Callable[[Store], int],
+        watch: Callable[[Store, Wake], WatchHandle],
+        body: Callable[[Store], bytes | Chunks],
+    ) -> None:
+        self._consistency = consistency_head(mode) if mode is not None else b""
+        self.hit: bool | None = None
+        self.index = index
+        self.watch = watch
+        self._body = body
+
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
+        head = read_head(self.index(store), meta) + self._consistency
+        if self.hit is not None:
+            head += cache_head(self.hit, meta.last_contact_ms)
+        try:
+            body = self._body(store)
+            return json_bytes(body, head) if isinstance(body, bytes) else chunked_response(body, head)
+        except CallerError as error:
+            return error_response(error, head=head)
+
+
+def records_query(
+    call: Call,
+    *,
+    index: Callable[[Store], int],
+    watch: Callable[[Store, Wake], WatchHandle],
+    rows: Callable[[Store], Sequence[Any]],
+    find: Callable[[Store, Sequence[Any]], Iterable[Any]],
+    serialize: Callable[[Any], Any],
+    version: Callable[[Store], int] | None = None,
+) -> CatalogQuery:
+    """A query for the records that match ``filter``, sorted by ``near``.
+
+    ``rows``: the candidates. ``find``: the results for a batch of them. ``version``: changes whenever the response
+    would, which is cached until then. None: no caching.
+    """
+    near = call.near
+
+    def encode(store: Store) -> Chunks:
+        found: list[Any] = []
+        yield from scan(store, rows, lambda part: found.extend(call.apply_filter(find(store, part))))
+        yield from encode_rows(nearest_first(store.catalog, near, found) if near else found, serialize)
+
+    def body(store: Store) -> Chunks:
+        if version is None or near:
+            return encode(store)
+        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode)
+
+    return CatalogQuery(call.options.mode, index, watch, body)  # positional arguments are faster
+
+
+def cached_chunks(
+    api: Api,
+    store: Store,
+    cache_key: tuple[Hashable, ...],
+    *,
+    version: Callable[[Store], int],
+    make: Callable[[Store], Chunks],
+) -> Chunks:
+    """The chunks of ``make``, cached per key and permissions while ``version`` stays the same."""
+    acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
+    key = (*cache_key, store.viewer)
+    now = (store.epoch, version(store))
+    found = api.cache.find(key, now)
+    if found is not None:
+        if acl_filter is not None:
+            acl_filter.filtered_by_acls |= found.filtered_by_acls
+        yield found.body
+        return
+    parts, size = [], 0
+    for part in make(store):
+        size += len(part)
+        if part and size <= CACHE_BYTES_MAX // SHARE_MAX:
+            parts.append(part)
+        yield part
+    newest = api.consensus.store
+    if size <= CACHE_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):  # nothing has changed meanwhile
+        body = parts[0] if len(parts) == 1 else b"[%b]" % b",".join(part[1:-1] for part in parts)
+        left_out = acl_filter is not None and acl_filter.filtered_by_acls
+        api.cache.put(key, now, CachedBody(now[1], body, left_out), len(body) + len(repr(cache_key)))
+
+
+class CachedRead(BlockingRead):
+    """A blocking read that supports ``?cached``."""
+
+    PARAMETERS = f"{BlockingRead.PARAMETERS} cached"
+
+    def _wrap_handler(self, handler: AnyHandler) -> Handler:
+        make_query = cast(Callable[[Call], CatalogQuery], handler)
+
+        def respond(call: Call) -> Answer:
+            query = make_query(call)
+            if "cached" in call.query and call.api.config.http.use_cache:
+                query.hit = call.api.seen_requests.is_repeated(agent_cache_key(call))
+                if query.hit:
+                    call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
+            return run_query(call, query)
+
+        return respond
+
+
+def node_meta_filter(call: Call) -> dict[str, str]:
+    """The node metadata that ``node-meta`` requires. If a key is given twice, the last value counts."""
+    wanted = {}
+    for pair in call.query.all("node-meta"):
+        key, _, value = pair.partition(":")
+        wanted[key] = value
+    return wanted
+
+
+def has_meta(node: Node, wanted: dict[str, str]) -> bool:
+    meta = node.meta or {}
+    return all(meta.get(key) == value for key, value in wanted.items())
+
+
+def has_tags(service: Service, tags: list[str]) -> bool:
+    """Whether the service has all of the tags, ignoring case."""
+    if not tags:
+        return True
+    own = {tag.lower() for tag in service.tags or ()}
+    return all(tag.lower() in own for tag in tags)

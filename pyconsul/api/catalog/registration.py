@@ -1,0 +1,145 @@
+"""``/v1/catalog/register``, ``deregister``. HTTP reference, "Catalog"."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyconsul.api.bodies import Body
+from pyconsul.api.call import UNCHECKED, Call
+from pyconsul.api.catalog.as_json import (
+    check_of,
+    node_of,
+    service_of,
+    with_type,
+    with_valid_weights,
+)
+from pyconsul.api.catalog.permissions import may_deregister, may_register
+from pyconsul.api.catalog.service_kinds import kind_errors, sidecar_of
+from pyconsul.api.context import Api
+from pyconsul.api.endpoint import Endpoint, Route
+from pyconsul.api.errors import error_response
+from pyconsul.api.guards import by_handler
+from pyconsul.api.keys.txn_limits import limit_errors
+from pyconsul.api.schemas import DONE
+from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
+from pyconsul.codec.fields import list_of as fields_of_each
+from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
+from pyconsul.model.common import NAMESPACE
+from pyconsul.model.txn import NodeOp
+from pyconsul.net.http.response import TRUE, Response
+from pyconsul.state.fsm.commands import Command, Deregister, Register
+from pyconsul.state.txn import node_error, service_error
+
+WRITE_REQUEST = Field("WriteRequest", "", ANY)
+"""Sent by Consul's own client, and ignored."""
+
+_CHECK = nested(*CHECK, go="HealthCheck")
+REGISTRATION = (
+    *REGISTERED_NODE.view(without=("CreateIndex", "ModifyIndex")),
+    Field("Service", "service", nested(*SERVICE, go="NodeService")),
+    Field("Check", "check", _CHECK),
+    Field("Checks", "checks", fields_of_each(_CHECK)),
+    Field("SkipNodeUpdate", "skip_node_update", FLAG),
+    WRITE_REQUEST,
+)
+
+DEREGISTRATION = (
+    Field("Datacenter", "datacenter", TEXT),
+    Field("Node", "node", TEXT),
+    Field("Address", "", TEXT),
+    Field("ServiceID", "service_id", TEXT),
+    Field("CheckID", "check_id", TEXT),
+    NAMESPACE,
+    WRITE_REQUEST,
+)
+
+
+_OF_NODE = {field.attribute for field in NODE}
+
+
+class CatalogWrite(Endpoint):
+    """A write whose datacenter is named in the body, not in the query."""
+
+    def datacenter(self, call: Call) -> str:
+        name: str = call.fields.get("datacenter", "")
+        return name
+
+
+async def register(call: Call) -> Response:
+    try:
+        command = registration_of(call.api, call.fields)
+    except CallerError as error:
+        raise call.api.as_leader(error)  # noqa: B904 - the same error
+    if call.access is not UNCHECKED:
+        may_register(call.access, call.api.consensus.store.catalog, command)
+    too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
+    if too_much:
+        raise call.api.as_leader(CallerError(too_much[0].what, 500))
+    return await write(call.api, command)
+
+
+async def deregister(call: Call) -> Response:
+    given = call.fields
+    if not given.get("node"):
+        raise call.api.as_leader(CallerError("Must provide node", 500))
+    command = Deregister(given["node"], given.get("service_id", ""), given.get("check_id", ""))
+    if call.access is not UNCHECKED:
+        may_deregister(call.access, call.api.consensus.store.catalog, command)
+    return await write(call.api, command)
+
+
+async def write(api: Api, command: Command[bool]) -> Response:
+    """Replicates a command and responds with ``true``."""
+    try:
+        await api.consensus.write(command)
+    except PyconsulError as error:
+        return error_response(error)
+    return TRUE
+
+
+def registration_of(api: Api, given: dict[str, Any]) -> Register:
+    """The command for a registration. Raises CallerError (500) for errors that can be found without the state."""
+    node = node_of({name: item for name, item in given.items() if name in _OF_NODE}, api.backend.datacenter)
+    skip = given.get("skip_node_update", False)
+    error = node_error(node)
+    if error:
+        raise CallerError(error, 500)
+    if not node.address and not skip:
+        raise CallerError("Must provide address if SkipNodeUpdate is not set", 500)
+    service = None
+    if "service" in given:
+        service = with_valid_weights(service_of(given["service"], node.node))
+        error = service_error(service) or kind_errors(service, sidecar_of(given["service"]))
+        if error:
+            raise CallerError(error, 500)
+    checks: list[Check] = [with_type(check_of(item)) for item in given.get("checks", [])]
+    if "check" in given:
+        checks.append(with_type(check_of(given["check"])))
+    return Register(node, service, checks, skip)
+
+
+ROUTES = (
+    Route(
+        "/v1/catalog/register",
+        PUT=CatalogWrite(
+            register,
+            "Registers a node, a service on it, and checks",
+            "node:write service:write",
+            response_schema=DONE,
+            body=Body(Reader(REGISTRATION, go="RegisterRequest"), "Node"),
+            guard=by_handler,
+        ),
+    ),
+    Route(
+        "/v1/catalog/deregister",
+        PUT=CatalogWrite(
+            deregister,
+            "Removes a node, a service or a check",
+            "node:write service:write",
+            response_schema=DONE,
+            body=Body(Reader(DEREGISTRATION), "Node"),
+            guard=by_handler,
+        ),
+    ),
+)

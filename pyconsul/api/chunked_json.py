@@ -1,0 +1,77 @@
+"""Encodes responses with thousands of records in chunks, yielding to the event loop in between.
+
+A generator produces the JSON: lists to be concatenated, or one value of another type. It yields b"" after each step
+without output, and at the start if there is more than one step. The set of records is fixed at the start, but what is
+looked up for each of them may be newer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from typing import Any, TypeVar
+
+from pyconsul.api.acl_filter import FilteredStore
+from pyconsul.codec import json
+from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
+from pyconsul.state.store import Store
+from pyconsul.system.time_slices import BATCH_ROWS, in_batches
+
+T = TypeVar("T")
+
+Chunks = Iterator[bytes]
+
+
+def encode_rows(rows: Sequence[T], serialize: Callable[[T], Any]) -> Chunks:
+    """A JSON list of the serialized rows."""
+    if len(rows) > BATCH_ROWS:
+        yield b""
+    for begin in range(0, len(rows) or 1, BATCH_ROWS):
+        yield json.encode(list(map(serialize, rows[begin : begin + BATCH_ROWS])))
+
+
+def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Sequence[T]], object]) -> Chunks:
+    """Calls ``work`` with batches of the rows that pass the ACL filter."""
+    if isinstance(store, FilteredStore):
+        acl_filter = store.acl_filter
+        return in_batches(rows(store.unfiltered), lambda part: work(acl_filter.rows(part)))
+    return in_batches(rows(store), work)
+
+
+def encode_readable(store: Store, rows: Callable[[Store], Sequence[T]], serialize: Callable[[T], Any]) -> Chunks:
+    """A JSON list of the serialized rows that pass the ACL filter."""
+    found: list[T] = []
+    yield from scan(store, rows, found.extend)
+    yield from encode_rows(found, serialize)
+
+
+def chunked_response(chunks: Chunks, head: bytes) -> Response:
+    """Streams the chunks, or responds at once if there is only one. ``head``: further header lines."""
+    whole = next(chunks)
+    if not whole:
+        return StreamedResponse(pieces=_stream(chunks), head=JSON_HEAD + head, is_json=True)
+    next(chunks, None)  # lets the generator finish, which may cache the body
+    return Response(200, whole, JSON_HEAD + head, True)
+
+
+def chunked_object_response(frame: bytes, name: bytes, lists: Chunks, head: bytes) -> Response:
+    """Inserts a chunked list into ``frame``, an object whose field ``name`` is ``[]``. A long one ignores
+    ``?pretty``.
+    """
+    before, field, after = frame.partition(b'"%b":[' % name)
+    first = next(lists)
+    if first:
+        return Response(200, before + field + first[1:-1] + after, JSON_HEAD + head, True)
+    return StreamedResponse(pieces=_stream(_framed(before + field, lists, after)), head=JSON_HEAD + head)
+
+
+def _framed(begin: bytes, lists: Chunks, after: bytes) -> Chunks:
+    for part in lists:
+        yield begin + part[1:-1]
+        begin = b","
+    yield after
+
+
+async def _stream(chunks: Chunks) -> AsyncGenerator[bytes, None]:
+    """The consumer waits for the next time slice after each chunk."""
+    for piece in chunks:
+        yield piece

@@ -1,0 +1,38 @@
+"""Parses a point in time of the key history: a Raft index, a duration ago, or a timestamp."""
+
+from __future__ import annotations
+
+import re
+
+from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.codec.numbers import parse_uint
+from pyconsul.codec.quote import quote
+from pyconsul.codec.times import parse_time
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.state.history_reader import HistoryReader
+
+_DAYS = re.compile(r"(\d{1,5})d", re.ASCII)
+_DAY = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+
+
+def index_of(text: str, past: HistoryReader, now_s: float) -> int:
+    """The Raft index at that time. Raises CallerError for bad text, NotRetainedError before the history begins."""
+    try:
+        if text.isascii() and text.isdigit():
+            return parse_uint(text)
+        return past.index_at(_time(text, int(now_s * SECOND)) // 1_000_000)
+    except DecodeError as error:
+        raise CallerError(
+            f"{quote(text)} is no moment: give an index (1234), a duration ago (2h, 3d) or a time "
+            "(2026-12-23, 2026-12-23T14:02:00Z)"
+        ) from error
+
+
+def _time(text: str, now_ns: int) -> int:
+    """In nanoseconds since 1970. Raises DecodeError."""
+    days = _DAYS.fullmatch(text)
+    if days:
+        return now_ns - int(days[1]) * 86_400 * SECOND
+    if _DAY.fullmatch(text):
+        return parse_time(f"{text}T00:00:00Z")
+    return parse_time(text) if "T" in text else now_ns - parse_duration(text)

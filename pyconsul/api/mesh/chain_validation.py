@@ -1,0 +1,121 @@
+"""Validates the discovery chains that a change of a config entry affects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from pyconsul.api.context import Api
+from pyconsul.api.mesh.chain_compiler import RESOLVER, ROUTER, SPLITTER, ChainError, CompileRequest, compile_chain
+from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
+from pyconsul.api.mesh.lookup import Fields, Find, find_in
+from pyconsul.codec.quote import quote
+from pyconsul.model.config_entry import INGRESS, INTENTIONS
+from pyconsul.state.config_entries import ConfigEntries
+
+RULES = (ROUTER, SPLITTER, RESOLVER)
+OF_SERVICES = ("service-defaults", *RULES)
+PROXY_DEFAULTS = "proxy-defaults"
+
+
+async def check_chains(api: Api, kind: str, name: str, fields: Fields | None) -> None:
+    """Raises CallerError if the change introduces an error. ``fields``: None if the entry is deleted."""
+    entries = api.consensus.store.config_entries
+    before = find_in(entries)
+
+    def after(wanted: str, of: str) -> Fields | None:
+        return fields if (wanted, of.lower()) == (kind, name.lower()) else before(wanted, of)
+
+    for check, service in _affected(entries, kind, name, fields):
+        if api.time_slices.is_over():
+            await api.time_slices.next()
+        error = _error(check, after, service)
+        if error is not None and str(error) != str(_error(check, before, service)):
+            raise error
+
+
+ChainCheck = Callable[[Find, str], None]
+"""Raises ChainError."""
+
+
+def _error(check: ChainCheck, find: Find, service: str) -> ChainError | None:
+    try:
+        check(find, service)
+    except ChainError as error:
+        return error
+    return None
+
+
+def _affected(entries: ConfigEntries, kind: str, name: str, fields: Fields | None) -> Iterator[tuple[ChainCheck, str]]:
+    """The checks to run, each with its service or gateway."""
+    if kind in (INTENTIONS, INGRESS) and fields is not None:
+        yield (_permissions, name) if kind == INTENTIONS else (_listeners(exactly=True), name)
+    if kind not in (PROXY_DEFAULTS, *OF_SERVICES):
+        return
+    services = dict.fromkeys([name] if kind != PROXY_DEFAULTS else [])
+    for each in RULES:
+        for entry in entries.of_kind(each):
+            if kind == PROXY_DEFAULTS or name in _referenced_services(each, entry.fields):
+                services[entry.name] = None
+    for service in services:
+        yield _chain, service
+    for entry in entries.of_kind(INTENTIONS):
+        if kind == PROXY_DEFAULTS or entry.name in services:
+            yield _permissions, entry.name
+    for entry in entries.of_kind(INGRESS):
+        if kind == PROXY_DEFAULTS or name in _referenced_services(INGRESS, entry.fields):
+            yield _listeners(exactly=False), entry.name
+
+
+def _referenced_services(kind: str, fields: Fields) -> set[str]:
+    """The services that an entry refers to."""
+    targets: list[Fields] = []
+    if kind == ROUTER:
+        targets = [route.get("Destination", {}) for route in fields.get("Routes", ())]
+    elif kind == SPLITTER:
+        targets = fields.get("Splits", [])
+    elif kind == RESOLVER:
+        targets = [fields.get("Redirect", {})]
+        for failover in fields.get("Failover", {}).values():
+            targets += failover.get("Targets") or [failover]
+    else:
+        targets = [
+            {"Service": service.get("Name")}
+            for listener in fields.get("Listeners", ())
+            for service in listener.get("Services", ())
+        ]
+    return {target["Service"] for target in targets if target.get("Service") and not target.get("Peer")}
+
+
+def _chain(find: Find, service: str) -> None:
+    compile_chain(find, CompileRequest(service, "dc1", "consul"))
+
+
+def _permissions(find: Find, service: str) -> None:
+    """L7 intentions need an HTTP-based protocol."""
+    sources = (find(INTENTIONS, service) or {}).get("Sources", ())
+    if service == "*" or not any(source.get("Permissions") for source in sources):
+        return
+    protocol = compile_chain(find, CompileRequest(service, "dc1", "consul"))["Protocol"]
+    if protocol not in HTTP_PROTOCOLS:
+        raise ChainError(
+            f"service {quote(service)} has protocol {quote(protocol)}, which is incompatible with L7 intentions "
+            "permissions"
+        )
+
+
+def _listeners(exactly: bool) -> ChainCheck:
+    """Checks the protocols of a gateway's listeners. Unless ``exactly``, a TCP listener may front an HTTP service."""
+
+    def check(find: Find, gateway: str) -> None:
+        for listener in (find(INGRESS, gateway) or {}).get("Listeners", ()):
+            expected = listener.get("Protocol") or "tcp"
+            for name in (service["Name"] for service in listener.get("Services", ()) if service["Name"] != "*"):
+                chain = compile_chain(find, CompileRequest(name, "dc1", "consul"))
+                may_differ = not exactly and expected == "tcp" and chain["StartNode"].startswith("resolver:")
+                if chain["Protocol"] != expected and not may_differ:
+                    raise ChainError(
+                        f"service {quote(name)} has protocol {quote(chain['Protocol'])}, which does not match defined "
+                        f"listener protocol {quote(expected)}"
+                    )
+
+    return check

@@ -1,0 +1,82 @@
+"""Matches intentions, and decides whether a connection is allowed. HTTP reference, "Intentions"."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from pyconsul.api.acl_filter import FilteredStore
+from pyconsul.api.context import Api
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
+from pyconsul.state.store import Store
+
+Source = dict[str, Any]
+Intention = tuple[ConfigEntry, Source]
+"""An intention: the config entry of its destination, and one of its sources."""
+
+BY_DEFAULT = "Default behavior configured by ACLs"
+
+
+def all_intentions(store: Store) -> Iterator[Intention]:
+    whole, acl_filter = (store.unfiltered, store.acl_filter) if isinstance(store, FilteredStore) else (store, None)
+    for entry in whole.config_entries.of_kind(INTENTIONS):
+        for source in entry.fields["Sources"] if acl_filter is None else acl_filter.sources(entry):
+            yield entry, source
+
+
+def matching_intentions(store: Store, by: str, name: str) -> list[Intention]:
+    """The intentions that match this source or destination, wildcards included, by precedence.
+
+    As in Consul, destinations are compared ignoring case, and sources are not.
+    """
+    return by_precedence(
+        (entry, source)
+        for entry, source in all_intentions(store)
+        if (source["Name"] in (name, "*") if by == "source" else entry.name.lower() in (name.lower(), "*"))
+    )
+
+
+def by_precedence(rules: Iterable[Intention]) -> list[Intention]:
+    def rank(rule: Intention) -> tuple[int, str, str]:
+        entry, source = rule
+        return -source["Precedence"], source["Name"], entry.name
+
+    return sorted(rules, key=rank)
+
+
+def deciding_intention(store: Store, source: str, destination: str) -> Intention | None:
+    """The intention that decides this connection; None: the default policy applies."""
+    rules = matching_intentions(store, "destination", destination)
+    return next((rule for rule in rules if rule[1]["Name"] in (source, "*")), None)
+
+
+def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> list[str]:
+    """The candidates that a service may connect to, at least with some requests."""
+    rules: dict[str, tuple[int, Source]] = {}
+    for rank, (entry, rule) in enumerate(matching_intentions(api.consensus.store, "source", source)):
+        rules.setdefault(entry.name.lower(), (rank, rule))
+    allowed = api.config.acl.policy_in_force == "allow"
+
+    def is_allowed(name: str) -> bool:
+        found = [rules[key] for key in (name.lower(), "*") if key in rules]
+        if not found:
+            return allowed
+        _, rule = min(found, key=lambda each: each[0])
+        return bool(rule.get("Permissions")) or rule.get("Action") == "allow"
+
+    return list(filter(is_allowed, candidates))
+
+
+def decide(api: Api, source: str, destination: str) -> tuple[bool, str]:
+    """Whether a service may connect to another, and why. L7 intentions cannot be evaluated here, so they deny.
+
+    All intentions count, also those that the token may not read.
+    """
+    found = deciding_intention(api.consensus.store, source, destination)
+    if found is None:
+        return api.config.acl.policy_in_force == "allow", BY_DEFAULT
+    entry, rule = found
+    permissions, action = rule.get("Permissions"), rule.get("Action", "")
+    level, what = ("L7", f"Permissions: {len(permissions)}") if permissions else ("L4", f"Action: {action.upper()}")
+    text = f"default/{rule['Name']} => default/{entry.name} (Precedence: {rule['Precedence']}, {what})"
+    return action == "allow", f"Matched {level} intention: {text}"

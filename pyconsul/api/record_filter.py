@@ -1,0 +1,53 @@
+"""Applies the expression in ``?filter`` to records, within a budget of CPU time.
+
+An expression has up to thousands of comparisons, and there may be tens of thousands of records.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+from time import thread_time
+from typing import Generic, TypeVar
+
+from pyconsul.errors import CallerError, OverBudgetError
+
+T = TypeVar("T")
+
+SECONDS_MAX = 0.04
+SECONDS_PER_RECORD = 2e-6
+"""Extra budget per record, so that ordinary expressions pass for any number of records."""
+
+
+class RecordFilter(Generic[T]):
+    """The filter of one request, which may be applied to several batches. ``matches``: the compiled expression."""
+
+    __slots__ = ("_batch_size", "_matches", "_seen", "_spent")
+
+    def __init__(self, matches: Callable[[T], bool]) -> None:
+        self._matches = matches
+        self._seen = 0
+        self._batch_size = 1
+        self._spent = 0.0
+
+    def apply(self, records: Iterable[T]) -> list[T]:
+        """The matching records. Raises CallerError when the budget, shared by all batches, is used up."""
+        found: list[T] = []
+        source = iter(records)
+        while batch := list(islice(source, self._batch_size)):
+            began = thread_time()
+            try:
+                found += filter(self._matches, batch)
+            except OverBudgetError as error:
+                raise CallerError(str(error)) from None
+            self._spent += thread_time() - began
+            self._seen += len(batch)
+            left = SECONDS_MAX + self._seen * SECONDS_PER_RECORD - self._spent
+            if left < 0:
+                why = f"the filter is too expensive, given up after {self._seen} records: use a shorter expression"
+                raise CallerError(why)
+            safe = int(left / (self._spent / self._seen + 1e-9))
+            self._batch_size = max(
+                1, min(2 * self._batch_size, 1024, safe)
+            )  # the next batch must not overshoot by much
+        return found

@@ -1,0 +1,62 @@
+"""Authorizes the ``auto_config`` requests of Consul's client agents, by their intro tokens (JWTs)."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from pyconsul.acl.binding import IdentityAttributes, selector
+from pyconsul.acl.jwt_config import read_jwt_config
+from pyconsul.codec.duration import SECOND
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import AutoConfigAuthorization
+from pyconsul.errors import CallerError, ConfigError, DecodeError
+from pyconsul.model.acl import AuthMethod
+
+_SECTION = "auto_config.authorization"
+_placeholder = re.compile(r"\$\{\s*(node|segment|partition)\s*\}")
+
+
+def method_config(settings: AutoConfigAuthorization) -> dict[str, Any]:
+    """The settings as the configuration of a JWT auth method; None for unset lists and maps."""
+    return {
+        "JWTValidationPubKeys": list(settings.jwt_validation_pub_keys) or None,
+        "JWKSURL": settings.jwks_url,
+        "JWKSCACert": settings.jwks_ca_cert,
+        "OIDCDiscoveryURL": settings.oidc_discovery_url,
+        "OIDCDiscoveryCACert": settings.oidc_discovery_ca_cert,
+        "JWTSupportedAlgs": list(settings.jwt_supported_algs) or None,
+        "BoundIssuer": settings.bound_issuer,
+        "BoundAudiences": list(settings.bound_audiences) or None,
+        "ClaimMappings": dict(settings.claim_mappings) or None,
+        "ListClaimMappings": dict(settings.list_claim_mappings) or None,
+        "ExpirationLeeway": int(settings.expiration_leeway_seconds * SECOND),
+        "NotBeforeLeeway": int(settings.not_before_leeway_seconds * SECOND),
+        "ClockSkewLeeway": int(settings.clock_skew_leeway_seconds * SECOND),
+    }
+
+
+def method_of(settings: AutoConfigAuthorization) -> AuthMethod:
+    """The auth method that validates intro tokens, as for a login."""
+    return AuthMethod("auto-config", "jwt", config=method_config(settings))
+
+
+def failed_assertion(settings: AutoConfigAuthorization, attributes: IdentityAttributes, node: str) -> str:
+    """The first claim assertion that fails for this node; empty if none. Raises DecodeError for an invalid one."""
+    known = {kind: {name: fact for name, fact in of.items() if fact is not None} for kind, of in attributes.items()}
+    names = {"node": node, "segment": "", "partition": "default"}
+    for assertion in settings.claim_assertions:
+        if not selector(_placeholder.sub(lambda match: names[match[1]], assertion), attributes)(known):
+            return assertion
+    return ""
+
+
+def check_auto_config(config: RuntimeConfig) -> None:
+    """Validates ``auto_config.authorization``. Raises ConfigError."""
+    settings = config.introductions
+    if not config.tls.internal_rpc.cert_file:
+        raise ConfigError(f"{_SECTION}.enabled cannot be set without providing a TLS certificate for the server")
+    try:
+        failed_assertion(settings, read_jwt_config(method_of(settings).config).attributes({}), "fake")
+    except (CallerError, DecodeError) as error:
+        raise ConfigError(f"{_SECTION}.static has invalid configuration: {error}") from error

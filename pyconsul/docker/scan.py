@@ -1,0 +1,101 @@
+"""A scan of all of Docker's network keys at one moment, grouped by type."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+from pyconsul.docker.records import Count, Network, Pools, decode
+from pyconsul.errors import DecodeError
+from pyconsul.model.kv import KVEntry
+
+NETWORK_KEYS = "network/v1.0/"
+"""Follows ``docker/`` and the prefix that the engines are configured with."""
+
+
+class _Entry(msgspec.Struct, rename="pascal"):
+    key: str
+    value: bytes | None
+    flags: int
+    create_index: int
+    modify_index: int
+    lock_index: int = 0
+    session: str = ""
+
+
+def decode_entries(body: bytes) -> list[KVEntry]:
+    """Decodes a response of ``/v1/kv/``. Raises DecodeError."""
+    found: list[_Entry] = decode(body, list[_Entry])
+    return [
+        KVEntry(e.key.encode(), e.value or b"", e.flags, e.create_index, e.modify_index, e.lock_index, e.session)
+        for e in found
+    ]
+
+
+class Scan:
+    """``root`` ends with NETWORK_KEYS; keys outside it are ignored.
+
+    By network ID: the network's key, Docker's endpoint count, the overlay driver's record, the endpoints. By pool ID:
+    its allocated addresses.
+    """
+
+    def __init__(self, root: str, entries: Iterable[KVEntry]) -> None:
+        self.root = root
+        self.networks: dict[str, KVEntry] = {}
+        self.counts: dict[str, KVEntry] = {}
+        self.overlays: dict[str, KVEntry] = {}
+        self.endpoints: dict[str, list[KVEntry]] = {}
+        self.addresses: dict[str, KVEntry] = {}
+        self.pools_entry: KVEntry | None = None
+        self.vxlan_ids: KVEntry | None = None
+        self._decoded: dict[str, Network | None] = {}
+        start = root.encode()
+        for entry in entries:
+            if entry.key.startswith(start):
+                self._classify(entry, entry.key[len(start) :].decode("utf-8", "replace").split("/"))
+
+    def _classify(self, entry: KVEntry, path: list[str]) -> None:
+        match path:
+            case ["network", network, ""] if network:
+                self.networks[network] = entry
+            case ["endpoint_count", network, ""] if network:
+                self.counts[network] = entry
+            case ["overlay", "network", network, ""] if network:
+                self.overlays[network] = entry
+            case ["endpoint", network, endpoint, ""] if endpoint:
+                self.endpoints.setdefault(network, []).append(entry)
+            case ["ipam", "default", "config", "GlobalDefault", ""]:
+                self.pools_entry = entry
+            case ["ipam", "default", "data", space, address, bits, ""]:
+                self.addresses[f"{space}/{address}/{bits}"] = entry
+            case ["idm", "vxlan-id", ""]:
+                self.vxlan_ids = entry
+
+    def keys_of(self, network: str) -> list[KVEntry]:
+        """All keys that belong to this network alone."""
+        own = [keys[network] for keys in (self.networks, self.counts, self.overlays) if network in keys]
+        return own + self.endpoints.get(network, [])
+
+    def network(self, network: str) -> Network | None:
+        """None if its value cannot be decoded."""
+        if network not in self._decoded:
+            try:
+                self._decoded[network] = decode(self.networks[network].value, Network)
+            except DecodeError:
+                self._decoded[network] = None
+        return self._decoded[network]
+
+    def count(self, network: str) -> int | None:
+        """Docker's endpoint count; None if it is missing or cannot be decoded."""
+        if network not in self.counts:
+            return None
+        try:
+            found: Count = decode(self.counts[network].value, Count)
+        except DecodeError:
+            return None
+        return found.count
+
+    def pools(self) -> Pools:
+        """Raises DecodeError."""
+        return Pools() if self.pools_entry is None else decode(self.pools_entry.value, Pools)

@@ -1,0 +1,127 @@
+"""Leaf certificates of this agent's services. The private keys are created here and never leave the agent.
+
+A certificate is issued on first use. From then on it is renewed before it expires, and after a root rotation.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+import msgspec
+
+from pyconsul.errors import PyconsulError
+from pyconsul.model.ca import Certificate
+from pyconsul.server.ca import CaApi, in_x509_thread
+from pyconsul.state.watch import Handle, Wake, Watches
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+
+RENEW_FROM, RENEW_UNTIL = 0.6, 0.9
+"""The part of its lifetime after which a certificate is renewed, chosen at random between these."""
+RETRY_SECONDS = 30.0
+POLL_SECONDS = 60.0
+ROTATION_DELAY_SECONDS = 1.0
+"""The delay after a root rotation, so that all servers learn of it."""
+CLOCK_SKEW_SECONDS = 3600.0
+"""The tolerated clock skew."""
+UNUSED_SECONDS = 72 * 3600.0
+"""A certificate that was not requested for this long is not renewed."""
+
+
+class LeafCertificate(msgspec.Struct, frozen=True):
+    """``index`` grows with every renewal."""
+
+    certificate: Certificate
+    private_key: str
+    index: int
+
+
+class LeafCertificateCache:
+    """The cache of leaf certificates, by service name."""
+
+    def __init__(self, authority: Callable[[], CaApi], clock: Clock, random: Random, logger: logging.Logger) -> None:
+        self._authority = authority
+        self._clock = clock
+        self._random = random
+        self._logger = logger
+        self._cache: dict[str, LeafCertificate] = {}
+        self._last_used: dict[str, float] = {}
+        self._issuing: dict[str, asyncio.Task[None]] = {}
+        self._renewing: dict[str, asyncio.Task[None]] = {}
+        self._watches = Watches()
+        self.secrets: dict[str, str] = {}
+        """The secret of the last token that requested each service's certificate. Servers need it for renewals."""
+
+    def get(self, service: str) -> LeafCertificate | None:
+        """None if there is no valid one: ``obtain`` it."""
+        cached = self._cache.get(service)
+        if cached is None or cached.certificate.not_after <= self._clock.wall():
+            return None
+        self._last_used[service] = self._clock.monotonic()
+        return cached
+
+    async def obtain(self, service: str) -> LeafCertificate:
+        """Requests a certificate. Raises PyconsulError."""
+        task = self._issuing.get(service)
+        if task is None:
+            task = self._issuing[service] = asyncio.get_running_loop().create_task(self._issue(service))
+            task.add_done_callback(lambda _: self._issuing.pop(service))
+        await asyncio.shield(task)  # others may wait for the same one
+        self._last_used[service] = self._clock.monotonic()
+        if service not in self._renewing:
+            self._renewing[service] = asyncio.get_running_loop().create_task(self._renew(service))
+        return self._cache[service]
+
+    def watch(self, service: str, wake: Wake) -> Handle:
+        """Calls ``wake`` once, when the certificate has been renewed."""
+        return self._watches.table(service, wake)
+
+    async def stop(self) -> None:
+        tasks = [*self._issuing.values(), *self._renewing.values()]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _issue(self, service: str) -> None:
+        private_key, request = await in_x509_thread(lambda x509: x509.new_csr())
+        certificate = await self._authority().certify(service, request)
+        old = self._cache.get(service)
+        index = max(certificate.index, old.index + 1 if old is not None else 0)
+        self._cache[service] = LeafCertificate(certificate, private_key, index)
+        self._watches.touch("table", service)
+        self._watches.fire()
+
+    async def _renew(self, service: str) -> None:
+        while True:
+            await until_due(self._authority(), self._cache[service].certificate, self._clock, self._random)
+            if self._clock.monotonic() - self._last_used[service] > UNUSED_SECONDS:
+                del self._cache[service], self._last_used[service], self._renewing[service]
+                return
+            try:
+                await self._issue(service)
+            except PyconsulError as error:
+                self._logger.warning("cannot renew a certificate", extra=pairs(service=service, error=error))
+                await asyncio.sleep(RETRY_SECONDS)
+
+
+async def until_due(authority: CaApi, certificate: Certificate, clock: Clock, random: Random) -> None:
+    """Returns when it is time to renew a certificate, after some seconds at least.
+
+    One that becomes valid much later than now points to a wrong clock, here or on the leader. It is renewed hourly.
+    """
+    lifetime = certificate.not_after - certificate.not_before
+    due = certificate.not_before + lifetime * random.uniform(RENEW_FROM, RENEW_UNTIL)
+    begins = certificate.not_before - CLOCK_SKEW_SECONDS
+    rotation = asyncio.ensure_future(authority.wait_for_new_root(certificate.root_id))
+    try:
+        await asyncio.wait([rotation], timeout=RETRY_SECONDS if begins <= clock.wall() else CLOCK_SKEW_SECONDS)
+        # Polls the wall clock: it may be stepped, and the host suspended.
+        while not rotation.done() and begins <= (now := clock.wall()) < due:
+            await asyncio.wait([rotation], timeout=min(due - now, POLL_SECONDS))
+        if rotation.done():
+            rotation.result()
+            await asyncio.sleep(ROTATION_DELAY_SECONDS)
+    finally:
+        rotation.cancel()

@@ -1,0 +1,42 @@
+"""A heap of timers, one per check. No IO."""
+
+from __future__ import annotations
+
+from heapq import heappop, heappush
+
+
+class TimerHeap:
+    """Each ID has one timer, its earliest. If it turns out to fire too early, the caller sets the next one.
+
+    So a deadline that is extended again and again, as by the updates of a TTL check, costs nothing until it fires.
+    """
+
+    def __init__(self) -> None:
+        self._at: dict[str, float] = {}
+        self._queue: list[tuple[float, str]] = []
+        """Has stale entries where a timer was moved to an earlier time or removed."""
+
+    def set(self, id_: str, time: float) -> None:
+        known = self._at.get(id_)
+        if known is None or time < known:
+            self._at[id_] = time
+            heappush(self._queue, (time, id_))
+
+    def forget(self, id_: str) -> None:
+        self._at.pop(id_, None)
+
+    def next(self) -> float | None:
+        """The earliest time; None: there is no timer."""
+        queue = self._queue
+        while queue and self._at.get(queue[0][1]) != queue[0][0]:
+            heappop(queue)
+        return queue[0][0] if queue else None
+
+    def due(self, now: float) -> list[str]:
+        """Removes the timers that are due, and returns their IDs."""
+        found = []
+        while (time := self.next()) is not None and time <= now:
+            id_ = heappop(self._queue)[1]
+            del self._at[id_]
+            found.append(id_)
+        return found

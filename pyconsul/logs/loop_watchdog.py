@@ -1,0 +1,124 @@
+"""Detects when the event loop was blocked: for how long, and by which code.
+
+A timer on the loop fires forty times a second. If it is late, nothing else could run meanwhile, neither heartbeats nor
+requests. To find the code responsible, each tick postpones a signal (an alarm). If the loop is blocked, the signal
+interrupts the main thread, and the handler records the call stack. Only processor time of the loop's thread counts, not
+pauses of the process or waiting for a processor. Therefore waiting for a disk or a lock is not detected.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+import time
+from pathlib import Path
+from types import CodeType, FrameType
+from typing import NamedTuple
+
+from pyconsul.system.log import pairs
+
+TICK_SECONDS = 0.025
+LIMIT_SECONDS = 0.05
+"""No input may block the loop for longer."""
+REPORT_INTERVAL_SECONDS = 1.0
+MESSAGE = "The event loop was blocked"
+FRAMES_MAX = 8
+
+
+class ClockSample(NamedTuple):
+    """A sample of two clocks, in seconds: monotonic time, and the CPU time of the loop's thread."""
+
+    now: float
+    cpu_time: float
+
+
+class Stall(NamedTuple):
+    """A period during which the loop was blocked. ``stack``: the innermost calls, if the signal caught any."""
+
+    seconds: float
+    stack: str
+
+
+class StallCounter:
+    """Decides which late ticks count as stalls. Has no clock of its own."""
+
+    def __init__(self, start: ClockSample) -> None:
+        self.count = 0
+        self.longest_seconds = 0.0
+        self._last = start
+        self._unreported: Stall | None = None
+        self._unreported_count = 0
+        self._reported_s = start.now - REPORT_INTERVAL_SECONDS
+
+    def tick(self, moment: ClockSample, stack: str) -> None:
+        """Handles a tick. ``stack``: the calls sampled since the last one."""
+        last, self._last = self._last, moment
+        seconds = min(moment.now - last.now - TICK_SECONDS, moment.cpu_time - last.cpu_time)
+        if seconds < LIMIT_SECONDS:
+            return
+        self.count += 1
+        self._unreported_count += 1
+        self.longest_seconds = max(self.longest_seconds, seconds)
+        if self._unreported is None or seconds > self._unreported.seconds:
+            self._unreported = Stall(seconds, stack)
+
+    def take(self, now: float) -> tuple[Stall, int] | None:
+        """The longest stall since the last report, and the number of stalls; at most once a second."""
+        block = self._unreported
+        if block is None or now - self._reported_s < REPORT_INTERVAL_SECONDS:
+            return None
+        count, self._unreported_count = self._unreported_count, 0
+        self._unreported, self._reported_s = None, now
+        return block, count
+
+
+class LoopWatchdog:
+    """Watches the running event loop, which must be in the main thread, from ``start`` to ``stop``."""
+
+    def __init__(self, logger: logging.Logger) -> None:
+        self._logger = logger
+        self._loop = asyncio.get_running_loop()
+        self._stack = ""
+        self._timer: asyncio.TimerHandle | None = None
+        self.stalls = StallCounter(_measure())
+
+    def start(self) -> None:
+        signal.signal(signal.SIGALRM, self._sample_stack)
+        self._arm()
+
+    def stop(self) -> None:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _arm(self) -> None:
+        self._timer = self._loop.call_later(TICK_SECONDS, self._tick)
+        signal.setitimer(signal.ITIMER_REAL, TICK_SECONDS + LIMIT_SECONDS / 2)
+
+    def _tick(self) -> None:
+        moment = _measure()
+        doing, self._stack = self._stack, ""
+        self.stalls.tick(moment, doing)
+        found = self.stalls.take(moment.now)
+        if found is not None:
+            block, count = found
+            fields = {"ms": round(block.seconds * 1000), "in": block.stack, "count": count}
+            self._logger.warning(MESSAGE, extra=pairs(**fields))
+        self._arm()
+
+    def _sample_stack(self, number: int, frame: FrameType | None) -> None:
+        frames: list[str] = []
+        while frame is not None and len(frames) < FRAMES_MAX:
+            frames.append(_frame_text(frame.f_code, frame.f_lineno))
+            frame = frame.f_back
+        self._stack = " < ".join(frames)
+
+
+def _measure() -> ClockSample:
+    return ClockSample(time.monotonic(), time.thread_time())
+
+
+def _frame_text(code: CodeType, line: int) -> str:
+    path = Path(code.co_filename)
+    return f"{code.co_qualname}({path.parent.name}/{path.name}:{line})"

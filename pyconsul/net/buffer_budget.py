@@ -1,0 +1,69 @@
+"""A shared budget, in size and time, for the partial messages and unread responses that connections buffer.
+
+Over the budget, the oldest connection is closed. Working servers send or read a whole message within moments, so this
+affects only broken or malicious peers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+C = TypeVar("C")
+
+BYTES_MAX = 128 * 1024 * 1024
+"""The budget of all connections together: two frames of the largest size."""
+
+SECONDS_MAX = 30.0
+"""A connection that buffers one message for longer is closed."""
+
+
+class _Buffer:
+    __slots__ = ("began", "number", "size")
+
+    def __init__(self, number: int, size: int, began: float) -> None:
+        self.number, self.size, self.began = number, size, began
+
+
+class BufferBudget(Generic[C]):
+    """``what`` names the memory in log messages. ``drop(connection, why)`` must close the connection."""
+
+    def __init__(self, what: str, drop: Callable[[C, str], None], bytes_max: int = BYTES_MAX) -> None:
+        self.bytes = 0
+        self.drop = drop
+        self._what = what
+        self._bytes_max = bytes_max
+        self._buffers: dict[C, _Buffer] = {}  # the oldest first
+
+    def __len__(self) -> int:
+        return len(self._buffers)
+
+    def update(self, connection: C, number: int, size: int, now: float) -> None:
+        """The connection uses ``size`` bytes for its frame ``number``. A new number restarts its time."""
+        buffer = self._buffers.get(connection)
+        if buffer is not None and buffer.number == number and size:
+            self.bytes += size - buffer.size
+            buffer.size = size
+        else:
+            self.forget(connection)
+            if size:
+                self._buffers[connection] = _Buffer(number, size, now)
+                self.bytes += size
+        while self.bytes > self._bytes_max:
+            self._evict_oldest(f"too many bytes of {self._what}")
+
+    def forget(self, connection: C) -> None:
+        """The connection was closed, or uses no memory any more."""
+        buffer = self._buffers.pop(connection, None)
+        if buffer is not None:
+            self.bytes -= buffer.size
+
+    def expire(self, now: float) -> None:
+        """Closes connections that take too long."""
+        while self._buffers and now - next(iter(self._buffers.values())).began >= SECONDS_MAX:
+            self._evict_oldest(f"{self._what} for too long")
+
+    def _evict_oldest(self, why: str) -> None:
+        connection = next(iter(self._buffers))
+        self.forget(connection)
+        self.drop(connection, why)

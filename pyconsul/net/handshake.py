@@ -1,0 +1,100 @@
+"""The version handshake that begins an RPC connection: finds out the server's format and version."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import msgspec
+
+from pyconsul.errors import DecodeError, RpcError
+from pyconsul.formats import FIRST, RELEASES, SECOND
+from pyconsul.net.connection import FrameConnection
+from pyconsul.net.dial import DIAL_SECONDS_MAX, Dialer
+from pyconsul.net.frames import RPC_PROTOCOL
+from pyconsul.net.rpc import GET_VERSION, REDIAL, UNKNOWN, RpcReply, RpcRequest
+
+KNOWN_SINCE_SECOND = "status.peer-ids"
+"""A method without side effects, to tell apart the first two formats, which lack the ``version`` method. Servers of the
+first do not have it; those of the second reply, or refuse it as being for servers only.
+"""
+
+OnFrames = Callable[[FrameConnection, list[bytes]], None]
+OnClose = Callable[[FrameConnection, str], None]
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(RpcReply).decode
+
+
+async def dial_with_handshake(
+    dialer: Dialer, address: str, on_frames: OnFrames, on_close: OnClose
+) -> tuple[FrameConnection, int, str]:
+    """A connection, with the format and the version of the server. Raises RpcError (not sent)."""
+    state = _Handshake(on_frames, on_close)
+    connection = await dialer.dial(address, RPC_PROTOCOL, state.frames, state.closed)
+    try:
+        async with asyncio.timeout(DIAL_SECONDS_MAX):
+            format_, version = await _version(state, connection)
+        state.end(connection)
+    except (TimeoutError, DecodeError) as error:
+        connection.close()
+        why = "i/o timeout" if isinstance(error, TimeoutError) else error
+        raise RpcError(f"failed to get conn: {address} does not tell its version: {why}", sent=False) from error
+    except BaseException:
+        connection.close()
+        raise
+    return connection, format_, version
+
+
+async def _version(state: _Handshake, connection: FrameConnection) -> tuple[int, str]:
+    reply = await state.call(connection, GET_VERSION.name)
+    if reply.failure is None:
+        return GET_VERSION.read_result(reply.result)
+    reply = await state.call(connection, KNOWN_SINCE_SECOND)
+    format_ = FIRST if reply.failure is not None and reply.failure.kind == UNKNOWN else SECOND
+    return format_, RELEASES[format_]
+
+
+class _Handshake:
+    """Receives a connection's frames during the handshake, then passes them to its owner."""
+
+    def __init__(self, on_frames: OnFrames, on_close: OnClose) -> None:
+        self._on_frames = on_frames
+        self._on_close = on_close
+        self._is_over = self._must_redial = False
+        self._replies: asyncio.Queue[RpcReply | RpcError] = asyncio.Queue()
+
+    async def call(self, connection: FrameConnection, name: str) -> RpcReply:
+        """Raises RpcError."""
+        connection.send(_encode(RpcRequest(1, name, b"")))
+        reply = await self._replies.get()
+        if isinstance(reply, RpcError):
+            raise reply
+        return reply
+
+    def end(self, connection: FrameConnection) -> None:
+        """Raises RpcError if the connection has closed meanwhile."""
+        if connection.closed:
+            raise RpcError("failed to get conn: closed", sent=False)
+        self._is_over = True
+        if self._must_redial:
+            self._on_frames(connection, [REDIAL])
+
+    def frames(self, connection: FrameConnection, payloads: list[bytes]) -> None:
+        if self._is_over:
+            self._on_frames(connection, payloads)
+            return
+        for payload in payloads:
+            if payload == REDIAL:
+                self._must_redial = True
+                continue
+            try:
+                self._replies.put_nowait(_decode(payload))
+            except msgspec.MsgspecError as error:
+                raise DecodeError(f"unreadable RPC answer: {error}") from error
+
+    def closed(self, connection: FrameConnection, reason: str) -> None:
+        if self._is_over:
+            self._on_close(connection, reason)
+        else:
+            self._replies.put_nowait(RpcError(f"failed to get conn: {reason}", sent=False))

@@ -1,0 +1,64 @@
+"""Streams large responses as fast as the client reads. Compression runs in a thread, not on the event loop."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from functools import partial
+from typing import TypeVar
+
+from pyconsul.codec import json
+from pyconsul.system.work_thread import WorkThread
+
+T = TypeVar("T")
+
+LARGE_BYTES = 65_536
+PART_ROWS = 1024
+PART_BYTES = 262_144
+PIECE_BYTES = 262_144
+GZIP_LEVEL = 1
+GZIP_WINDOW = 16 + zlib.MAX_WBITS
+
+compressing = WorkThread("compress")
+"""One thread, however many clients there are: the other cores are left to consensus."""
+
+
+def in_parts(rows: Iterable[T], size: Callable[[T], int]) -> Iterator[list[T]]:
+    """Splits rows into batches that are quick to encode."""
+    part: list[T] = []
+    part_size = 0
+    for row in rows:
+        part.append(row)
+        part_size += size(row)
+        if part_size > PART_BYTES or len(part) == PART_ROWS:
+            yield part
+            part, part_size = [], 0
+    if part:
+        yield part
+
+
+async def in_pieces(body: bytes) -> AsyncGenerator[bytes, None]:
+    """Splits a body into chunks."""
+    for begin in range(0, len(body), PIECE_BYTES):
+        yield body[begin : begin + PIECE_BYTES]
+
+
+async def join_json(parts: AsyncGenerator[bytes, None], indented: bool) -> AsyncGenerator[bytes, None]:
+    """Joins JSON lists into one. Any other value comes as one part. An empty part yields to the event loop."""
+    end_size, end = len(b"\n]\n") if indented else len(b"]"), b""
+    async for part in parts:
+        if not part:
+            yield part
+            continue
+        text = json.pretty(part) if indented else part
+        yield b"," + text[1:-end_size] if end else text[:-end_size]
+        end = text[-end_size:]
+    yield end
+
+
+async def compressed(pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+    """Compresses a stream with gzip. zlib releases the GIL while it works."""
+    compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, GZIP_WINDOW)
+    async for piece in pieces:
+        yield await compressing.run(partial(compressor.compress, piece))
+    yield compressor.flush()

@@ -1,0 +1,145 @@
+"""Dispatches each RPC call: to an endpoint, to a handler of its own, or to a remote datacenter."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Protocol
+
+from pyconsul.api.errors import FORWARDED_PREFIX, error_response
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.net.http.response import Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import LARGE_BYTES
+from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
+from pyconsul.rpc.consul.endpoints import Endpoints, error_of, has_value
+from pyconsul.rpc.consul.handlers import handler_for
+from pyconsul.rpc.consul.large_replies import Fill, LargeReplies
+from pyconsul.rpc.consul.methods import METHODS, RpcBinding
+from pyconsul.rpc.consul.reply_encoding import append_forwarded, append_result, encode_result
+from pyconsul.rpc.wire import hops
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, as_bytes, encode_reply, pack
+from pyconsul.rpc.wire.router import WanRouter, timeout_for
+from pyconsul.system.time_slices import TimeSlices
+
+Reply = bytes | bytearray
+Done = Callable[[Reply], None]
+"""Takes the encoded reply; called once, perhaps at once."""
+
+_TOKEN_METHODS = ("ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve")
+"""Served by the primary datacenter if this one stores no tokens."""
+
+
+class CallHandler(Protocol):
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+        """Returns what can be cancelled; None if ``done`` has been called."""
+
+
+class RpcDispatcher:
+    """Serves the calls of Consul's client agents and of remote servers."""
+
+    def __init__(self, endpoints: Endpoints, large: LargeReplies | None = None) -> None:
+        self._endpoints = endpoints
+        self._large = large or LargeReplies()
+
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+        try:
+            argument = argument_of(call.argument)
+            if call.method in _TOKEN_METHODS and (primary := self._endpoints.api(time_slices).primary_of_tokens):
+                argument = Argument(
+                    {**argument.fields, "Datacenter": primary, **hops.next_hop(argument.number(hops.FIELD))}
+                )
+                call = call._replace(argument=argument.fields)
+            datacenter, router = argument.text("Datacenter"), self._endpoints.router
+            if call.method == "ACL.TokenList" and self._endpoints.api(time_slices).primary_of_tokens not in (
+                "",
+                datacenter,
+            ):
+                datacenter = ""  # the endpoint forwards to the primary, whichever datacenter is named
+            if router is not None and datacenter not in ("", router.datacenter):
+                return self._forward(router, datacenter, call, argument, time_slices, done)
+            handler = handler_for(call.method, argument)
+            if handler is not None:
+                return reply_later(
+                    call, partial(handler, self._endpoints.api(time_slices), argument), time_slices, done
+                )
+            binding = METHODS.serving(call.method, argument)
+            request = binding.decode_request(argument)
+            if argument.number(hops.FIELD):
+                request = request._replace(query=(*request.query, (hops.PARAMETER, str(argument.number(hops.FIELD)))))
+            answer = self._endpoints.request(
+                time_slices, request, as_bytes(argument.token), argument.data("Datacenter")
+            )
+        except (CallerError, DecodeError, RecursionError) as error:
+            done(encode_reply(call, EMPTY_RESULT, str(error)))
+            return None
+
+        if isinstance(answer, Response):
+            return self._reply(call, binding, answer, time_slices, done)
+        pending = answer
+
+        def on_response(response: Response) -> None:
+            if (building := self._reply(call, binding, response, time_slices, done)) is not None:
+                pending.follow(building)
+
+        pending.then(on_response)
+        return pending
+
+    def _reply(
+        self, call: RpcCall, binding: RpcBinding, response: Response, time_slices: TimeSlices, done: Done
+    ) -> Deferred | None:
+        if has_value(response) and (isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES):
+            return self._reply_in_steps(call, partial(append_result, binding, response), time_slices, done)
+        done(_small_reply(call, binding, response))
+        return None
+
+    def _reply_in_steps(self, call: RpcCall, fill: Fill, time_slices: TimeSlices, done: Done) -> Deferred:
+        return _reply_in_task(call, partial(self._large.build, encode_reply(call, b""), fill, time_slices), done)
+
+    def _forward(
+        self, router: WanRouter, datacenter: str, call: RpcCall, argument: Argument, time_slices: TimeSlices, done: Done
+    ) -> Deferred:
+        """Forwards the call unchanged, but for its token. Raises CallerError if no server there is reachable."""
+
+        def on_reply(result: Any) -> None:
+            if isinstance(result, PyconsulError):
+                done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + str(result).removeprefix(FORWARDED_PREFIX)))
+            else:
+                pending.follow(self._reply_in_steps(call, partial(append_forwarded, result), time_slices, done))
+
+        payload, secret = call.argument, router.forwarded_secret(argument.token)
+        if secret != argument.token:
+            fields = argument.with_token(secret)
+            payload = packed_argument(fields) if isinstance(payload, str) else fields
+        is_read, seconds = "MinQueryIndex" in argument.fields, timeout_for(argument.fields)
+        pending = Deferred(router.begin(datacenter, call.method, payload, on_reply, is_read, seconds).cancel)
+        return pending
+
+
+def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: TimeSlices, done: Done) -> Deferred:
+    """Replies with the result of ``work``."""
+    time_slices.end()  # it begins in the next iteration of the event loop
+
+    async def reply() -> bytes:
+        return encode_reply(call, pack(await work()))
+
+    return _reply_in_task(call, reply, done)
+
+
+def _reply_in_task(call: RpcCall, reply: Callable[[], Awaitable[Reply]], done: Done) -> Deferred:
+    async def run() -> None:
+        try:
+            data = await reply()
+        except Exception as error:
+            why = str(error) if isinstance(error, PyconsulError) else error_of(error_response(error))
+            data = encode_reply(call, EMPTY_RESULT, why)
+        done(data)
+
+    return Deferred(asyncio.get_running_loop().create_task(run()).cancel)
+
+
+def _small_reply(call: RpcCall, binding: RpcBinding, response: Response) -> bytes:
+    if not has_value(response) and not (binding.may_miss and response.status == 404):
+        return encode_reply(call, EMPTY_RESULT, error_of(response))
+    return encode_reply(call, encode_result(binding, response))

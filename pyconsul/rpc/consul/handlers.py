@@ -1,0 +1,113 @@
+"""Handlers of the RPC methods that no endpoint serves, because over HTTP each agent does their work itself."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, get_args
+
+from pyconsul.api.agent.events import check_size
+from pyconsul.api.context import Api
+from pyconsul.api.in_process import response_of
+from pyconsul.api.mesh.connect_ca import check_enabled
+from pyconsul.errors import CallerError
+from pyconsul.gossip.pool.keys import KeyOperation
+from pyconsul.model.user_event import EVENT_PREFIX
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, joined_body
+from pyconsul.rpc.consul.methods.mappings import read_options
+from pyconsul.rpc.consul.signing import sign
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.tokens import resolve_token
+
+Handler = Callable[[Api, Argument], Awaitable[Any]]
+"""Returns the result. Raises PyconsulError."""
+
+
+async def ping(api: Api, argument: Argument) -> Any:
+    return {}
+
+
+async def fire_event(api: Api, argument: Argument) -> Any:
+    """The event is encoded already."""
+    name = argument.text("Name")
+    if api.resolver is not None:
+        (await resolve_token(api.resolver, argument.token)).require("event:write", name)
+    payload = argument.data("Payload")
+    check_size(EVENT_PREFIX + name, payload)
+    api.backend.agent.fire_event(EVENT_PREFIX + name, payload)
+    return {"Index": 0, "KnownLeader": True}
+
+
+async def sign_intermediate(api: Api, argument: Argument) -> Any:
+    """Signs the intermediate CA of a secondary datacenter."""
+    check_enabled(api)
+    if api.primary:
+        raise CallerError("not the primary datacenter", 500)
+    if api.resolver is not None:
+        (await resolve_token(api.resolver, argument.token)).require("operator:write")
+    return await api.backend.authority.sign_intermediate(argument.text("CSR"))
+
+
+async def legacy_intentions(api: Api, argument: Argument) -> Any:
+    """Intentions outside of config entries: there are none. A new secondary datacenter of Consul uses no intentions
+    until it has seen that, and has replicated the config entries up to this index."""
+    check_enabled(api)
+    await api.consensus.read(ReadMode.DEFAULT)
+    index = api.consensus.store.config_entries.index
+    return {"Index": index, "KnownLeader": True, "Intentions": [], "DataOrigin": "legacy"}
+
+
+async def local_keyring(api: Api, argument: Argument) -> Any:
+    """Operates on this datacenter's LAN keyring, for the server that calls all datacenters."""
+    operation = argument.text("Operation")
+    if api.resolver is not None:
+        permission = "keyring:read" if operation == "list" else "keyring:write"
+        (await resolve_token(api.resolver, argument.token)).require(permission)
+    wanted = next((each for each in get_args(KeyOperation) if each == operation), None)
+    if wanted is None:
+        raise CallerError(f"Invalid keyring operation '{operation}'")
+    pools = await api.backend.agent.keyring(wanted, argument.text("Key"), argument.number("RelayFactor"), True)
+    return {
+        "Responses": [
+            {
+                "WAN": False, "Datacenter": each.datacenter, "Segment": "", "Messages": each.messages,
+                "Keys": each.keys, "PrimaryKeys": each.primary_keys, "NumNodes": each.nodes, "Error": each.error,
+            }
+            for each in pools
+        ]
+    }  # fmt: skip
+
+
+async def whole_request(api: Api, argument: Argument) -> Any:
+    """A request to an endpoint for which Consul has no method, from a server of another datacenter."""
+    endpoint = ENDPOINTS.get(argument.text("Endpoint"))
+    if endpoint is None or endpoint.agent_local:
+        raise CallerError("this server is too old for it", 501)
+    query = argument.texts("Query")
+    answer = endpoint.invoke(
+        api, argument.data("Argument"), read_options(argument), token=argument.token, body=argument.data("Body"),
+        more=zip(query[::2], query[1::2], strict=False),
+    )  # fmt: skip
+    response = await response_of(answer)
+    body = await joined_body(response, api.time_slices)
+    return {"Status": response.status, "Head": response.head, "IsJson": response.is_json, "Body": body}
+
+
+REQUEST = "Pyconsul.Request"
+
+_HANDLERS: dict[str, Handler] = {
+    REQUEST: whole_request,
+    "Status.Ping": ping,
+    "Internal.EventFire": fire_event,
+    "ConnectCA.Sign": sign,
+    "ConnectCA.SignIntermediate": sign_intermediate,
+}
+
+
+def handler_for(method: str, argument: Argument) -> Handler | None:
+    """None: the method table has it."""
+    if method == "Internal.KeyringOperation" and argument.flag("Forwarded"):
+        return local_keyring
+    if method == "Intention.List" and argument.flag("Legacy"):
+        return legacy_intentions
+    return _HANDLERS.get(method)

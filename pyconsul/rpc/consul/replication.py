@@ -1,0 +1,120 @@
+"""The reads with which a secondary datacenter's leader replicates ACLs and config entries.
+
+They are internal endpoints, so that they support blocking queries; HTTP has no paths for them. They are authorized with
+the replication token.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
+from pyconsul.api.acl.shared import AclListQuery, AclRead
+from pyconsul.api.acl_filter import FILTERED_HEAD, FilteredStore
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.endpoint import BlockingRead, Route
+from pyconsul.codec import json
+from pyconsul.model.acl import Token
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_fields import KINDS
+from pyconsul.net.http.response import Response
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.server.backend import ReadMeta
+from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.config_entries import CONFIG
+from pyconsul.state.store import Store
+
+POLICIES_PATH, ROLES_PATH, TOKENS_PATH = "/replicated/policies", "/replicated/roles", "/replicated/tokens"
+OF_ONE_KIND_PATH = "/replicated/tokens-of-one-kind"
+ENTRIES_PATH = "/replicated/config-entries"
+
+
+def _requested_ids(call: Call) -> list[str]:
+    return call.query.get("ids").split()
+
+
+def _policies(call: Call) -> AclListQuery:
+    return AclListQuery(
+        POLICIES,
+        lambda acl: [policy for id_ in _requested_ids(call) if (policy := acl.policies.get(id_)) is not None],
+        lambda acl, policy: serialize_policy(policy),
+    )
+
+
+def _roles(call: Call) -> AclListQuery:
+    return AclListQuery(
+        ROLES,
+        lambda acl: [role for id_ in _requested_ids(call) if (role := acl.roles.get(id_)) is not None],
+        serialize_role,
+    )
+
+
+def _tokens(call: Call) -> AclListQuery:
+    """Includes expired tokens: the secondary deletes them when the primary does."""
+    return AclListQuery(
+        TOKENS,
+        lambda acl: [token for accessor in _requested_ids(call) if (token := acl.token(accessor)) is not None],
+        _token_serializer(call),
+    )
+
+
+def _tokens_of_one_kind(call: Call) -> AclListQuery:
+    local, now_ns = "local" in call.query, int(call.api.clock.wall() * 1e9)
+    return AclListQuery(
+        TOKENS,
+        lambda acl: [each for each in acl.tokens.values() if each.local is local and not each.is_expired(now_ns)],
+        _token_serializer(call),
+    )
+
+
+def _token_serializer(call: Call) -> Callable[[AclTables, Token], dict[str, Any]]:
+    return lambda acl, token: serialize_token(acl, token, secret=call.access.allows("acl:write"))
+
+
+class EntriesRead(CatalogQuery):
+    """Reports ACL filtering to anonymous callers, too. Otherwise they would take the hidden entries for deleted."""
+
+    __slots__ = ()
+
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
+        response = super().respond(store, meta)
+        response.head += FILTERED_HEAD if isinstance(store, FilteredStore) and store.filtered_by_acls else b""
+        return response
+
+
+def _entries(call: Call) -> CatalogQuery:
+    kinds = call.query.all("kind") or KINDS
+
+    def body(store: Store) -> bytes:
+        return json.encode([_entry_json(entry) for kind in kinds for entry in store.config_entries.of_kind(kind)])
+
+    return EntriesRead(call.options.mode, lambda store: store.config_entries.index, watch_tables(CONFIG), body)
+
+
+def _allow_all(call: Call) -> None:
+    """Admits every caller; the result is ACL-filtered."""
+
+
+def _entry_json(entry: ConfigEntry) -> dict[str, Any]:
+    indexes = {"CreateIndex": entry.create_index, "ModifyIndex": entry.modify_index}
+    return {**entry.fields, "Kind": entry.kind, "Name": entry.name, **indexes}
+
+
+def wanted_kinds(given: Argument) -> list[tuple[str, str]]:
+    return [("kind", kind) for kind in given.texts("Kinds") if kind in KINDS]
+
+
+ROUTES = (
+    Route(POLICIES_PATH, GET=AclRead(_policies, "Policies by their IDs", "acl:read", "ids")),
+    Route(ROLES_PATH, GET=AclRead(_roles, "Roles by their IDs", "acl:read", "ids")),
+    Route(TOKENS_PATH, GET=AclRead(_tokens, "Tokens by their accessors", "acl:read", "ids")),
+    Route(OF_ONE_KIND_PATH, GET=AclRead(_tokens_of_one_kind, "Only local or only global tokens", "acl:read", "local")),
+    Route(
+        ENTRIES_PATH,
+        GET=BlockingRead(
+            _entries, "All config entries", "mesh:read service:read intention:read", "kind", guard=_allow_all
+        ),
+    ),
+)

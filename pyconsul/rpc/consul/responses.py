@@ -1,0 +1,238 @@
+"""Converts RPC replies of a remote datacenter to JSON responses: the same as for this datacenter's own records."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyconsul.api.catalog import as_json
+from pyconsul.api.catalog.as_json import serialize_instance, serialize_node
+from pyconsul.api.keys.txn import serialize_check, serialize_service
+from pyconsul.api.mesh.config_kinds import serialize_config_entry
+from pyconsul.codec.duration import format_duration
+from pyconsul.codec.field_table import msgpack_to_json
+from pyconsul.codec.fields import ANY, SparseMap
+from pyconsul.codec.json import encode
+from pyconsul.codec.utf8 import valid_text
+from pyconsul.model import acl, autopilot, ca, catalog, replies
+from pyconsul.model.catalog import Health, Instance
+from pyconsul.model.common import ZERO_TIME, named_fields, time_to_json
+from pyconsul.model.kv import KV_ENTRY, serialize_entry
+from pyconsul.model.session import SESSION
+from pyconsul.rpc.wire.calls import unpack_all
+from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
+from pyconsul.system.tasks import in_steps
+
+Form = Callable[[Any], Any]
+"""Converts a MessagePack value to its JSON value."""
+
+
+def readable(value: Any) -> Any:
+    """The value with valid texts, and with maps in which a missing field is None."""
+    if isinstance(value, str):
+        return valid_text(value)
+    if isinstance(value, dict):
+        return SparseMap((readable(name), readable(item)) for name, item in value.items())
+    return [readable(item) for item in value] if isinstance(value, list) else value
+
+
+def over_wan(value: Any) -> Any:
+    """The same with the addresses by which other datacenters reach nodes and services, wherever they stand."""
+    if isinstance(value, list):
+        return [over_wan(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    found = {name: over_wan(item) for name, item in value.items()}
+    for prefix in ("", "Service"):
+        tagged = value.get(f"{prefix}TaggedAddresses")
+        if tagged:
+            _translate(found, tagged, f"{prefix}Address", f"{prefix}Port")
+    return found
+
+
+async def all_over_wan(result: Any) -> Any:
+    """The same for a whole reply. Lists in it may be long."""
+    if not isinstance(result, dict):
+        return over_wan(result)
+    return {
+        name: [over_wan(item) async for item in in_steps(value)] if isinstance(value, list) else over_wan(value)
+        for name, value in result.items()
+    }
+
+
+def _translate(found: dict[str, Any], tagged: dict[str, Any], address: str, port: str) -> None:
+    """Those of a family win over others, as in Consul. A service has a port with each."""
+    names = ("wan_ipv6", "lan_ipv6", "wan_ipv4", "lan_ipv4", "wan")
+    chosen = next((tagged[name] for name in names if tagged.get(name)), None)
+    if isinstance(chosen, dict):
+        found[address] = chosen.get("Address") or found.get(address)
+        found[port] = (tagged.get("wan") or {}).get("Port") or found.get(port)
+    elif chosen:
+        found[address] = chosen
+
+
+def duration(value: Any) -> Any:
+    return format_duration(value) if isinstance(value, int) else value
+
+
+def form(names: str, **converters: Form) -> Form:
+    """Objects with these fields, in this order. Those with ``?`` are left out while they are empty."""
+    kinds = {name: ANY._replace(msgpack_to_json=convert) for name, convert in converters.items()}
+    return msgpack_to_json(named_fields(names, **kinds))
+
+
+def each(row: Form) -> Form:
+    return lambda value: None if value is None else [row(item) for item in value]
+
+
+# The catalog
+
+
+def node(value: Any) -> Any:
+    return serialize_node(catalog.NODE.from_msgpack(value))
+
+
+def service(value: Any) -> Any:
+    return as_json.serialize_service(catalog.SERVICE.from_msgpack(value))
+
+
+def check(value: Any) -> Any:
+    return as_json.serialize_check(catalog.CHECK.from_msgpack(value))
+
+
+def service_as_stored(value: Any) -> Any:
+    """A service whose tags are null if they were not given."""
+    return serialize_service(catalog.SERVICE.from_msgpack(value))
+
+
+def check_as_stored(value: Any) -> Any:
+    return serialize_check(catalog.CHECK.from_msgpack(value))
+
+
+def health(value: Any) -> Health:
+    """A node, a service and the checks of both."""
+    node = catalog.NODE.from_msgpack(value["Node"])
+    service = catalog.SERVICE.from_msgpack(value["Service"], node=node.node)
+    return Health(node, service, list(map(catalog.CHECK.from_msgpack, value.get("Checks") or ())))
+
+
+def instance(value: Any) -> Any:
+    """A service with its node, in one object."""
+    node = catalog.NODE_IN_INSTANCE.from_msgpack(value)
+    return serialize_instance(Instance(node, catalog.SERVICE_IN_INSTANCE.from_msgpack(value, node=node.node)))
+
+
+def found_instance(value: Any) -> Any:
+    """An instance in the results of prepared queries."""
+    found = health(value)
+    checks = [serialize_check(each) for each in found.checks]
+    return {"Node": serialize_node(found.node), "Service": serialize_service(found.service), "Checks": checks or None}
+
+
+def session(value: Any) -> Any:
+    return SESSION.serialize(SESSION.from_msgpack(value))
+
+
+entry = KV_ENTRY.from_msgpack
+
+
+def one_entry(value: Any) -> bytes:
+    return encode(serialize_entry(entry(value)))
+
+
+_COUNTS = each(form("Name? Total Passing Warning Critical"))
+OVERVIEW = form("Nodes Services Checks", Nodes=_COUNTS, Services=_COUNTS, Checks=_COUNTS)
+COORDINATE = msgpack_to_json(catalog.COORDINATE)
+
+# ACLs. Links have the names, and records the hashes, that the remote datacenter sent.
+
+TOKEN = msgpack_to_json(acl.TOKEN)
+POLICY = msgpack_to_json(acl.POLICY)
+LISTED_POLICY = msgpack_to_json(acl.LISTED_POLICY)
+ROLE = msgpack_to_json(acl.ROLE)
+AUTH_METHOD = msgpack_to_json(acl.AUTH_METHOD)
+LISTED_METHOD = msgpack_to_json(acl.LISTED_AUTH_METHOD)
+BINDING_RULE = msgpack_to_json(acl.BINDING_RULE)
+REPLICATION = msgpack_to_json(replies.REPLICATION)
+_EXPANDED = form(
+    "ExpandedPolicies ExpandedRoles NamespaceDefaultPolicyIDs NamespaceDefaultRoleIDs AgentACLDefaultPolicy "
+    "AgentACLDownPolicy ResolvedByAgent",
+    ExpandedPolicies=each(POLICY), ExpandedRoles=each(ROLE),
+)  # fmt: skip
+
+
+def only_token(value: Any) -> Any:
+    return TOKEN(value["Token"])
+
+
+def expanded_token(value: Any) -> Any:
+    return {**TOKEN(value["Token"]), **_EXPANDED(value)}
+
+
+# Services of the mesh
+
+_INDEXES = "CreateIndex ModifyIndex"
+ROOT = msgpack_to_json(ca.ROOT)
+ROOTS = form("ActiveRootID TrustDomain Roots", Roots=each(ROOT))
+CA_CONFIG = form(f"Provider Config State ForceWithoutCrossSigning {_INDEXES}")
+BEHIND_GATEWAY = form(
+    "Gateway Service GatewayKind Port? Protocol? Hosts? CAFile? CertFile? KeyFile? SNI? FromWildcard? ServiceKind? "
+    f"{_INDEXES}"
+)
+INTENTION = msgpack_to_json(replies.INTENTION)
+
+
+_NEVER_OMITTED = ("AutoVirtualIPs", "ManualVirtualIPs", "MeshGateway", "Subset", "TransparentProxy", "Default")
+
+
+def chain(value: Any) -> Any:
+    """A discovery chain, or a part of it."""
+    if not isinstance(value, dict):
+        return [chain(item) for item in value] if isinstance(value, list) else readable(value)
+    found = {name: duration(item) if name.endswith("Timeout") else chain(item) for name, item in value.items()}
+    return {
+        name: item for name, item in found.items() if name in _NEVER_OMITTED or item not in (None, "", 0, "0s", {}, [])
+    }
+
+
+def config_entry(kind: str, value: Any) -> Any:
+    fields = unpack_all(value)[0] if isinstance(value, str) else value  # of proxy-defaults
+    return serialize_config_entry(
+        config_entry_from_msgpack(kind, {name: readable(item) for name, item in fields.items()})
+    )
+
+
+# Servers
+
+AUTOPILOT = msgpack_to_json(autopilot.AUTOPILOT)
+SERVER_HEALTH = msgpack_to_json(replies.SERVER_HEALTH)
+
+
+def autopilot_state(value: Any) -> Any:
+    """The fields of a server stand side by side."""
+    value = SparseMap(value)
+
+    def one(found: Any) -> Any:
+        server, stats, health = (SparseMap(found[name]) for name in ("Server", "Stats", "Health"))
+        return {
+            **{name: server[name] for name in ("ID", "Name", "Address", "NodeStatus", "Version")},
+            "LastContact": duration(stats["LastContact"]),
+            "LastTerm": stats["LastTerm"],
+            "LastIndex": stats["LastIndex"],
+            "Healthy": health["Healthy"],
+            "StableSince": time_to_json(health["StableSince"]) or ZERO_TIME,
+            "ReadReplica": server["NodeType"] == "read-replica",
+            "Status": found["State"],
+            "Meta": readable(server["Meta"]),
+            "NodeType": server["NodeType"],
+        }
+
+    servers = {id_: one(found) for id_, found in (value["Servers"] or {}).items()}
+    return {
+        "Healthy": value["Healthy"],
+        "FailureTolerance": value["FailureTolerance"],
+        "OptimisticFailureTolerance": value["OptimisticFailureTolerance"] or value["FailureTolerance"],
+        "Servers": servers,
+        "Leader": value["Leader"],
+        "Voters": value["Voters"],
+    }

@@ -1,0 +1,110 @@
+"""The RPC methods for anti-entropy: client agents use them to sync their services and checks to the catalog."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken, Resolver
+from pyconsul.api.acl_filter import acl_filtered
+from pyconsul.api.catalog.permissions import may_deregister, may_register
+from pyconsul.codec.go_json import DEPTH_MAX
+from pyconsul.errors import CallerError
+from pyconsul.formats import SECOND
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.rpc_replies import ReplyTasks, send_reply
+from pyconsul.server.tokens import resolve_token
+from pyconsul.state.catalog import Catalog
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.commands import AnyCommand, Deregister, KVLock, Register
+
+
+class CatalogSlice(msgspec.Struct, array_like=True):
+    """A node, if it exists, with its services and checks."""
+
+    nodes: list[Node]
+    services: list[Service]
+    checks: list[Check]
+
+
+CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", SECOND)
+"""Argument: token secret, command. Any server forwards the command to the leader. Result: the command's result."""
+
+CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", SECOND)
+"""Argument: token secret, node, consistency mode. The result is ACL-filtered."""
+
+
+class AntiEntropyHandlers:
+    """Registers the RPC methods on a server. ``resolver`` None: ACLs are disabled."""
+
+    def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
+        self._consensus = consensus
+        self._resolver = resolver
+        self._answering = ReplyTasks()
+        self.stop = self._answering.stop
+        rpc.register_for_clients(CLIENT_APPLY, self.on_apply)
+        rpc.register_for_clients(CLIENT_CATALOG, self.on_catalog)
+
+    def on_apply(self, argument: tuple[str, bytes], reply: Reply) -> None:
+        secret, data = argument
+        command = commands.decode(data)
+        if not isinstance(command, Register | Deregister | KVLock) or is_too_deep(command):
+            send_reply(reply, CallerError(PERMISSION_DENIED, 403))  # client agents never send it
+        elif self._resolver is None:
+            self._consensus.submit(command, partial(send_reply, reply))
+        else:
+            self._answering.start(self._apply_if_allowed(self._resolver, secret, command), reply)
+
+    async def _apply_if_allowed(
+        self, resolver: Resolver, secret: str, command: Register | Deregister | KVLock
+    ) -> object:
+        await self._consensus.read(ReadMode.DEFAULT)
+        authorize_write(await resolve_token(resolver, secret), self._consensus.store.catalog, command)
+        return await self._consensus.write(command)
+
+    def on_catalog(self, argument: tuple[str, str, ReadMode], reply: Reply) -> None:
+        self._answering.start(self._catalog(*argument), reply)
+
+    async def _catalog(self, secret: str, node: str, mode: ReadMode) -> CatalogSlice:
+        await self._consensus.read(mode)
+        store = self._consensus.store
+        if self._resolver is not None:
+            store = acl_filtered(await resolve_token(self._resolver, secret), store)
+        catalog = store.catalog
+        found = catalog.node(node)
+        return CatalogSlice(
+            [] if found is None else [found], catalog.services_of_node(node), catalog.checks_of_node(node)
+        )
+
+
+def is_too_deep(command: AnyCommand) -> bool:
+    """Whether free-form settings are nested deeper than the HTTP API allows. Applying them could fail."""
+    level: list[Any] = []
+    if isinstance(command, Register):
+        service = command.service
+        level += [each.definition for each in command.checks]
+        level += [service.proxy, service.connect, service.tagged_addresses] if service is not None else []
+    for _ in range(DEPTH_MAX):
+        level = [
+            inner
+            for each in level
+            for inner in (each.values() if isinstance(each, dict) else each if isinstance(each, list) else ())
+        ]
+        if not level:
+            return False
+    return True
+
+
+def authorize_write(access: ResolvedToken, catalog: Catalog, command: Register | Deregister | KVLock) -> None:
+    """Raises CallerError (403) unless the token permits the command."""
+    if isinstance(command, Register):
+        may_register(access, catalog, command)
+    elif isinstance(command, Deregister):
+        may_deregister(access, catalog, command)
+    else:
+        access.require("key:write", command.key)

@@ -1,0 +1,93 @@
+"""A client agent's access to the CA, through any server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, NoReturn
+
+from pyconsul.acl.resolver import Resolver
+from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.formats import SECOND
+from pyconsul.model.ca import Certificate
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
+from pyconsul.server.ca import CaApi
+from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.spiffe import SERVICE, Host
+from pyconsul.server.tokens import resolve_token
+
+CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", SECOND)
+"""Argument: token secret, service name, CSR."""
+
+CLIENT_ROOT = Method[str, bool]("client.another-root", SECOND)
+"""Argument: a root's ID. Result: whether another root is active. Blocks for at most ROOT_WAIT_SECONDS."""
+
+ROOT_WAIT_SECONDS = 300.0
+RETRY_SECONDS = 10.0
+
+
+class ClientCa:
+    """The CA interface of a client agent. ``secret_for`` gives the token for a service's certificate request."""
+
+    def __init__(self, rpc: ClientRpc, secret_for: Callable[[str], str]) -> None:
+        self._rpc = rpc
+        self._secret_for = secret_for
+
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        assert kind == SERVICE and not hosts  # agents request their own in agent_certificate.py
+        return await await_server_call(self._rpc, CLIENT_CERTIFY, (self._secret_for(name), name, request))
+
+    async def begin(self) -> None:
+        _refuse()
+
+    async def sign_intermediate(self, request: str) -> str:
+        _refuse()
+
+    async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
+        _refuse()
+
+    async def wait_for_new_root(self, root_id: str) -> None:
+        changed = False
+        while not changed:
+            try:
+                changed = await await_server_call(self._rpc, CLIENT_ROOT, root_id)
+            except PyconsulError:  # no server replies; the certificate stays valid meanwhile
+                await asyncio.sleep(RETRY_SECONDS)
+
+
+def _refuse() -> NoReturn:
+    """Not reached over HTTP: such requests are forwarded to a server."""
+    raise CallerError("this agent is not a server: send the request to a server", 500)
+
+
+class CaHandlers:
+    """Registers the methods on a server."""
+
+    def __init__(self, rpc: RpcServer, authority: CaApi, resolver: Resolver | None) -> None:
+        self._ca = authority
+        self._resolver = resolver
+        self._answering = ReplyTasks()
+        self.stop = self._answering.stop
+        rpc.register_for_clients(CLIENT_CERTIFY, self._on_certify)
+        rpc.register_for_clients(CLIENT_ROOT, self._on_root)
+
+    def _on_certify(self, argument: tuple[str, str, str], reply: Reply) -> None:
+        self._answering.start(self._certify(*argument), reply)
+
+    async def _certify(self, secret: str, service: str, request: str) -> Certificate:
+        if self._resolver is not None:
+            (await resolve_token(self._resolver, secret)).require("service:write", service)
+        return await self._ca.certify(service, request)
+
+    def _on_root(self, root_id: str, reply: Reply) -> None:
+        self._answering.start(self._wait_for_rotation(root_id), reply)
+
+    async def _wait_for_rotation(self, root_id: str) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ROOT_WAIT_SECONDS):
+                await self._ca.wait_for_new_root(root_id)
+            return True
+        return False

@@ -1,0 +1,56 @@
+"""The streamed body of a forwarded request's response, as a client agent reads it from a server."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from typing import Any
+
+from pyconsul.errors import RpcError
+from pyconsul.net.rpc import RpcFailure
+from pyconsul.net.rpc_client import RpcClient
+from pyconsul.rpc.forwarding.http_messages import HTTP_END, HTTP_PIECE
+
+
+class ResponseBody(AsyncGenerator[bytes, None]):
+    """Fetches one chunk per read. If reading stops early, the request is cancelled on the server."""
+
+    def __init__(self, client: RpcClient, number: int) -> None:
+        self._client = client
+        self._number = number
+        self._finished = False
+        client.fetching += 1
+
+    async def asend(self, value: None) -> bytes:
+        """Raises RpcError if the connection to the server is lost."""
+        if self._finished:
+            raise StopAsyncIteration
+        chunk = await self._client.invoke(HTTP_PIECE, self._number, None)
+        if not chunk:
+            self._finished = True
+            self._client.fetched()
+            raise StopAsyncIteration
+        return chunk
+
+    async def athrow(self, kind: Any, value: Any = None, trace: Any = None) -> bytes:
+        self.end()
+        raise kind if value is None else value
+
+    def end(self) -> None:
+        if not self._finished:
+            self._finished = True
+            send_end(self._client, self._number, False)
+            self._client.fetched()
+
+    def __del__(self) -> None:
+        """Also releases a body that was never read."""
+        self.end()
+
+
+def send_end(client: RpcClient, number: int, hurry: bool) -> None:
+    """``client``: the one that sent the request. If its connection is closed, the server has dropped the request."""
+    if client.is_open:
+        client.call(HTTP_END, (number, hurry), _ignore_reply)
+
+
+def _ignore_reply(failure: RpcFailure | RpcError | None, result: bytes) -> None:
+    """Ignores the result: if the server is gone, there is nothing left to stop."""

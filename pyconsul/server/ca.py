@@ -1,0 +1,248 @@
+"""The built-in Connect CA: the leader creates and rotates roots, and any server signs leaf certificates.
+
+Key generation and signing run in a thread: the event loop only reads and writes the replicated state.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+import msgspec
+
+from pyconsul.config.ca import CASettings, check_config, normalize_names, read_settings, with_defaults
+from pyconsul.errors import RetryError
+from pyconsul.model.ca import PROVIDER, CaState, Certificate, Root
+from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.leadership.retry import Retry
+from pyconsul.server.spiffe import SERVICE, Host, SpiffeId
+from pyconsul.state.fsm.commands import AuthoritySet, TombstoneReap
+from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.log import pairs
+
+if TYPE_CHECKING:
+    from types import ModuleType
+
+T = TypeVar("T")
+
+BARRIER = TombstoneReap(0)
+"""A log entry that changes nothing, and that servers of every release can read."""
+
+RENEW_AFTER = 0.9
+"""The fraction of its lifetime after which a root is rotated."""
+CHECK_SECONDS = 3600.0
+"""How often the leader checks for roots to rotate or prune."""
+DUE_SECONDS = 3000.0
+"""How long a root must be due before it is rotated: the clock may be wrong for a while after a start."""
+
+
+class CaApi(Protocol):
+    """The CA, as agents use it. All methods raise CallerError and RetryError."""
+
+    async def begin(self) -> None:
+        """Initializes the CA with its first root, if there is none."""
+
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        """Signs a leaf certificate. ``request``: a CSR in PEM, of which only the public key is used."""
+
+    async def sign_intermediate(self, request: str) -> str:
+        """Signs an intermediate CA certificate for a secondary datacenter, in PEM."""
+
+    async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
+        """Replaces the configuration. If this changes the key, the root is rotated."""
+
+    async def wait_for_new_root(self, root_id: str) -> None:
+        """Waits until a root other than this one is active."""
+
+
+class CertificateAuthority:
+    """The first root is created lazily: most clusters never need one, and save the memory.
+
+    A root is rotated when it is about to expire, and when it was created while the clock was wrong. ``config``: the
+    agent's ``connect.ca_config``, for the first root. If it is not empty, the root is created at once.
+    """
+
+    def __init__(
+        self,
+        consensus: ConsensusApi,
+        clock: Clock,
+        logger: logging.Logger,
+        datacenter: str,
+        config: Mapping[str, Any],
+    ) -> None:
+        self._consensus = consensus
+        self._clock = clock
+        self._logger = logger
+        self._datacenter = datacenter
+        self._config = normalize_names(config)
+        self.eager = bool(config)
+        """Whether the first root is created without waiting for a request."""
+        self._due = "", 0.0
+        """The root that is due for rotation, and since when."""
+        self._changing = asyncio.Lock()
+
+    @property
+    def _role(self) -> str:
+        return "primary"
+
+    @property
+    def _current(self) -> CaState | None:
+        return self._consensus.store.authority.current
+
+    async def lead(self) -> None:
+        """The leader's routine, until it is cancelled: creates the first root if ``eager``, rotates and prunes
+        roots.
+        """
+
+        async def check() -> None:
+            if self.eager:
+                await self.begin()
+            await self._rotate_if_due()
+            await self._prune_retired()
+
+        await Retry(self._logger, "the certificate authority waits").repeat(check, CHECK_SECONDS)
+
+    async def begin(self) -> None:
+        async with self._changing:
+            if self._current is not None:
+                return
+            try:
+                await self._configure(self._config)
+            except RetryError:
+                if self._current is None:
+                    raise
+                return  # lost a race, perhaps to an earlier request that was cancelled
+            self._logger.info(f"initialized {self._role} datacenter CA with provider", extra=pairs(provider=PROVIDER))
+
+    async def _rotate_if_due(self) -> None:
+        """Rotates a root that is about to expire, or that was created while the clock was wrong."""
+        async with self._changing:
+            old, now = self._current, self._clock.monotonic()
+            root_id = old.roots[0].id if old is not None and self._is_due(old) else ""
+            if root_id != self._due[0]:
+                self._due = root_id, now
+            elif old is not None and root_id and now - self._due[1] >= DUE_SECONDS:
+                await self._configure(old.config, force_rotation=True)
+                self._logger.info("the root certificate has been replaced by another one")
+
+    def _is_due(self, ca: CaState) -> bool:
+        """A root that operators supplied is theirs to rotate."""
+        root = ca.roots[0]
+        end = root.not_before + RENEW_AFTER * (root.not_after - root.not_before)
+        is_given = bool(read_settings(ca.config).root_cert)
+        return not is_given and not root.not_before <= self._clock.wall() < end
+
+    async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
+        """Replaces the configuration. A change of the key settings creates a new root, cross-signed by the old one.
+
+        Raises CallerError for an invalid configuration, RetryError after a concurrent change.
+        """
+        check_config(provider, config)
+        async with self._changing:
+            await self._configure(normalize_names(config))
+
+    async def _configure(self, config: Mapping[str, Any], force_rotation: bool = False) -> None:
+        """``force_rotation``: the root is replaced in any case."""
+        settings, old, now = read_settings(config), self._current, self._clock.wall()
+        if old is None:
+            await self._write(await new_ca(config, now), None)
+            return
+        roots, trust_domain = list(old.roots), old.trust_domain
+        if force_rotation or settings.identity != read_settings(old.config).identity:
+            active = roots[0] if roots[0].not_before <= now < roots[0].not_after else None
+            new = await in_x509_thread(lambda x509: _new_root(x509, settings, trust_domain, now, active))
+            if active is None or new.id != active.id:
+                roots = [new, *(retired(root, now) for root in roots if root.id != new.id)]
+        await self._write(CaState(old.cluster_id, with_defaults(config), roots), old)
+
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        """Signs a leaf certificate, on any server. Raises CallerError (500) and RetryError.
+
+        Consul agents forward a renewed leaf to their proxies only if its index has grown. So each takes an index of the
+        log, which also grows across leader changes and restored snapshots.
+        """
+        while (current := self._current) is None:
+            await self.begin()
+        root, uri = current.roots[0], SpiffeId(kind, self._datacenter, name).uri(current.trust_domain)
+        now, seconds = self._clock.wall(), read_settings(current.config).leaf_seconds
+        signed: Certificate = await in_x509_thread(lambda x509: x509.certify(root, request, uri, now, seconds, hosts))
+        await self._consensus.write(BARRIER)
+        await self._consensus.read(ReadMode.DEFAULT)  # until a follower has applied the barrier
+        store = self._consensus.store
+        return msgspec.structs.replace(signed, index=store.applied_index + store.shift)
+
+    async def sign_intermediate(self, request: str) -> str:
+        """Raises CallerError (500)."""
+        while (current := self._current) is None:
+            await self.begin()
+        now, seconds = self._clock.wall(), read_settings(current.config).intermediate_seconds
+        root, trust_domain = current.roots[0], current.trust_domain
+        signed: str = await in_x509_thread(
+            lambda x509: x509.sign_intermediate(root, request, trust_domain, now, seconds)
+        )
+        return signed
+
+    async def wait_for_new_root(self, root_id: str) -> None:
+        """Waits until a root other than this one is active."""
+        while (current := self._current) is None or current.roots[0].id == root_id:
+            changed = asyncio.Event()
+            handle = self._consensus.store.watches.table("authority", changed.set)
+            try:
+                await changed.wait()
+            finally:
+                handle.cancel()
+
+    def _in_use(self, ca: CaState) -> list[Root]:
+        """A retired root is kept for two leaf TTLs: after that, none of its leaves is in use."""
+        oldest = self._clock.wall() - 2 * read_settings(ca.config).leaf_seconds
+        return [root for root in ca.roots if not root.retired or root.retired > oldest]
+
+    async def _prune_retired(self) -> None:
+        old = self._current
+        if old is None:
+            return
+        roots = self._in_use(old)
+        if len(roots) < len(old.roots):
+            await self._write(msgspec.structs.replace(old, roots=roots), old)
+
+    async def _write(self, new: CaState, old: CaState | None) -> None:
+        if not await self._consensus.write(AuthoritySet(new, old.modify_index if old else 0)):
+            raise RetryError("the certificate authority was changed by somebody else meanwhile: try again")
+
+
+async def new_ca(config: Mapping[str, Any], now: float) -> CaState:
+    """A CA with its first root."""
+    settings, cluster_id = read_settings(config), str(config.get("ClusterID") or random_uuid())
+    root = await in_x509_thread(lambda x509: _new_root(x509, settings, f"{cluster_id}.consul", now, None))
+    return CaState(cluster_id, with_defaults(config), [root])
+
+
+def _new_root(x509: ModuleType, settings: CASettings, trust_domain: str, now: float, active: Root | None) -> Root:
+    if settings.root_cert:
+        made = x509.given_root(settings.root_cert, settings.private_key)
+    else:
+        given = settings.private_key
+        key = x509.read_key(given) if given else x509.new_key(settings.key_type, settings.key_bits)
+        made = x509.new_root(trust_domain, key, now, settings.root_seconds)
+    root: Root = made
+    if active is None:
+        return root
+    return msgspec.structs.replace(root, intermediates=[x509.cross_signed(root, active)])
+
+
+def retired(root: Root, now: float) -> Root:
+    """The root after its rotation: it no longer signs, so its private key is dropped."""
+    return msgspec.structs.replace(root, private_key="", retired=root.retired or int(now))
+
+
+async def in_x509_thread(work: Callable[[ModuleType], T]) -> T:
+    """Runs ``work`` in a thread, with the module ``certificates``, which is slow to import."""
+
+    def run() -> T:
+        from pyconsul.server import certificates
+
+        return work(certificates)
+
+    return await asyncio.get_running_loop().run_in_executor(None, run)

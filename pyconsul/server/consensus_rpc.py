@@ -1,0 +1,61 @@
+"""RPC handlers for other servers: forwarded writes, session renewals, and the Raft peers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from pyconsul.errors import CallerError, DecodeError, NotLeaderError
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.server import rpc_methods
+from pyconsul.server.consensus import Consensus
+from pyconsul.server.leadership.expiry import Expiry
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.state.fsm import commands
+from pyconsul.state.fsm.audit_header import with_header_of
+
+
+class ConsensusHandlers:
+    """Leader-only methods fail with NotLeaderError on a follower."""
+
+    def __init__(self, consensus: Consensus, expiry: Expiry) -> None:
+        self._consensus = consensus
+        self._expiry = expiry
+
+    def register(self, server: RpcServer) -> None:
+        server.register(rpc_methods.APPLY, self._on_apply)
+        server.register(rpc_methods.RENEW_SESSION, self._on_renew)
+        server.register(rpc_methods.SESSION_TIMES, self._on_session_times)
+        server.register(rpc_methods.STATUS_PEERS, self._on_status_peers)
+        server.register(rpc_methods.PEER_IDS, self._on_peer_ids)
+        server.register(rpc_methods.RAFT_CONFIGURATION, self._on_raft_configuration)
+
+    def _on_apply(self, argument: bytes, reply: Reply) -> None:
+        consensus, done = self._consensus, partial(send_reply, reply)
+        try:
+            command = commands.decode(argument)
+        except DecodeError:
+            done(CallerError("the leader has an older version, which does not know this command", 500))
+            return
+        # An older server that is not a Raft peer may encode it in another layout.
+        data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
+        consensus.propose_for(command, data, done)
+
+    def _on_renew(self, session_id: bytes, reply: Reply) -> None:
+        self._consensus.renew_here(session_id.decode(errors="replace"), partial(send_reply, reply))
+
+    def _on_session_times(self, argument: None, reply: Reply) -> None:
+        _send_if(reply, self._consensus.is_leader, self._expiry.session_times)
+
+    def _on_status_peers(self, argument: None, reply: Reply) -> None:
+        _send_if(reply, True, self._consensus.peer_addresses)
+
+    def _on_peer_ids(self, argument: None, reply: Reply) -> None:
+        _send_if(reply, True, lambda: [each.id for each in self._consensus.raft.core.configuration.servers])
+
+    def _on_raft_configuration(self, argument: None, reply: Reply) -> None:
+        _send_if(reply, self._consensus.is_leader, self._consensus.raft_rows)
+
+
+def _send_if(reply: Reply, may_serve: bool, result: Callable[[], object]) -> None:
+    send_reply(reply, result() if may_serve else NotLeaderError())

@@ -1,0 +1,151 @@
+"""Tracks which data format (formats.py) the Raft peers can read, so that the leader logs nothing newer.
+
+When all servers have the same version, or a command needs nothing new, a write only checks ``plain``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+
+from pyconsul.errors import NotYetError, PyconsulError, RpcError
+from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND
+from pyconsul.gossip.member import ALIVE
+from pyconsul.model.catalog import Node
+from pyconsul.net.format_probe import probe_format
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.tags import ServerInfo
+from pyconsul.state.fsm.audit_header import with_header_of
+from pyconsul.state.fsm.commands import Command, FormatSet, NodeOp, R, Txn, encode
+from pyconsul.state.fsm.first_release import encode_for_first_release
+from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
+from pyconsul.state.fsm.since import COMMANDS
+
+PROBE_SECONDS = 10.0
+"""How often servers that advertise no format are probed: they may have been upgraded."""
+
+
+class FormatGate:
+    """``plain``: the command types that all servers can read, whatever their fields."""
+
+    def __init__(self, raft: RaftLoop, pool: RpcPool) -> None:
+        self.plain: Collection[type[Command[Any]]] = ()
+        self.format = 0
+        """The format of the state for which ``plain`` was computed."""
+        self._raft = raft
+        self._pool = pool
+        self._servers: Mapping[str, ServerInfo] = {}
+        self._probed: dict[str, int] = {}
+        raft.encode = self.encode
+        raft.on_configuration = self.refresh
+
+    def members_changed(self, servers: Mapping[str, ServerInfo]) -> None:
+        """``servers``: all that gossip knows, by ID. Reaped ones keep the format that they advertised last."""
+        configured = {each.id for each in self._raft.core.configuration.servers}
+        self._servers = {**{id_: each for id_, each in self._servers.items() if id_ in configured}, **servers}
+        self.refresh()
+
+    async def watch(self) -> None:
+        """Probes the servers that advertise no format, until it is cancelled."""
+        while True:
+            await asyncio.sleep(PROBE_SECONDS)
+            for server in self._configured():
+                if server is not None and server.format is None and server.status == ALIVE:
+                    await self._probe(server)
+
+    async def can_join(self, server: ServerInfo) -> bool:
+        """Whether a server that is not a Raft peer yet can read the current state."""
+        if server.format is None:
+            await self._probe(server)
+        return self.format_of(server.id) >= self._raft.machine.store.format
+
+    def format_of(self, server_id: str) -> int:
+        """The format that a server reads. For an unknown one, that of the state: it was enough so far."""
+        if server_id == self._raft.core.id:
+            return FORMAT
+        server = self._servers.get(server_id)
+        if server is not None and server.format is not None:
+            return server.format
+        so_far = self._raft.machine.store.format
+        return so_far if server is None else self._probed.get(server_id, min(so_far, SECOND))
+
+    # Writing
+
+    def propose(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
+        """``RaftLoop.propose``, which also fails with NotYetError. ``data``: the encoded command."""
+        raft = self._raft
+        if type(command) not in self.plain:
+            self.refresh()
+            need = required_format(command)
+            try:
+                for server in raft.core.configuration.servers:
+                    self._require(server.id, need)
+            except NotYetError as error:
+                asyncio.get_running_loop().call_soon(done, error)
+                return
+            if need.format > raft.machine.store.format:
+                first = _format_marker(need.format)
+                raft.propose(first, encode(first), lambda result: None)
+            command = without_dispensable(command, self.oldest())
+            data = with_header_of(self.encode(command), data)
+        raft.propose(command, data, done)
+
+    def encode(self, command: Command[Any]) -> bytes:
+        """The command as the leader logs it."""
+        return encode_for_first_release(command) if self.oldest() == FIRST else encode(command)
+
+    def encode_for(self, leader_id: str, command: Command[Any]) -> bytes:
+        """Encodes a command to forward to the leader. Raises NotYetError."""
+        self._require(leader_id, required_format(command))
+        known = self.format_of(leader_id)
+        command = without_dispensable(command, known)
+        return encode_for_first_release(command) if known == FIRST else encode(command)
+
+    def _require(self, server_id: str, need: Requirement) -> None:
+        known = self.format_of(server_id)
+        if known < need.format:
+            server = self._servers.get(server_id)
+            name, release = (server.name, server.release) if server is not None else (server_id, RELEASES[known])
+            raise NotYetError(
+                f"server {name} has to be upgraded first: it runs pyconsul {release}, which cannot store "
+                f"{need.what or 'this'}"
+            )
+
+    # Internals
+
+    def _configured(self) -> list[ServerInfo | None]:
+        return [self._servers.get(each.id) for each in self._raft.core.configuration.servers]
+
+    def oldest(self) -> int:
+        """The data format that all servers read."""
+        return min((self.format_of(each.id) for each in self._raft.core.configuration.servers), default=FORMAT)
+
+    def refresh(self) -> None:
+        """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
+        raft = self._raft
+        self.format = raft.machine.store.format
+        # Before it has applied the log of former leaders, a leader does not know the format.
+        is_known = not raft.is_leader or raft.leads_and_caught_up
+        oldest = self.oldest()
+        known = min(oldest, self.format) if is_known else FIRST
+        self.plain = frozenset(
+            command
+            for command in COMMANDS
+            if newest_format(command) <= known and newest_format(command, True) <= oldest
+        )
+
+    async def _probe(self, server: ServerInfo) -> None:
+        try:
+            self._probed[server.id] = await probe_format(self._pool.client(server.rpc_address))
+        except RpcError:  # keep its last known format
+            return
+        self.refresh()
+
+
+def _format_marker(number: int) -> Command[Any]:
+    """The entry that raises the log's format. For the second format, the layout of a node is the marker."""
+    if number > SECOND:
+        return FormatSet(number, RELEASES[number])
+    return Txn([NodeOp("get", Node("", "", "", ""))])

@@ -1,0 +1,82 @@
+"""Holds requests while there is no leader: each is retried when there may be one, until ``rpc_hold_timeout``."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from pyconsul.errors import NoLeaderError
+from pyconsul.system.clock import Clock, Random
+
+RETRY_SECONDS = 0.1
+"""The delay before retrying a leader that was unreachable, or replied that it is not the leader."""
+
+JITTER = 1 / 16
+HELD_MAX = 65536
+"""The most requests held at once; further ones time out immediately."""
+
+
+class HeldRequests:
+    """The requests that wait for a leader. ``leader_known()``: whether this server knows one."""
+
+    def __init__(self, clock: Clock, random: Random, hold_seconds: float, leader_known: Callable[[], bool]) -> None:
+        self._clock = clock
+        self._random = random
+        self._hold_seconds = hold_seconds
+        self._leader_known = leader_known
+        self._loop = asyncio.get_running_loop()
+        self._held: dict[_HeldRequest, None] = {}  # in the order of arrival
+        self._closed = False
+
+    def deadline(self) -> float:
+        """The deadline of a request that begins now, with jitter."""
+        return self._clock.monotonic() + self._hold_seconds * (1 + JITTER * self._random.random())
+
+    def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None]) -> None:
+        """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline."""
+        now = self._clock.monotonic()
+        if now >= deadline or self._closed or len(self._held) >= HELD_MAX:
+            self._loop.call_soon(expired)
+            return
+        # Without a known leader, only a leader change (or the deadline) helps; a known one is retried.
+        pause = RETRY_SECONDS if self._leader_known() else deadline - now
+        held = _HeldRequest(self._held, retry)
+        held.timer = self._loop.call_later(pause, held.wake)
+        self._held[held] = None
+
+    async def pause(self, deadline: float) -> None:
+        """Waits until there may be a leader. Raises NoLeaderError after the deadline."""
+        future: asyncio.Future[bool] = self._loop.create_future()
+
+        def resolve(in_time: bool) -> None:
+            if not future.done():
+                future.set_result(in_time)
+
+        self.hold(deadline, lambda: resolve(True), lambda: resolve(False))
+        if not await future:
+            raise NoLeaderError
+
+    def wake(self) -> None:
+        """Retries all held requests: this server's role or the known leader has changed."""
+        for held in list(self._held):
+            held.wake()
+
+    def give_up(self) -> None:
+        """There will be no leader: from now on, requests fail instead of being held."""
+        self._closed = True
+        self.wake()
+
+
+class _HeldRequest:
+    __slots__ = ("_held", "_retry", "timer")
+
+    def __init__(self, held: dict[_HeldRequest, None], retry: Callable[[], None]) -> None:
+        self._held = held
+        self._retry = retry
+        self.timer: asyncio.TimerHandle | None = None
+
+    def wake(self) -> None:
+        if self.timer is not None:
+            self.timer.cancel()
+        self._held.pop(self, None)
+        self._retry()

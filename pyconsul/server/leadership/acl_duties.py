@@ -1,0 +1,124 @@
+"""The leader's ACL duties: it creates the built-in policies and tokens, and reaps expired tokens."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+import msgspec
+
+from pyconsul.acl.builtin import BUILT_IN, MANAGEMENT_ID
+from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
+from pyconsul.acl.rules import has_capital_levels
+from pyconsul.model.acl import Token
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.leadership.retry import Retry
+from pyconsul.state.acl import TOKENS, AclTables
+from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
+from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.log import pairs
+
+REAP_SECONDS = 60.0
+"""How often it checks for expired tokens."""
+GRACE_SECONDS = 3600.0
+"""Expired tokens are unusable but not deleted for this long: the clock may be wrong."""
+DELETE_BATCH = 1000
+
+
+class AclDuties:
+    """``initial_secret``: ``acl.tokens.initial_management``; may be empty.
+
+    ``is_secondary``: everything except local tokens is created and deleted by the primary datacenter.
+    """
+
+    def __init__(
+        self,
+        consensus: ConsensusApi,
+        clock: Clock,
+        logger: logging.Logger,
+        initial_secret: str,
+        is_secondary: bool = False,
+    ) -> None:
+        self._consensus = consensus
+        self._clock = clock
+        self._logger = logger
+        self._initial_secret = initial_secret
+        self._is_secondary = is_secondary
+        self._expired: dict[str, float] = {}
+        """When each token was first seen expired, by secret."""
+
+    @property
+    def _acl(self) -> AclTables:
+        return self._consensus.store.acl
+
+    async def lead(self) -> None:
+        """Runs until it is cancelled."""
+        begun, warned = self._is_secondary, False
+
+        async def check() -> None:
+            nonlocal begun, warned
+            if not begun:
+                await self.begin()
+                begun = True
+            if not warned:
+                await self.warn_of_capitals()
+                warned = True
+            await self.delete_expired()
+
+        await Retry(self._logger, "the duties for access control wait").repeat(check, REAP_SECONDS)
+
+    async def begin(self) -> None:
+        """Creates the missing records, including those that a former leader did not finish."""
+        for policy in BUILT_IN:
+            old = self._acl.policies.get(policy.id)
+            if old is None:
+                await self._consensus.write(AclSet(policy))
+                self._logger.info("Created ACL policy", extra=pairs(policy=policy.name))
+            elif old.text != policy.text:  # a later version knows more kinds of resources
+                await self._consensus.write(AclSet(msgspec.structs.replace(old, text=policy.text, rules=policy.rules)))
+        if self._initial_secret and self._initial_secret not in self._acl.tokens:
+            await self._create_initial_token()
+        await self.make_anonymous_token()
+
+    async def make_anonymous_token(self) -> None:
+        if ANONYMOUS_SECRET not in self._acl.tokens:
+            await self._consensus.write(AclSet(self._token(ANONYMOUS_ID, ANONYMOUS_SECRET, "Anonymous Token")))
+            self._logger.info("Created ACL anonymous token from configuration")
+
+    async def warn_of_capitals(self) -> None:
+        """Warns of stored policies with capitals in an access level, which versions and Consul read differently."""
+        policies = self._acl.policies.values()
+        for policy in await asyncio.to_thread(lambda: list(filter(has_capital_levels, policies))):
+            self._logger.warning(
+                'An ACL policy has a level with capital letters, such as "Deny". It may give less than it says, and '
+                "agents of Consul may not obey it: write it in small letters",
+                extra=pairs(policy=policy.name),
+            )
+
+    async def delete_expired(self) -> None:
+        """Deletes expired tokens in batches, so that other requests are not delayed."""
+        now = self._clock.monotonic()
+        over = self._acl.expired(int(self._clock.wall() * 1e9))
+        found = [token.secret for token in over if token.local or not self._is_secondary]
+        self._expired = {secret: self._expired.get(secret, now) for secret in found}
+        expired = [secret for secret, since in self._expired.items() if now - since >= GRACE_SECONDS]
+        for at in range(0, len(expired), DELETE_BATCH):
+            await self._consensus.write(AclDelete(TOKENS, expired[at : at + DELETE_BATCH]))
+        if expired:
+            self._logger.info("deleted expired ACL tokens", extra=pairs(amount=len(expired)))
+
+    async def _create_initial_token(self) -> None:
+        """Counts as the ACL bootstrap. A new secret lets operators regain access; a deleted one is not recreated."""
+        if self._acl.has_bootstrapped(self._initial_secret):
+            self._logger.warning(
+                "The token of acl.tokens.initial_management was deleted and is not made again. Remove the setting, or "
+                "set a new UUID to get another management token"
+            )
+            return
+        token = self._token(random_uuid(), self._initial_secret, "Initial Management Token")
+        token = msgspec.structs.replace(token, policies=[MANAGEMENT_ID])
+        await self._consensus.write(AclBootstrap(token, self._acl.bootstrap_index))
+        self._logger.info("Created ACL initial management token from configuration")
+
+    def _token(self, accessor: str, secret: str, description: str) -> Token:
+        return Token(accessor, secret, description, created_ns=int(self._clock.wall() * 1e9))

@@ -1,0 +1,25 @@
+"""A new leader writes the config entries of ``config_entries.bootstrap``, unless they exist."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+
+from pyconsul.errors import PyconsulError
+from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.leadership.retry import Retry
+from pyconsul.state.fsm.commands import ConfigEntrySet
+
+
+async def write_bootstrap_entries(
+    consensus: ConsensusApi, entries: Sequence[ConfigEntry], logger: logging.Logger
+) -> None:
+    """Retries until each exists."""
+    retry = Retry(logger, "config entries of the configuration are not written yet")
+    for entry in entries:
+        while consensus.store.config_entries.get(entry.kind, entry.name) is None:
+            try:
+                await consensus.write(ConfigEntrySet(entry, cas_index=0))
+            except PyconsulError as error:
+                await retry.wait(error)

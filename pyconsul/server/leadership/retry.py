@@ -1,0 +1,44 @@
+"""The retry loop of the leader's duties."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+
+from pyconsul.errors import NotYetError, PyconsulError
+from pyconsul.system.log import pairs
+
+RETRY_SECONDS = 0.5
+UPGRADE_SECONDS = 5.0
+"""The delay while a server is too old for a write. That may last for days, so it is logged once."""
+
+
+class Retry:
+    """Retries one duty after failures. ``text``: the log message."""
+
+    def __init__(self, logger: logging.Logger, text: str) -> None:
+        self._logger = logger
+        self._text = text
+        self._logged = ""
+
+    async def repeat(self, work: Callable[[], Awaitable[None]], pause_seconds: float) -> None:
+        """Runs ``work`` periodically, until it is cancelled."""
+        while True:
+            try:
+                await work()
+            except PyconsulError as error:
+                await self.wait(error)
+            else:
+                await asyncio.sleep(pause_seconds)
+
+    async def wait(self, error: PyconsulError) -> None:
+        """Logs the error and sleeps. Call this before the next attempt."""
+        if isinstance(error, NotYetError):
+            if str(error) != self._logged:
+                self._logged = str(error)
+                self._logger.info(self._text, extra=pairs(until=error))
+            await asyncio.sleep(UPGRADE_SECONDS)
+        else:  # no quorum, a full disk: both are temporary
+            self._logger.warning(self._text, extra=pairs(error=error))
+            await asyncio.sleep(RETRY_SECONDS)

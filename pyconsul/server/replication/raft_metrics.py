@@ -1,0 +1,128 @@
+"""Raft metrics: the latency of writes in the leader's log, on the disk, and in the state machine.
+
+One sample for each batch, so that a write costs next to nothing: all writes of a batch share its times.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from pyconsul.raft.role import LEADER, Role
+from pyconsul.state.fsm import commands as c
+from pyconsul.telemetry import names
+from pyconsul.telemetry.metrics import Metrics, Sample
+
+_KVS, _SESSION, _REGISTER = names.KVS_APPLY, names.SESSION_APPLY, names.CATALOG_REGISTER
+
+MEASURED: Mapping[type[c.Command[Any]], tuple[names.Metric, str, names.Metric | None]] = {
+    c.KVSet: (names.FSM_KVS, "set", _KVS),
+    c.KVCas: (names.FSM_KVS, "cas", _KVS),
+    c.KVLock: (names.FSM_KVS, "lock", _KVS),
+    c.KVUnlock: (names.FSM_KVS, "unlock", _KVS),
+    c.KVDelete: (names.FSM_KVS, "delete", _KVS),
+    c.KVDeleteCas: (names.FSM_KVS, "delete-cas", _KVS),
+    c.KVDeleteTree: (names.FSM_KVS, "delete-tree", _KVS),
+    c.SessionCreate: (names.FSM_SESSION, "create", _SESSION),
+    c.SessionDestroy: (names.FSM_SESSION, "destroy", _SESSION),
+    c.Register: (names.FSM_REGISTER, "", _REGISTER),
+    c.Deregister: (names.FSM_DEREGISTER, "", names.CATALOG_DEREGISTER),
+    c.Txn: (names.FSM_TXN, "", names.TXN_APPLY),
+    c.AclSet: (names.FSM_ACL, "upsert", names.ACL_APPLY),
+    c.AclDelete: (names.FSM_ACL, "delete", names.ACL_APPLY),
+    c.AclBootstrap: (names.FSM_ACL, "bootstrap", names.ACL_APPLY),
+    c.PreparedQuerySet: (names.FSM_PREPARED_QUERY, "set", names.PREPARED_QUERY_APPLY),
+    c.PreparedQueryDelete: (names.FSM_PREPARED_QUERY, "delete", names.PREPARED_QUERY_APPLY),
+    c.TombstoneReap: (names.FSM_TOMBSTONE, "reap", None),
+    c.AutopilotConfigSet: (names.FSM_AUTOPILOT, "", None),
+    c.CoordinateBatch: (names.FSM_COORDINATES, "", None),
+}
+"""For each command: the metric of its time in the state machine, its ``op`` label, and that of its total latency."""
+
+
+class RaftMetrics:
+    """``now``: monotonic seconds."""
+
+    def __init__(self, metrics: Metrics, now: Callable[[], float]) -> None:
+        self.committed_together = self.written_together = 0
+        self.now = now
+        self._metrics = metrics
+        self._proposed: deque[tuple[int, float]] = deque()
+        """For each uncommitted batch of this leader: its last index, and when it was proposed."""
+        self._commit_ms = 0.0
+        self._role = Role.FOLLOWER
+        self._entries = metrics.count(names.RAFT_APPLY)
+        self._commit = metrics.sample(names.RAFT_COMMIT_TIME)
+        self._disk = metrics.sample(names.RAFT_DISPATCH)
+        self._contact = metrics.sample(names.RAFT_LAST_CONTACT)
+        self._apply = metrics.sample(names.RAFT_FSM_APPLY)
+        self._samples: dict[type[c.Command[Any]], tuple[Sample | None, Sample | None]] = {}
+        self._followed = metrics.count(names.RAFT_FOLLOWER)
+        self._followed.total += 1  # every server starts as a follower
+
+    def proposed(self, last_index: int, count: int) -> None:
+        """The leader added entries to its log."""
+        self._entries.total += count
+        self._proposed.append((last_index, self.now()))
+
+    def committed(self, index: int, count: int) -> None:
+        """A quorum has all entries up to ``index``; ``count`` of them are newly committed."""
+        self.committed_together = count
+        proposed = self._proposed
+        if proposed and proposed[0][0] <= index:
+            now = self.now()
+            while proposed and proposed[0][0] <= index:
+                self._commit_ms = (now - proposed.popleft()[1]) * 1000
+                self._commit.add(self._commit_ms)
+
+    def saved(self, began: float, count: int) -> None:
+        """Entries are on this server's disk."""
+        if self._role is LEADER and count:
+            self.written_together = count
+            self._disk.add((self.now() - began) * 1000)
+
+    def applied(self, began: float, kinds: dict[type[c.Command[Any]], int]) -> None:
+        """The state machine applied entries: how many of each kind. Empties ``kinds``."""
+        count = sum(kinds.values())
+        if not count:
+            return
+        took_ms = (self.now() - began) * 1000
+        self._apply.add(took_ms)
+        for kind, times in kinds.items():
+            in_state, total_latency = self._samples.get(kind) or self._samples_of(kind)
+            if in_state is not None:
+                in_state.add(took_ms / count, times)
+            if total_latency is not None and self._role is LEADER:
+                total_latency.add(self._commit_ms + took_ms, times)
+        kinds.clear()
+
+    def _samples_of(self, kind: type[c.Command[Any]]) -> tuple[Sample | None, Sample | None]:
+        """Creates the two samples of a command type on its first use."""
+        samples: tuple[Sample | None, Sample | None] = (None, None)
+        if kind in MEASURED:
+            metric, operation, total_latency = MEASURED[kind]
+            labels = (operation,) if operation else ()
+            sample = self._metrics.sample
+            samples = (sample(metric, *labels), None if total_latency is None else sample(total_latency))
+        self._samples[kind] = samples
+        return samples
+
+    def contact(self, seconds: float) -> None:
+        """The leader's last contact with a quorum was ``seconds`` ago."""
+        self._contact.add(seconds * 1000)
+
+    def role_changed(self, role: Role) -> None:
+        before, self._role = self._role, role
+        if role is before:
+            return
+        self._proposed.clear()
+        metrics = self._metrics
+        if role is LEADER:
+            metrics.count(names.RAFT_LEADER).total += 1
+        elif role is Role.FOLLOWER:
+            self._followed.total += 1
+        elif role is Role.CANDIDATE:
+            metrics.count(names.RAFT_CANDIDATE).total += 1
+        if before is Role.FOLLOWER and role is not LEADER:
+            metrics.count(names.RAFT_TIMEOUT).total += 1

@@ -1,0 +1,322 @@
+"""Takes, sends and receives snapshots without blocking the event loop or the log.
+
+A snapshot is a consistent view of one index. It is encoded in small steps between other work, and written by a thread.
+A received snapshot is restored into a new store, which then replaces the old one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
+
+from pyconsul.config.sections import RaftTiming
+from pyconsul.errors import DecodeError, DiskFullError, PyconsulError, StorageError
+from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
+from pyconsul.server.replication.snapshot_policy import is_due_by_bytes, is_due_by_entries
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.store import Store
+from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
+
+if TYPE_CHECKING:
+    from pyconsul.server.replication.raft_loop import RaftLoop
+
+CHUNK_BYTES = 256 * 1024
+"""The size of a chunk on the network: small enough not to delay heartbeats."""
+
+REST_SHARE = 3
+REST_SECONDS_MAX = 0.05
+"""Throttling in favour of requests: after each step, a snapshot pauses for this many times as long as the step took."""
+
+RETAIN_SECONDS = 30.0
+"""For this long after a follower's last request, its snapshot and the log after it are retained."""
+
+
+class Snapshotter:
+    """Belongs to the RaftLoop passed to ``attach``. ``on_failure`` is called if the disk failed for good."""
+
+    def __init__(
+        self,
+        storage: RaftStorage,
+        logger: logging.Logger,
+        on_failure: Callable[[Exception], None],
+        timing: RaftTiming,
+        clock: Clock,
+    ) -> None:
+        self.installing = False
+        self.timing = timing
+        self._storage = storage
+        self._logger = logger
+        self._on_failure = on_failure
+        self._clock = clock
+        self._sending: dict[str, tuple[int, float]] = {}  # receiver -> index, and the time of its last request
+        self._sent: dict[str, int] = {}  # receiver -> index of the snapshot that it got completely
+        self._raft: RaftLoop | None = None
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
+        self._taking: asyncio.Task[None] | None = None
+        self._tasks = Tasks()
+        self._last_taken = 0.0
+        self._checked_index = 0  # the applied index at the last tick
+        self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
+        newest = storage.recovered.snapshot
+        self.last_index = newest.index if newest is not None else 0
+        self.last_term = newest.term if newest is not None else 0
+
+    def attach(self, raft: RaftLoop) -> None:
+        self._raft = raft
+
+    @property
+    def raft(self) -> RaftLoop:
+        if self._raft is None:
+            raise StorageError("open the log before using snapshots")
+        return self._raft
+
+    # Taking
+
+    def tick(self, now: float) -> None:
+        """Starts a snapshot if one is due (snapshot_policy.py)."""
+        before, self._checked_index = self._checked_index, self.raft.core.applied_index
+        if self._taking is None and not self.installing and self._is_due(now, before):
+            self._last_taken = now
+            self._log_bytes_then = self.raft.core.log.bytes_added
+            self._taking = self._tasks.start(self._take())
+
+    def _is_due(self, now: float, before: int) -> bool:
+        core = self.raft.core
+        if self.raft.machine.store.restoring is not None:
+            return False  # the new state is in the log only
+        ids = [server.id for server in core.configuration.servers]
+        stagger = ids.index(core.id) / len(ids) if core.id in ids else 0.0
+        newest = self._storage.snapshots.newest()
+        if (newest[0].index if newest is not None else 0) < self.last_index:
+            return True  # the last one turned out to be damaged
+        if is_due_by_bytes(
+            core.log.bytes_added - self._log_bytes_then, newest[1] if newest is not None else 0, stagger
+        ):
+            return True
+        keys = len(self.raft.machine.store.kv)
+        rested = now - self._last_taken >= self.timing.snapshot_interval_seconds
+        threshold = self.timing.snapshot_threshold
+        return is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, stagger)
+
+    async def _take(self) -> None:
+        try:
+            await self._write_snapshot()
+        except DiskFullError as error:
+            self._logger.error("failed to take snapshot, disk is full", extra=pairs(error=error))
+        except StorageError as error:
+            self._on_failure(error)
+        finally:
+            self._taking = None
+
+    async def _write_snapshot(self) -> None:
+        raft = self.raft
+        meta = raft.core.snapshot_meta(raft.core.applied_index)
+        self._logger.info("starting snapshot up to", extra=pairs(index=meta.index))
+        chunks = raft.machine.snapshot()
+        loop = asyncio.get_running_loop()
+        writer = await loop.run_in_executor(self._executor, self._storage.snapshots.create, meta)
+        try:
+            begun = self._clock.monotonic()
+            for group in _grouped(chunks, CHUNK_BYTES):
+                await loop.run_in_executor(self._executor, writer.write, group)
+                begun = await self._throttle(begun)
+            steps = writer.commit_in_steps()
+            while await loop.run_in_executor(self._executor, next, steps, None) is not None:
+                begun = await self._throttle(begun)
+        except BaseException:
+            await loop.run_in_executor(self._executor, writer.abort)
+            raise
+        self._saved(meta)
+        self._logger.info("snapshot complete up to", extra=pairs(index=meta.index))
+
+    async def _throttle(self, begun: float) -> float:
+        """Throttles after work that began at this time. Returns the start time of the next step."""
+        worked = self._clock.monotonic() - begun
+        await asyncio.sleep(min(REST_SHARE * worked, REST_SECONDS_MAX))
+        return self._clock.monotonic()
+
+    def _saved(self, meta: SnapshotMeta) -> None:
+        raft = self.raft
+        self.last_index, self.last_term = meta.index, meta.term
+        up_to = raft.core.snapshot_saved(meta)
+        retained = self._retain()
+        if retained is not None:
+            # The follower that receives that snapshot needs the log after it.
+            up_to = min(up_to, retained)
+        if up_to >= raft.core.first_index:
+            raft.core.compact(up_to)
+            self._compact(self._storage.compact_in_steps(up_to))
+        raft.wake()
+
+    def _compact(self, steps: Iterator[int]) -> None:
+        """Compacts the log. Each step queues behind the writes that came meanwhile: deleting a large file is slow."""
+        writer = self.raft.writer
+
+        def step() -> None:
+            if next(steps, None) is not None:
+                writer.free(step)
+
+        writer.free(step)
+
+    # Sending
+
+    def send_chunk(self, request: ChunkRequest) -> None:
+        self._tasks.start(self._send_chunk(request))
+
+    async def _send_chunk(self, request: ChunkRequest) -> None:
+        raft = self.raft
+        loop = asyncio.get_running_loop()
+        snapshots = self._storage.snapshots
+        # A newer snapshot does not abort the transfer of an older one: under steady writes none would finish.
+        found = snapshots.info(request.index)
+        offset = request.offset
+        if found is None:
+            found, offset = snapshots.newest(), 0
+        if found is None:
+            self._logger.error("a follower needs a snapshot and there is none", extra=pairs(peer=request.to))
+            return
+        meta, size, _ = found
+        self._sending[request.to] = (meta.index, self._clock.monotonic())
+        self._retain()
+        try:
+            if offset == 0 and self._sent.pop(request.to, None) == meta.index:
+                # The follower starts over: its disk was full, or the snapshot is corrupt.
+                await loop.run_in_executor(self._executor, snapshots.verify, meta.index)
+            data = await loop.run_in_executor(self._executor, snapshots.read, meta.index, offset, CHUNK_BYTES)
+        except PyconsulError as error:
+            self._logger.error("failed to read snapshot", extra=pairs(index=meta.index, error=error))
+            return
+        if not raft.is_leader or raft.core.term != request.term:
+            return
+        done = offset + len(data) >= size
+        if done:
+            self._sent[request.to] = meta.index
+        raft.peers.send(SnapshotChunk(raft.core.id, request.to, request.term, meta, offset, data, size, done))
+
+    def _retain(self) -> int | None:
+        """Protects snapshots that are being sent from deletion. Returns the index of the oldest.
+
+        A snapshot is released when its receiver has not requested a chunk for a while.
+        """
+        oldest_request = self._clock.monotonic() - RETAIN_SECONDS
+        self._sending = {to: (index, at) for to, (index, at) in self._sending.items() if at >= oldest_request}
+        indexes = {index for index, _ in self._sending.values()}
+        self._storage.snapshots.hold(indexes)
+        return min(indexes, default=None)
+
+    # Receiving
+
+    def receive(self, chunk: SnapshotChunk) -> None:
+        """Stores a chunk of a snapshot before any later log entries. Restores the snapshot after the last chunk.
+
+        If a chunk cannot be stored, the core must learn that the snapshot failed.
+        """
+        loop = asyncio.get_running_loop()
+        snapshots = self._storage.snapshots
+
+        def store() -> None:
+            end = chunk.offset + len(chunk.data)
+            try:
+                fits = snapshots.receive(chunk.meta, chunk.offset, chunk.data) == end
+            except DiskFullError:
+                loop.call_soon_threadsafe(self._disk_full, chunk.meta)
+                return
+            loop.call_soon_threadsafe(self._stored, chunk, fits)
+
+        self.raft.writer.run(store)
+
+    def _disk_full(self, meta: SnapshotMeta) -> None:
+        self._logger.error("no space left on device: cannot store the leader's snapshot")
+        self._failed(meta)
+
+    def _failed(self, meta: SnapshotMeta) -> None:
+        """The snapshot will be fetched again from the beginning, after a pause."""
+        self.raft.core.snapshot_failed(meta)
+        self.raft.wake()
+
+    def _stored(self, chunk: SnapshotChunk, fits: bool) -> None:
+        if not fits:
+            # An earlier chunk was dropped meanwhile.
+            self._failed(chunk.meta)
+        elif chunk.done and not self.installing:
+            self.installing = True
+            self._tasks.start(self._install(chunk))
+
+    async def _install(self, chunk: SnapshotChunk) -> None:
+        raft = self.raft
+        meta = chunk.meta
+        loop = asyncio.get_running_loop()
+        try:
+            self._logger.info("Installing remote snapshot", extra=pairs(index=meta.index))
+            await raft.writer.finish(lambda: self._storage.snapshots.finish(meta))
+            machine = await loop.run_in_executor(self._executor, restore_newest, self._storage, self._logger)
+        except DiskFullError:
+            self._disk_full(meta)
+            return
+        except DecodeError as error:
+            self._logger.error("failed to install snapshot", extra=pairs(index=meta.index, error=error))
+            self._failed(meta)
+            return
+        except PyconsulError as error:
+            self._on_failure(error)
+            return
+        finally:
+            self.installing = False
+        old = raft.machine
+        self.last_index, self.last_term = meta.index, meta.term
+        self._log_bytes_then = raft.core.log.bytes_added
+        raft.core.snapshot_installed(meta)
+        raft.snapshot_restored(machine)
+        old.store.watches.fire_all()
+        self._logger.info("Installed remote snapshot", extra=pairs(index=meta.index))
+        await self.dismantle(old.store)
+
+    async def dismantle(self, store: Store) -> None:
+        """Frees the memory of a replaced state, in small steps."""
+        if self._taking is not None:  # it may be reading this state
+            await asyncio.gather(self._taking, return_exceptions=True)
+        store.history.clear()
+        for _ in store.kv.dismantle():
+            await asyncio.sleep(0)
+
+    async def stop(self) -> None:
+        await self._tasks.stop()
+        self._executor.shutdown(wait=False)
+
+
+def restore_newest(storage: RaftStorage, logger: logging.Logger) -> StateMachine:
+    """The state machine of the newest snapshot on disk; an empty one if there is none.
+
+    Raises StorageError, also if a newer version wrote it. This takes seconds with a million keys: run it in a thread.
+    """
+    machine = StateMachine(Store())
+    newest = storage.snapshots.newest()
+    if newest is not None:
+        meta, size, path = newest
+        logger.info("restoring snapshot", extra=pairs(index=meta.index, bytes=size))
+        try:
+            machine.restore(storage.snapshots.state(meta.index))
+        except DecodeError as error:  # its checksum is right
+            raise StorageError(f"{path}: {error}: start the newer version that wrote it") from error
+        logger.info("restored snapshot", extra=pairs(index=meta.index))
+    return machine
+
+
+def _grouped(chunks: Iterator[bytes], size: int) -> Iterator[bytes]:
+    """Joins small pieces into fewer, larger ones."""
+    group: list[bytes] = []
+    total = 0
+    for chunk in chunks:
+        group.append(chunk)
+        total += len(chunk)
+        if total >= size:
+            yield b"".join(group)
+            group, total = [], 0
+    if group:
+        yield b"".join(group)

@@ -1,0 +1,43 @@
+"""Opens a server's storage at startup, and rebuilds the Raft core and the state machine from it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import NamedTuple
+
+from pyconsul.raft.config import RaftConfig
+from pyconsul.raft.core import Raft
+from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS, ServerConfig
+from pyconsul.server.replication.recovery import log_progress, open_storage
+from pyconsul.server.replication.snapshotter import restore_newest
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.system.clock import Clock, Random
+
+
+class StoredState(NamedTuple):
+    """What was stored: ``machine`` has the state of the newest snapshot, ``core`` knows the log after it."""
+
+    storage: RaftStorage
+    machine: StateMachine
+    core: Raft
+
+
+async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger) -> StoredState:
+    """Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``)."""
+    loop = asyncio.get_running_loop()
+    path, progress = config.data_dir / "raft", log_progress(clock, logger)
+    storage = await loop.run_in_executor(
+        None, open_storage, lambda: RaftStorage.open(path, progress=progress), logger, config.node_id
+    )
+    machine = await loop.run_in_executor(None, restore_newest, storage, logger)
+    raft_config = RaftConfig(
+        id=config.node_id,
+        election_ticks=ELECTION_TICKS,
+        heartbeat_ticks=HEARTBEAT_TICKS,
+        trailing_entries=config.raft.trailing_logs,
+    )
+    recovered = storage.recovered
+    entries = [*recovered.trailing, *recovered.entries]
+    return StoredState(storage, machine, Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot))

@@ -1,0 +1,170 @@
+"""ACL replication: diffs the primary datacenter's tokens, policies and roles against the local ones by their hashes."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NamedTuple
+
+from pyconsul.acl.rules import policy_from_msgpack
+from pyconsul.codec.fields import binary
+from pyconsul.errors import CallerError
+from pyconsul.model import acl as model
+from pyconsul.model.acl import AclRecord, Policy, Role, Token
+from pyconsul.model.common import time_from_msgpack
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.secondary.primary import Primary
+from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.fsm.commands import AclDelete, AclSet
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import in_steps
+
+READ_BATCH = 250
+WRITE_BATCH = 32
+"""Leaves room for other writes."""
+DELETE_BATCH = 1000
+
+HIDDEN = "<hidden>"
+"""The redacted secret that tokens without ``acl:write`` get."""
+
+
+class Kind(NamedTuple):
+    """How one kind of ACL record is replicated.
+
+    ``list_method`` lists stubs of all records, ``batch_method`` reads full ones; empty: the list has full records.
+    ``field``: the reply's field with the records. ``local``: the local records that come from the primary.
+    """
+
+    noun: str
+    table: str
+    list_method: str
+    options: dict[str, Any]
+    batch_method: str
+    ids_field: str
+    field: str
+    id_field: str
+    local: Callable[[AclTables], Iterable[Any]]
+    id_of: Callable[[Any], str]
+    read: Callable[[Any], Policy | Role | Token]
+
+
+POLICY = Kind(
+    "policy", POLICIES, "ACL.PolicyList", {}, "ACL.PolicyBatchRead", "PolicyIDs", "Policies", "ID",
+    lambda acl: acl.policies.values(), lambda policy: policy.id, policy_from_msgpack,
+)  # fmt: skip
+ROLE = Kind(
+    "role", ROLES, "ACL.RoleList", {}, "", "", "Roles", "ID",
+    lambda acl: acl.roles.values(), lambda role: role.id, model.ROLE.from_msgpack,
+)  # fmt: skip
+TOKEN = Kind(
+    "token", TOKENS, "ACL.TokenList", {"IncludeGlobal": True, "IncludeLocal": False},
+    "ACL.TokenBatchRead", "AccessorIDs", "Tokens", "AccessorID",
+    lambda acl: [token for token in acl.tokens.values() if not token.local],
+    lambda token: token.accessor, model.TOKEN.from_msgpack,
+)  # fmt: skip
+
+
+class AclRound:
+    """A ``Round`` of one kind of ACL record."""
+
+    def __init__(self, kind: Kind, primary: Primary, consensus: ConsensusApi, logger: logging.Logger) -> None:
+        self._kind = kind
+        self._primary = primary
+        self._consensus = consensus
+        self._logger = logger
+
+    async def __call__(self, last: int) -> int:
+        kind = self._kind
+        found = await self._primary.follow(kind.list_method, last, **kind.options)
+        index, listed = found["Index"], found[kind.field] or []
+        if index < last:
+            self._logger.warning(
+                "ACL replication remote index moved backwards, forcing a full ACL sync",
+                extra=pairs(**{"from": last, "to": index}),
+            )
+            return 0  # that server may only have been stale: the next round queries the leader
+        wanted, gone = await self._diff(listed)
+        await self._delete(gone)
+        for at in range(0, len(wanted), READ_BATCH):
+            await self._fetch_and_write(wanted[at : at + READ_BATCH])
+        if wanted or gone:
+            changes = pairs(updates=len(wanted), deletions=len(gone), index=index)
+            self._logger.debug(f"ACL {kind.noun} replication", extra=changes)
+        return int(index)
+
+    async def is_copy(self) -> bool:
+        """Whether every local record exists unchanged in the primary."""
+        kind = self._kind
+        listed = (await self._primary.follow(kind.list_method, 0, **kind.options))[kind.field] or []
+        wanted, gone = await self._diff(listed)
+        local = {kind.id_of(record) for record in kind.local(self._acl)}
+        return not gone and not any(record[kind.id_field] in local for record in wanted)
+
+    async def _diff(self, listed: Sequence[dict[str, Any]]) -> tuple[list[dict[str, Any]], list[AclRecord]]:
+        """The primary's records that are missing or different here, and those that exist only here.
+
+        Indexes do not show what has changed: a restored snapshot brings back records with old ones.
+        """
+        kind = self._kind
+        local = {kind.id_of(record): record for record in kind.local(self._acl)}
+        wanted = []
+        async for record in in_steps(listed):
+            old = local.pop(record[kind.id_field], None)
+            if old is None or not self._is_same(record, old):
+                wanted.append(record)
+        return wanted, list(local.values())
+
+    def _is_same(self, listed: dict[str, Any], old: Any) -> bool:
+        kind = self._kind
+        if kind is TOKEN and not _is_same_credential(listed, old):
+            return False
+        local: bytes = old.hash
+        # The primary's hash includes links to deleted records, but the record is listed, and copied, without them.
+        return binary(listed["Hash"] or b"") == local or (kind is not POLICY and kind.read(listed).hash == local)
+
+    @property
+    def _acl(self) -> AclTables:
+        return self._consensus.store.acl
+
+    async def _fetch_and_write(self, listed: Sequence[dict[str, Any]]) -> None:
+        kind = self._kind
+        if kind.batch_method:
+            ids: dict[str, Any] = {kind.ids_field: [record[kind.id_field] for record in listed]}
+            found = await self._primary.call(kind.batch_method, **ids)
+            listed = found[kind.field] or []
+            if any(record.get("SecretID") == HIDDEN for record in listed):
+                raise CallerError("the replication token may not see the secrets of tokens: it needs acl:write", 500)
+        read = asyncio.get_running_loop().run_in_executor
+        records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
+        while records:
+            free = [record for record in records if self._conflicting(record) is None][:WRITE_BATCH]
+            if free:
+                await asyncio.gather(*(self._consensus.write(AclSet(record)) for record in free))
+                records = [record for record in records if record not in free]
+            else:  # a cycle of renames
+                await self._delete([self._conflicting(records[0])])
+
+    def _conflicting(self, record: Any) -> Any:
+        """The local record that still has this one's name or secret; None if there is no conflict."""
+        kind, acl = self._kind, self._acl
+        if kind is TOKEN:
+            others = [acl.tokens.get(record.secret), acl.token(record.accessor)]
+            return next(
+                (each for each in others if each and (each.accessor, each.secret) != (record.accessor, record.secret)),
+                None,
+            )
+        named = acl.tables[kind.table].find("name", record.name.lower())
+        return next((each for each in named if each.id != record.id), None)
+
+    async def _delete(self, records: Sequence[AclRecord]) -> None:
+        table = self._acl.tables[self._kind.table]
+        keys = [table.key_of(record) for record in records]
+        for at in range(0, len(keys), DELETE_BATCH):
+            await self._consensus.write(AclDelete(self._kind.table, keys[at : at + DELETE_BATCH]))
+
+
+def _is_same_credential(listed: dict[str, Any], token: Token) -> bool:
+    """Compares what the hash leaves out. It differs if a token was deleted and recreated with the same accessor."""
+    expires_ns = time_from_msgpack(listed.get("ExpirationTime"))
+    return (listed.get("SecretID") or HIDDEN) in (HIDDEN, token.secret) and expires_ns == token.expires_ns

@@ -1,0 +1,57 @@
+"""What the leader writes to make the decision of ``own_data.py`` permanent."""
+
+from __future__ import annotations
+
+import logging
+
+from pyconsul.errors import PyconsulError
+from pyconsul.formats import RELEASES, THIRD
+from pyconsul.raft.core import Raft
+from pyconsul.raft.messages import NORMAL
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.ca import CertificateAuthority
+from pyconsul.server.leadership.retry import Retry
+from pyconsul.server.secondary.replication import SecondaryReplication
+from pyconsul.server.secondary.replicator import BACKOFF_SECONDS_MAX
+from pyconsul.state.fsm.commands import FormatSet
+from pyconsul.system.log import pairs
+
+SECONDARY = FormatSet(THIRD, RELEASES[THIRD])
+"""The data of a secondary datacenter has at least the format of the first release with replication."""
+
+
+def is_founding(core: Raft) -> bool:
+    """Whether no leader before this one has written a command."""
+    log = core.log
+    return log.snapshot is None and not any(each.kind == NORMAL and each.term < core.term for each in log.entries)
+
+
+async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> None:
+    """Returns when the state is marked as a secondary datacenter's. Nothing may be replicated before."""
+    retry = Retry(logger, "replication from the primary datacenter waits")
+    while consensus.store.format < THIRD:
+        try:
+            await consensus.write(SECONDARY)
+        except PyconsulError as error:
+            await retry.wait(error)
+
+
+async def examine_own_data(
+    consensus: ConsensusApi, work: SecondaryReplication, ca: CertificateAuthority, logger: logging.Logger
+) -> None:
+    """Checks with the primary whether data of an older format is only a replica of its own, and records the result.
+
+    0.2.0 replicated without raising the format. Data that is not a replica gets a CA root, which marks its snapshots
+    too.
+    """
+    wait_seconds = 1.0
+    while consensus.store.authority.current is None and consensus.store.format < THIRD:
+        try:
+            if await work.is_copy():
+                await consensus.write(SECONDARY)
+            else:
+                await ca.begin()
+        except PyconsulError as error:
+            logger.debug("the data cannot be compared with that of the primary datacenter", extra=pairs(error=error))
+            wait_seconds = min(wait_seconds * 2, BACKOFF_SECONDS_MAX)
+            await work.primary.pause(wait_seconds)

@@ -1,0 +1,62 @@
+"""The CA as Consul's archives have it, in three types of records: roots, the active one's key, a configuration."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from pyconsul.codec.fields import SparseMap, as_json
+from pyconsul.model.ca import PROVIDER, ROOT, CaState
+from pyconsul.state.archive import kinds
+
+_ID_FIELDS = ("PrivateKey", "RootCert", "PrivateKeyType", "PrivateKeyBits")
+_ID_DEFAULTS = {"PrivateKeyType": "ec", "PrivateKeyBits": 256}
+
+
+def ca_to_records(row: CaState) -> Iterator[tuple[int, dict[str, Any]]]:
+    """The types and values of its records."""
+    active, indexes = row.roots[0], {"CreateIndex": row.create_index, "ModifyIndex": row.modify_index}
+    yield from ((kinds.CA_ROOT, root) for root in row.published_roots(ROOT.to_msgpack))
+    id_ = _key_id(row.config, is_primary=not active.signer)
+    key = {"ID": id_, "PrivateKey": active.private_key, "RootCert": active.certificate}
+    if active.signer:
+        key["IntermediateCert"] = active.signer
+    yield kinds.CA_PROVIDER_STATE, key | indexes
+    config = {"ClusterID": row.cluster_id, "Provider": PROVIDER, "Config": row.config}
+    yield kinds.CA_CONFIG, config | indexes
+
+
+def ca_from_records(records: Iterable[tuple[int, Any]]) -> CaState | None:
+    """None if it is not complete, or another provider's: then Consul has no key of it either."""
+    roots, found = [], {kind: list[SparseMap]() for kind in kinds.CA_TYPES}
+    for kind, record in records:
+        found[kind].append(SparseMap(as_json(record)))
+        if kind == kinds.CA_ROOT:
+            roots.append((bool(found[kind][-1]["Active"]), ROOT.from_msgpack(record)))
+    active = next((root for is_active, root in roots if is_active), None)
+    if active is None or not found[kinds.CA_CONFIG]:
+        return None
+    config = found[kinds.CA_CONFIG][0]
+    key = next((key for key in found[kinds.CA_PROVIDER_STATE] if key["RootCert"] == active.certificate), None)
+    if config["Provider"] != PROVIDER or key is None:
+        return None
+    signer = key["IntermediateCert"] or ""
+    intermediates = [each for each in active.intermediates if each != signer]
+    signing = msgspec.structs.replace(active, private_key=key["PrivateKey"], signer=signer, intermediates=intermediates)
+    return CaState(
+        config["ClusterID"],
+        config["Config"] or {},
+        [signing, *(root for _, root in roots if root is not active)],
+        config["CreateIndex"] or 0,
+        config["ModifyIndex"] or 0,
+    )
+
+
+def _key_id(config: dict[str, Any], is_primary: bool) -> str:
+    """By this Consul finds the key that belongs to a configuration; else it makes another."""
+    given = (config.get(name) or _ID_DEFAULTS.get(name, "") for name in _ID_FIELDS)
+    values = (int(value) if isinstance(value, float) else value for value in given)
+    return hashlib.sha256(",".join([*map(str, values), str(is_primary).lower()]).encode()).digest().hex(":")

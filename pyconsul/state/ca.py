@@ -1,0 +1,53 @@
+"""The Connect CA's table: at most one row, with the configuration and all roots."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from pyconsul.model.ca import CaState, Root
+from pyconsul.state.watch import Watches
+
+
+class CATable:
+    """``current`` is None until the CA is initialized, which happens on first use."""
+
+    row_type = CaState
+
+    def __init__(self, watches: Watches) -> None:
+        self.current: CaState | None = None
+        self._watches = watches
+
+    @property
+    def index(self) -> int:
+        return 0 if self.current is None else self.current.modify_index
+
+    def set(self, index: int, authority: CaState, expected: int) -> bool:
+        """Check-and-set. Returns False if the index is not ``expected`` (0: there is no CA yet)."""
+        old = self.current
+        if self.index != expected:
+            return False
+        before = {} if old is None else {root.id: root for root in old.roots}
+        self.current = msgspec.structs.replace(
+            authority,
+            roots=[_with_indexes(root, before.get(root.id), index) for root in authority.roots],
+            create_index=index if old is None else old.create_index,
+            modify_index=index,
+        )
+        self._watches.touch("table", "authority")
+        return True
+
+    def freeze(self) -> Sequence[CaState]:
+        return [] if self.current is None else [self.current]
+
+    def load(self, rows: Sequence[CaState]) -> None:
+        self.current = rows[0] if rows else None
+
+    extend = load
+
+
+def _with_indexes(root: Root, old: Root | None, index: int) -> Root:
+    if root == old:
+        return root
+    return msgspec.structs.replace(root, create_index=old.create_index if old else index, modify_index=index)

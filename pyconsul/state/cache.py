@@ -1,0 +1,49 @@
+"""A cache for values derived from the state, such as encoded responses, valid until that part of the state changes.
+
+A version identifies the state that a value was derived from, for example the index of a service. It must change with
+everything that the value contains. Include ``Store.epoch``: after a restore, the same index may mean another state.
+
+Values that depend on ACLs are keyed by the token's authorizer (``Store.viewer``), which is resolved before each use.
+Responses from remote datacenters are never cached, because no local version changes with them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import Generic, TypeVar
+
+V = TypeVar("V")
+
+ENTRY_BYTES = 768
+"""Python's memory overhead per entry, including key and version."""
+SHARE_MAX = 8
+"""A value larger than ``bytes_max / SHARE_MAX`` is not cached."""
+
+
+class Cache(Generic[V]):
+    """Versioned values by key. Above ``bytes_max``, the oldest are evicted first."""
+
+    __slots__ = ("_bytes", "_bytes_max", "_entries")
+
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._bytes = 0
+        self._entries: dict[Hashable, tuple[Hashable, V, int]] = {}
+
+    def find(self, key: Hashable, version: Hashable) -> V | None:
+        """None on a miss, or if the cached value has another version."""
+        found = self._entries.get(key)
+        return found[1] if found is not None and found[0] == version else None
+
+    def put(self, key: Hashable, version: Hashable, value: V, size: int) -> None:
+        """Replaces the entry for the key. ``size``: the bytes of key and value together."""
+        size += ENTRY_BYTES
+        old = self._entries.pop(key, None)
+        if old is not None:
+            self._bytes -= old[2]
+        if size > self._bytes_max // SHARE_MAX:
+            return
+        self._entries[key] = (version, value, size)
+        self._bytes += size
+        while self._bytes > self._bytes_max:
+            self._bytes -= self._entries.pop(next(iter(self._entries)))[2]

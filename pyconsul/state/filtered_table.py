@@ -1,0 +1,45 @@
+"""A filtered view of a table, for ACL filtering."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from typing import TypeVar
+
+from pyconsul.state.table import Table
+
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
+
+
+class FilteredTable(Table[K, V]):
+    """Read-only. ``filter_row`` returns a row, possibly redacted, or None to hide it."""
+
+    def __init__(self, table: Table[K, V], filter_row: Callable[[V], V | None]) -> None:
+        self.__dict__.update(table.__dict__)
+        self._table = table
+        self._filter_row = filter_row
+
+    def __len__(self) -> int:
+        return len(self.values())
+
+    def __contains__(self, key: object) -> bool:
+        return self.get(key) is not None  # type: ignore[arg-type]
+
+    def get(self, key: K) -> V | None:
+        row = self._table.get(key)
+        return None if row is None else self._filter_row(row)
+
+    def values(self) -> list[V]:
+        return self._filtered(self._table.values())
+
+    def range(self, low: K, high: K) -> Iterator[V]:
+        return iter(self._filtered(self._table.range(low, high)))
+
+    def find(self, index: str, value: Hashable) -> list[V]:
+        return self._filtered(self._table.find(index, value))
+
+    def has(self, index: str, value: Hashable) -> bool:
+        return bool(self.find(index, value))
+
+    def _filtered(self, rows: Iterable[V]) -> list[V]:
+        return [visible for row in rows if (visible := self._filter_row(row)) is not None]

@@ -1,0 +1,52 @@
+"""The audit header: who wrote a log entry, and when. It precedes the command, for the key history.
+
+    0xC1 · milliseconds since 1970 (8 bytes) · length (2 bytes) · model.history.Author in msgpack · command
+
+Numbers are big-endian. No msgpack value begins with 0xC1, so entries without a header begin with their command. The
+time is the leader's. Headers are written only while the history is on, and ``HistoryKeep`` turns it on only when all
+servers support them.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+
+MARK = 0xC1
+_HEAD = Struct(">BQH")
+_BEGIN = _HEAD.size
+_pack, _unpack = _HEAD.pack, _HEAD.unpack_from
+NO_HEADER = (0, b"")
+
+
+def encode_header(by: bytes, at: int) -> bytes:
+    """Encodes a header, to be put before a command."""
+    return _pack(MARK, at, len(by)) + by
+
+
+def with_header(command: bytes, by: bytes, at: int) -> bytes:
+    return encode_header(by, at) + command
+
+
+def parse_header(data: bytes) -> tuple[int, bytes]:
+    """The entry's time and author; (0, b"") if it has no header."""
+    if not data or data[0] != MARK:
+        return NO_HEADER
+    _, at, length = _unpack(data)
+    return at, data[_BEGIN : _BEGIN + length]
+
+
+def without_header(data: bytes) -> bytes:
+    """The command alone."""
+    if not data or data[0] != MARK or len(data) < _BEGIN:
+        return data
+    return data[_BEGIN + _unpack(data)[2] :]
+
+
+def with_header_of(command: bytes, data: bytes) -> bytes:
+    """Prefixes the command with the header of the entry ``data``."""
+    return data[: len(data) - len(without_header(data))] + command
+
+
+def with_timestamp(data: bytes, at: int) -> bytes:
+    """Replaces the time in the entry's header, if it has one."""
+    return data[:1] + at.to_bytes(8, "big") + data[9:] if data and data[0] == MARK else data

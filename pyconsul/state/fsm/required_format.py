@@ -1,0 +1,128 @@
+"""Computes which data format a command requires, from the declarations in ``since.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
+from typing import Any, NamedTuple, TypeVar, get_args
+
+import msgspec
+
+from pyconsul.formats import FIRST
+from pyconsul.model.txn import KVOp
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
+from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
+from pyconsul.state.store import Store
+from pyconsul.state.table import Part
+
+V = TypeVar("V")
+
+
+class Requirement(NamedTuple):
+    """``what``: the part of a request that requires the format; may be empty."""
+
+    format: int
+    what: str
+
+
+class Field(NamedTuple):
+    """A field that was added to a record later. ``needed`` False: it is dispensable."""
+
+    name: str
+    since: int
+    default: object
+    needed: bool
+
+
+class Layout(NamedTuple):
+    """Where a type may hold data newer than ``FIRST``: in its ``later`` fields, or nested in the ``inside`` fields."""
+
+    format: int
+    later: Sequence[Field]
+    inside: Sequence[str]
+
+
+@cache
+def newest_format(kind: Any, dispensable: bool = False) -> int:
+    """The newest format that a value of this type may require. ``dispensable``: count dispensable fields, too."""
+    if kind is c.RestorePiece:
+        return max(*PARTS.values(), *(newest_format(record, dispensable) for record in FIELDS))
+    if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct):
+        return max((newest_format(part, dispensable) for part in get_args(kind)), default=FIRST)
+    if issubclass(kind, c.Command):
+        own = [COMMANDS[kind]]
+    else:
+        own = [min(FIELDS[kind]), *(field.since for field in _later_fields(kind) if field.needed or dispensable)]
+    if kind is KVOp:
+        own += VERBS.values()
+    return max(*own, *(newest_format(field.type, dispensable) for field in msgspec.structs.fields(kind)))
+
+
+def required_format(command: c.Command[Any]) -> Requirement:
+    """The format that a server must support to read this command, given its values."""
+    return max(_requirements(command), key=lambda need: need.format)
+
+
+def _requirements(value: object) -> Iterator[Requirement]:
+    if isinstance(value, list):
+        for item in value:
+            yield from _requirements(item)
+    if not isinstance(value, msgspec.Struct):
+        return
+    layout = _layout(type(value))
+    yield Requirement(layout.format, "")
+    for field in layout.later:
+        if field.needed and getattr(value, field.name) != field.default:
+            yield Requirement(field.since, field.name)
+    for name in layout.inside:
+        yield from _requirements(getattr(value, name))
+    if isinstance(value, KVOp):
+        yield Requirement(VERBS.get(value.verb, FIRST), value.verb)
+    elif isinstance(value, c.RestorePiece):
+        yield Requirement(PARTS[value.kind], "")
+        yield from _requirements(_rows(value))
+
+
+def without_dispensable(value: V, number: int) -> V:
+    """The value with its dispensable fields reset, for servers that support formats up to ``number``."""
+    if isinstance(value, list):
+        return [without_dispensable(item, number) for item in value]  # type: ignore[return-value]
+    if not isinstance(value, msgspec.Struct):
+        return value
+    layout = _layout(type(value))
+    changed: dict[str, object] = {
+        field.name: field.default for field in layout.later if not field.needed and field.since > number
+    }
+    changed |= {name: without_dispensable(getattr(value, name), number) for name in layout.inside}
+    if isinstance(value, c.RestorePiece):
+        (changed["rows"],) = encode_rows(without_dispensable(_rows(value), number))
+    return msgspec.structs.replace(value, **changed) if changed else value
+
+
+@cache
+def _layout(kind: type[msgspec.Struct]) -> Layout:
+    inside = [field.name for field in msgspec.structs.fields(kind) if newest_format(field.type, True) > FIRST]
+    if issubclass(kind, c.Command):
+        return Layout(COMMANDS[kind], (), inside)
+    return Layout(min(FIELDS[kind]), _later_fields(kind), inside)
+
+
+def _later_fields(record: type[msgspec.Struct]) -> list[Field]:
+    counts, dispensable = FIELDS[record], DISPENSABLE.get(record, ())
+    return [
+        Field(
+            field.name, next(n for n in sorted(counts) if at < counts[n]), field.default, field.name not in dispensable
+        )
+        for at, field in enumerate(msgspec.structs.fields(record))
+        if at >= counts[min(counts)]
+    ]
+
+
+@cache
+def _parts() -> Mapping[int, Part]:
+    return Store().parts
+
+
+def _rows(piece: c.RestorePiece) -> list[Any]:
+    return decode_rows(piece.rows, _parts()[piece.kind])

@@ -1,0 +1,21 @@
+"""Serializes IO on small files with several writers, such as persisted services or the gossip keyring."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TypeVar
+
+from pyconsul.system.work_thread import WorkThread
+
+Result = TypeVar("Result")
+
+_thread = WorkThread("small files")
+
+
+async def run_in_file_queue(work: Callable[[], Result]) -> Result:
+    """Runs ``work`` in a single worker thread, in FIFO order, so that the last write of a file wins.
+
+    It completes even if the caller is cancelled because a client has disconnected.
+    """
+    return await asyncio.shield(_thread.run(work))
