@@ -72,7 +72,7 @@ class ClientAgent(MemberAgent):
         return self._consensus
 
     @property
-    def authority(self) -> CaApi:
+    def ca(self) -> CaApi:
         return self._ca
 
     def _consensus_for_node(self, node: str) -> ConsensusApi:

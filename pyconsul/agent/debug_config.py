@@ -7,13 +7,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.agent.debug_definitions import render_check, render_service, render_watch
-from pyconsul.agent.debug_unserved import (
-    UNLIMITED,
-    UNSERVED,
-    UNSERVED_CLOUD,
-    UNSERVED_TELEMETRY,
-    UNSERVED_UI,
-)
+from pyconsul.agent.debug_unsupported import UNLIMITED, UNSERVED, UNSERVED_CLOUD, UNSERVED_TELEMETRY, UNSERVED_UI
 from pyconsul.agent.self_info import NOT_SERVED
 from pyconsul.agent.settings import bootstrap_entries
 from pyconsul.api.mesh.config_kinds import serialize_config_entry as render_entry

@@ -19,8 +19,8 @@ from pyconsul.agent.dns import AgentDns
 from pyconsul.agent.gauges import count_event, gossip_gauges
 from pyconsul.agent.http import AgentHttp
 from pyconsul.agent.joining import joins
+from pyconsul.agent.local_node import own_node
 from pyconsul.agent.operations import AgentOperations
-from pyconsul.agent.own_node import own_node
 from pyconsul.agent.settings import agent_tokens, gossip_config
 from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.user_events import UserEvents
@@ -104,7 +104,7 @@ class MemberAgent(AgentOperations):
         )  # fmt: skip
         persists = config.acl.enable_token_persistence and not config.dev
         self.tokens = AgentTokenStore(agent_tokens(config), data_dir if persists else None)
-        self.certificates = LeafCertificateCache(lambda: self.authority, self._clock, self._random, logger)
+        self.certificates = LeafCertificateCache(lambda: self.ca, self._clock, self._random, logger)
         self._tasks = Tasks(lambda error: self._logger.error("a background task failed", exc_info=error))
         self._events = UserEvents(
             self.node_name, self.local.state, self._read_key, lambda command: self.consensus.write(command),
@@ -126,7 +126,7 @@ class MemberAgent(AgentOperations):
 
     @property
     @abstractmethod
-    def authority(self) -> CaApi:
+    def ca(self) -> CaApi:
         """The Connect CA."""
 
     @property

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 from pyconsul.agent.info import Stats
-from pyconsul.agent.own_node import node_meta
+from pyconsul.agent.local_node import node_meta
 from pyconsul.codec.fields import a_map, free
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.gossip.coordinate import Coordinate as GossipCoordinate

@@ -114,7 +114,7 @@ class ServerAgent(MemberAgent):
         return self._token_resolver
 
     @property
-    def authority(self) -> CaApi:
+    def ca(self) -> CaApi:
         return self._server.ca
 
     def _directory(self) -> DnsBackend:

@@ -53,7 +53,7 @@ class ServerPort:
         self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
         if resolver is not None:
             wan_router.forwarded_secret = partial(forwarded_secret, resolver)
-        self.http.elsewhere = DatacenterForwarder(wan_router)
+        self.http.forwarder = DatacenterForwarder(wan_router)
         clients = AntiEntropyHandlers(rpc, server.consensus, resolver)
         self._parts = (
             clients,
@@ -87,7 +87,7 @@ class ServerPort:
         active = ""
         while True:
             await server.ca.wait_for_new_root(active)
-            current = server.consensus.store.authority.current
+            current = server.consensus.store.ca.current
             if current is None:
                 continue
             active = current.roots[0].id

@@ -141,7 +141,7 @@ class FilteredStore(Store):
         self.viewer = acl_filter.access.authorizer
         self.watches = store.watches
         self.kv = store.kv  # KV reads filter the keys themselves, see kv.py
-        self.authority = store.authority  # the CA roots are public
+        self.ca = store.ca  # the CA roots are public
         self.unfiltered = store
         self.acl_filter = acl_filter
 

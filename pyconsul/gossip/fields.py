@@ -118,7 +118,7 @@ class Field(NamedTuple):
     omit: bool = False
 
 
-class Mapped(msgspec.Struct, frozen=True):
+class MapMessage(msgspec.Struct, frozen=True):
     """Base of everything whose body is one map. Subclasses list FIELDS in ascending order of their keys."""
 
     FIELDS: ClassVar[tuple[Field, ...]] = ()

@@ -11,7 +11,7 @@ from typing import ClassVar
 import msgspec
 
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.fields import BOOL, BYTES, I64, TEXT, U16, U32, Field, Mapped
+from pyconsul.gossip.fields import BOOL, BYTES, I64, TEXT, U16, U32, Field, MapMessage
 
 PING, INDIRECT_PING, ACK, SUSPECT, ALIVE, DEAD, PUSH_PULL = range(7)
 COMPOUND, USER, COMPRESS, ENCRYPT, NACK, HAS_CRC, ERR = range(7, 14)
@@ -21,7 +21,7 @@ HAS_LABEL = 244
 STATE_ALIVE, STATE_SUSPECT, STATE_DEAD, STATE_LEFT = range(4)
 
 
-class Message(Mapped, frozen=True):
+class Message(MapMessage, frozen=True):
     """Base of the messages that are one type byte and one map."""
 
     TYPE: ClassVar[int] = -1
@@ -150,7 +150,7 @@ class User(msgspec.Struct, frozen=True):
         return b"\x08" + self.payload
 
 
-class PushPullHeader(Mapped, frozen=True):
+class PushPullHeader(MapMessage, frozen=True):
     FIELDS = (
         Field("Join", "join", BOOL),
         Field("Nodes", "nodes", I64),
@@ -162,13 +162,13 @@ class PushPullHeader(Mapped, frozen=True):
     join: bool
 
 
-class UserHeader(Mapped, frozen=True):
+class UserHeader(MapMessage, frozen=True):
     FIELDS = (Field("UserMsgLen", "length", I64),)
 
     length: int
 
 
-class NodeState(Mapped, frozen=True):
+class NodeState(MapMessage, frozen=True):
     """One record of a push/pull; ``state`` is one of the STATE constants."""
 
     FIELDS = (

@@ -23,7 +23,7 @@ from pyconsul.gossip.fields import (
     U32,
     U64,
     Field,
-    Mapped,
+    MapMessage,
     load_map,
     load_text,
 )
@@ -44,7 +44,7 @@ EVENTS_PER_TIME_MAX = 1024
 ITEMS_AT_ONCE = 1024
 
 
-class SerfMessage(Mapped, frozen=True):
+class SerfMessage(MapMessage, frozen=True):
     TYPE: ClassVar[int] = -1
 
     def encode(self) -> bytes:
@@ -133,7 +133,7 @@ class QueryResponse(SerfMessage, frozen=True):
     payload: bytes = b""
 
 
-class MemberState(Mapped, frozen=True):
+class MemberState(MapMessage, frozen=True):
     """A member in the response to a name conflict query."""
 
     FIELDS = (
@@ -198,7 +198,7 @@ class KeyResponse(SerfMessage, frozen=True):
     primary_key: str = ""
 
 
-class RelayAddress(Mapped, frozen=True):
+class RelayAddress(MapMessage, frozen=True):
     FIELDS = (Field("IP", "address", BYTES), Field("Port", "port", U16), Field("Zone", "zone", TEXT))
 
     address: bytes

@@ -65,7 +65,7 @@ class SwimConfig(msgspec.Struct, kw_only=True):
     """
 
 
-class Delegate(Protocol):
+class SwimDelegate(Protocol):
     """The layer above: Serf. It is called from within the core's entry points, and may call back."""
 
     def node_joined(self, node: Node) -> None: ...
@@ -106,7 +106,7 @@ def push_pull_interval(interval: float, members: int) -> float:
 class Swim:
     """The node records, this member's included. ``order``: the same records in probe order."""
 
-    def __init__(self, config: SwimConfig, context: Context, delegate: Delegate) -> None:
+    def __init__(self, config: SwimConfig, context: Context, delegate: SwimDelegate) -> None:
         self.config = config
         self.timings = config.timings
         self.context = context

@@ -11,7 +11,7 @@ from pyconsul.errors import DecodeError, OverBudgetError
 from pyconsul.model.user_event import EVENT_PREFIX, UserEvent, decode_user_event
 from pyconsul.state.watch import Handle, Wake, Watches
 
-EVENTS_KEPT_MAX = 256
+BUFFERED_EVENTS_MAX = 256
 STEPS_MAX = 2_000_000
 """The budget for one event's filters: pattern instructions times characters; 20 ms in the worst case."""
 HIDDEN_EVENT = "_rexec"
@@ -21,7 +21,7 @@ class EventBuffer:
     """The recent events, oldest first."""
 
     def __init__(self) -> None:
-        self._events: deque[UserEvent] = deque(maxlen=EVENTS_KEPT_MAX)
+        self._events: deque[UserEvent] = deque(maxlen=BUFFERED_EVENTS_MAX)
         self._watches = Watches()
 
     def __len__(self) -> int:

@@ -41,8 +41,8 @@ class LeafCertificate(msgspec.Struct, frozen=True):
 class LeafCertificateCache:
     """The cache of leaf certificates, by service name."""
 
-    def __init__(self, authority: Callable[[], CaApi], clock: Clock, random: Random, logger: logging.Logger) -> None:
-        self._authority = authority
+    def __init__(self, ca: Callable[[], CaApi], clock: Clock, random: Random, logger: logging.Logger) -> None:
+        self._ca = ca
         self._clock = clock
         self._random = random
         self._logger = logger
@@ -86,7 +86,7 @@ class LeafCertificateCache:
 
     async def _issue(self, service: str) -> None:
         private_key, request = await in_x509_thread(lambda x509: x509.new_csr())
-        certificate = await self._authority().certify(service, request)
+        certificate = await self._ca().certify(service, request)
         old = self._cache.get(service)
         index = max(certificate.index, old.index + 1 if old is not None else 0)
         self._cache[service] = LeafCertificate(certificate, private_key, index)
@@ -95,7 +95,7 @@ class LeafCertificateCache:
 
     async def _renew(self, service: str) -> None:
         while True:
-            await until_due(self._authority(), self._cache[service].certificate, self._clock, self._random)
+            await until_due(self._ca(), self._cache[service].certificate, self._clock, self._random)
             if self._clock.monotonic() - self._last_used[service] > UNUSED_SECONDS:
                 del self._cache[service], self._last_used[service], self._renewing[service]
                 return
@@ -106,7 +106,7 @@ class LeafCertificateCache:
                 await asyncio.sleep(RETRY_SECONDS)
 
 
-async def until_due(authority: CaApi, certificate: Certificate, clock: Clock, random: Random) -> None:
+async def until_due(ca: CaApi, certificate: Certificate, clock: Clock, random: Random) -> None:
     """Returns when it is time to renew a certificate, after some seconds at least.
 
     One that becomes valid much later than now points to a wrong clock, here or on the leader. It is renewed hourly.
@@ -114,7 +114,7 @@ async def until_due(authority: CaApi, certificate: Certificate, clock: Clock, ra
     lifetime = certificate.not_after - certificate.not_before
     due = certificate.not_before + lifetime * random.uniform(RENEW_FROM, RENEW_UNTIL)
     begins = certificate.not_before - CLOCK_SKEW_SECONDS
-    rotation = asyncio.ensure_future(authority.wait_for_new_root(certificate.root_id))
+    rotation = asyncio.ensure_future(ca.wait_for_new_root(certificate.root_id))
     try:
         await asyncio.wait([rotation], timeout=RETRY_SECONDS if begins <= clock.wall() else CLOCK_SKEW_SECONDS)
         # Polls the wall clock: it may be stepped, and the host suspended.

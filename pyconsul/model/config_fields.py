@@ -170,7 +170,7 @@ _PARTS = {
     ),
 }  # fmt: skip
 
-_SHOWN_EMPTY: dict[str, dict[str, Any]] = {
+_SERIALIZED_EMPTY: dict[str, dict[str, Any]] = {
     "proxy-defaults": {"Config": None, "TransparentProxy": {}, "MeshGateway": {}, "Expose": {}, "AccessLogs": {}},
     "service-defaults": {"Protocol": "", "TransparentProxy": {}, "MeshGateway": {}, "Expose": {}},
     "Upstream": {"Peer": "", "MeshGateway": {}},
@@ -228,7 +228,7 @@ def in_order(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
 
 def whole(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
     """The same with the empty fields that Consul's responses have, at every depth."""
-    found = in_order(kind, {**_SHOWN_EMPTY.get(kind, {}), **fields})
+    found = in_order(kind, {**_SERIALIZED_EMPTY.get(kind, {}), **fields})
     for name, inner in _FIELDS[kind].values():
         part, value = inner.strip("[]"), found.get(name)
         if part in _FIELDS and value is not None:
@@ -241,7 +241,7 @@ def read(kind: str, given: Any, by_hand: bool = False) -> dict[str, Any]:
 
     ``by_hand``: somebody wrote it, so that a duration of 15 is no 15 nanoseconds but lacks its unit.
     """
-    reading = _Reading(as_json=True)
+    reading = _Decoder(as_json=True)
     try:
         found = reading.fields(kind, given, "")
         if by_hand and reading.without_unit:
@@ -256,7 +256,7 @@ def read(kind: str, given: Any, by_hand: bool = False) -> dict[str, Any]:
 
 def without_unit(given: dict[str, Any]) -> list[str]:
     """The durations of an entry that somebody wrote as a number, each with its remedy."""
-    reading = _Reading(as_json=True, strict=False)
+    reading = _Decoder(as_json=True, strict=False)
     kind = given.get("Kind", given.get("kind"))
     if kind in _KINDS:
         reading.fields(kind, given, "")
@@ -265,12 +265,12 @@ def without_unit(given: dict[str, Any]) -> list[str]:
 
 def from_record(kind: str, record: Any) -> dict[str, Any]:
     """The same from an archive. What later versions have added is passed over."""
-    return _Reading(as_json=True).fields(kind, record, "")
+    return _Decoder(as_json=True).fields(kind, record, "")
 
 
 def to_record(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
     """For an archive. Without what cannot be read: older versions took it, and now it must not stop all backups."""
-    return _Reading(as_json=False, strict=False).fields(kind, fields, "")
+    return _Decoder(as_json=False, strict=False).fields(kind, fields, "")
 
 
 def _unknown_key(unknown: str) -> str:
@@ -278,7 +278,7 @@ def _unknown_key(unknown: str) -> str:
     return f"\t* invalid config key {quote(unknown)}{why}\n"
 
 
-class _Reading:
+class _Decoder:
     """``as_json``: durations and times become what responses have, else what archives have.
     Either of them is read.
 

@@ -1,7 +1,7 @@
 """Reads: rounds of confirmation, the leader's lease, and read indexes (Raft dissertation, section 6.4).
 
 A round is a number that every append message carries and every reply repeats. When a majority has replied to round r,
-nobody else can have been the leader when round r began. Heartbeats and waiting reads start new rounds.
+nobody else can have been the leader when round r began. Heartbeats and pending reads start new rounds.
 """
 
 from __future__ import annotations

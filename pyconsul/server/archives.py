@@ -27,7 +27,7 @@ from pyconsul.state.archive.state_reader import Row, StateReader
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.fsm.commands import RestoreEnd, RestorePiece
 from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
-from pyconsul.state.store import AUTHORITY, INDEX_TABLE
+from pyconsul.state.store import CA, INDEX_TABLE
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SyncingWriter, free
 from pyconsul.system.clock import Clock, random_uuid
@@ -131,7 +131,7 @@ class Archives:
                     await restore.add(row)
                 if config is not None and self._needs_root(config, summary):
                     made = await new_ca(normalize_names(config.connect.ca_config), self._clock.wall())
-                    await restore.add((AUTHORITY, made))
+                    await restore.add((CA, made))
                 await restore.finish(summary)
             except BaseException:
                 await asyncio.shield(restore.abort())
@@ -188,7 +188,7 @@ class _Summary:
 
     def note(self, row: Row) -> None:
         kind, value = row
-        if kind == AUTHORITY:
+        if kind == CA:
             self.has_ca = True
         elif kind == INDEX_TABLE and value[0] == BOOTSTRAP:
             self.bootstrap_index = value[1]

@@ -89,7 +89,7 @@ class CertificateAuthority:
 
     @property
     def _current(self) -> CaState | None:
-        return self._consensus.store.authority.current
+        return self._consensus.store.ca.current
 
     async def lead(self) -> None:
         """The leader's routine, until it is cancelled: creates the first root if ``eager``, rotates and prunes
@@ -188,7 +188,7 @@ class CertificateAuthority:
         """Waits until a root other than this one is active."""
         while (current := self._current) is None or current.roots[0].id == root_id:
             changed = asyncio.Event()
-            handle = self._consensus.store.watches.table("authority", changed.set)
+            handle = self._consensus.store.watches.table("ca", changed.set)
             try:
                 await changed.wait()
             finally:

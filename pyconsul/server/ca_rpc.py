@@ -29,7 +29,7 @@ class ForwardingCa:
     async def begin(self) -> None:
         """Initializes the CA if it has no root, and waits until this server has applied that."""
         await self._consensus.read(ReadMode.DEFAULT)
-        if self._consensus.store.authority.current is None:
+        if self._consensus.store.ca.current is None:
             await self._consensus.at_leader(rpc_methods.INIT_CA, None, self._begin)
             await self._consensus.read(ReadMode.DEFAULT)
 

@@ -41,7 +41,7 @@ class ReadRounds:
         (self._waiting_for_lease if lease else self._waiting).append(done)
 
     def begin(self) -> None:
-        """Starts a round for the waiting reads."""
+        """Starts a round for the pending reads."""
         if self._waiting:
             waiting, self._waiting = self._waiting, []
             self._core.read_index(self._new_round(waiting))
@@ -82,7 +82,7 @@ class ReadRounds:
                 _finish(each[3], False)
 
     def fail(self) -> None:
-        """All waiting reads fail."""
+        """All pending reads fail."""
         groups = [waiters for _, waiters in self._rounds.values()]
         groups += [waiters for *_, waiters in self._until_applied]
         groups += [self._waiting, self._waiting_for_lease]

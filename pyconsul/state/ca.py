@@ -23,19 +23,19 @@ class CATable:
     def index(self) -> int:
         return 0 if self.current is None else self.current.modify_index
 
-    def set(self, index: int, authority: CaState, expected: int) -> bool:
+    def set(self, index: int, ca: CaState, expected: int) -> bool:
         """Check-and-set. Returns False if the index is not ``expected`` (0: there is no CA yet)."""
         old = self.current
         if self.index != expected:
             return False
         before = {} if old is None else {root.id: root for root in old.roots}
         self.current = msgspec.structs.replace(
-            authority,
-            roots=[_with_indexes(root, before.get(root.id), index) for root in authority.roots],
+            ca,
+            roots=[_with_indexes(root, before.get(root.id), index) for root in ca.roots],
             create_index=index if old is None else old.create_index,
             modify_index=index,
         )
-        self._watches.touch("table", "authority")
+        self._watches.touch("table", "ca")
         return True
 
     def freeze(self) -> Sequence[CaState]:

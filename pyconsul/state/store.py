@@ -35,7 +35,7 @@ from pyconsul.state.watch import Watches
 T = TypeVar("T")
 
 KEYS, TOMBSTONES, SESSIONS, NODES, SERVICES, CHECKS, COORDINATES, INDEX_TABLE, AUTOPILOT = 2, 3, 4, 5, 6, 7, 8, 9, 10
-AUTHORITY, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIGN, PREPARED_QUERIES = (
+CA, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIGN, PREPARED_QUERIES = (
     16, 17, 18, 19, 20, 21, 22, 23, 24
 )  # fmt: skip
 HISTORY = 32
@@ -85,7 +85,7 @@ class Store:
         self.locks = Locks(self.kv, self.sessions)
         self.registration = Registration(self.catalog, self.sessions)
         self.autopilot = AutopilotTable(self.watches)
-        self.authority = CATable(self.watches)
+        self.ca = CATable(self.watches)
         self.config_entries = ConfigEntries(self.journal, self.watches, self.index_table)
         self.acl = AclTables(self.journal, self.watches, self.index_table)
         self.applied_index = 0
@@ -100,7 +100,7 @@ class Store:
         self.parts: dict[int, Part] = {
             INDEX_TABLE: self.index_table,
             AUTOPILOT: self.autopilot,
-            AUTHORITY: self.authority,
+            CA: self.ca,
             CONFIG_ENTRIES: self.config_entries.table,
             POLICIES: self.acl.policies,
             ROLES: self.acl.roles,

@@ -340,7 +340,7 @@ class LocalBackend:
         self.node_id = random_uuid()
         self.datacenter = datacenter
         self.consensus = LocalConsensus(clock or SystemClock(), node_name, self.node_id, f"{address}:{rpc_port}")
-        self.authority = CertificateAuthority(
+        self.ca = CertificateAuthority(
             self.consensus, clock or SystemClock(), logging.getLogger("agent.connect"), datacenter, {}
         )
         self.operators = LocalOperators(self.consensus, node_name, self.node_id, f"{address}:{rpc_port}")
@@ -364,7 +364,7 @@ class LocalBackend:
             logging.getLogger("agent"),
         )  # fmt: skip
         self.certificates = LeafCertificateCache(
-            lambda: self.authority, clock or SystemClock(), random, logging.getLogger("agent")
+            lambda: self.ca, clock or SystemClock(), random, logging.getLogger("agent")
         )
         registered = self.consensus.apply(
             Register(

@@ -83,7 +83,7 @@ def a_failure_is_told_twice(patch: Patch) -> None:
         left(self, node)
         member = self.members.get(node.name)
         if member is not None:
-            self._tell("member-failed", member)
+            self._emit("member-failed", member)
 
     patch.setattr(Serf, "node_left", twice)
 

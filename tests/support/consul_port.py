@@ -36,7 +36,7 @@ async def served_port(
 ) -> AsyncIterator[Port]:
     backend, clock = backend or LocalBackend(), SystemClock()
     http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    http.elsewhere = DatacenterForwarder(wan_router) if wan_router is not None else None
+    http.forwarder = DatacenterForwarder(wan_router) if wan_router is not None else None
     listener = Listener(logging.getLogger("test"))
     listener.unread = BufferBudget("answers that are not read", listener.unread.drop, unread_bytes_max)
     large = LargeReplies(lambda: listener.unread.bytes, unread_bytes_max)

@@ -9,15 +9,15 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
+from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.diff import difference
-from pyconsul_cli.migration.side import Side
 from pyconsul_cli.progress import Progress
 from pyconsul_cli.temporary_file import temporary_file
 
 
 async def move(context: Context, source: Settings, target: Settings) -> int:
     """Raises ClientError, CommandError."""
-    old, new = Side(source, ""), Side(target, "")
+    old, new = ClusterClient(source, ""), ClusterClient(target, "")
     try:
         found = await new.read()
         if found.keys and not context.flags.boolean("overwrite"):
@@ -30,7 +30,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
         # The target has the source's tokens now.
         target.token = source.token
         await new.close()
-        new = Side(target, "")
+        new = ClusterClient(target, "")
         before, after = await asyncio.gather(old.read(), new.read())
         sessions = len(await old.sessions()), len(await new.sessions())
     finally:

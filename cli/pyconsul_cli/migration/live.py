@@ -9,8 +9,8 @@ from select import select
 
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.replicator import KeyReplicator, Plan
-from pyconsul_cli.migration.side import Side
 from pyconsul_cli.progress import Progress
 
 LOG_EVERY_S = 10.0
@@ -20,7 +20,7 @@ NAMED_MAX = 10
 async def copy(context: Context, source_settings: Settings, target_settings: Settings) -> int:
     """Returns the exit code. Raises ClientError, CommandError."""
     prefix = context.flags.string("prefix")
-    source, target = Side(source_settings, prefix), Side(target_settings, prefix)
+    source, target = ClusterClient(source_settings, prefix), ClusterClient(target_settings, prefix)
     try:
         with Progress(context.io.stderr, LOG_EVERY_S) as progress:
             progress(f"Reading the keys of {source.url} and {target.url}", at_once=True)

@@ -7,8 +7,8 @@ import time
 from typing import Literal, NamedTuple
 
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
+from pyconsul_cli.migration.cluster_client import ClusterClient, Listing, marker_value
 from pyconsul_cli.migration.diff import Changes, Pair, batches, difference, written_by_others
-from pyconsul_cli.migration.side import Listing, Side, marker_value
 from pyconsul_cli.progress import Progress
 
 CONCURRENCY = 4
@@ -31,7 +31,7 @@ class Plan(NamedTuple):
 class KeyReplicator:
     """``progress`` gets frequent status updates."""
 
-    def __init__(self, source: Side, target: Side, progress: Progress) -> None:
+    def __init__(self, source: ClusterClient, target: ClusterClient, progress: Progress) -> None:
         self._source, self._target, self._progress = source, target, progress
         self.known: dict[str, Pair] = {}
         """The target's keys, as last read or written."""

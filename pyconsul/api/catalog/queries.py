@@ -161,7 +161,7 @@ def cached_chunks(
 
 
 class CachedRead(BlockingRead):
-    """A blocking read that supports ``?cached``."""
+    """A blocking query that supports ``?cached``."""
 
     PARAMETERS = f"{BlockingRead.PARAMETERS} cached"
 

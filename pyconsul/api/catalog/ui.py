@@ -261,7 +261,7 @@ async def overview(call: Call) -> Response:
 
 def _overview(catalog: Catalog) -> Chunks:
     worst: dict[tuple[str, str], str] = {}
-    checks, nodes, services = Tally(), Tally(), Tally()
+    checks, nodes, services = StatusCounts(), StatusCounts(), StatusCounts()
 
     def count_checks(some: Iterable[Check]) -> None:
         for check in some:
@@ -284,7 +284,7 @@ def _overview(catalog: Catalog) -> Chunks:
     yield json.encode({"Nodes": nodes.serialize(), "Services": services.serialize(), "Checks": checks.serialize()})
 
 
-class Tally:
+class StatusCounts:
     """Counts by name and status."""
 
     def __init__(self) -> None:

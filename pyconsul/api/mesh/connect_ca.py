@@ -37,13 +37,13 @@ class RootRead(BlockingRead):
 
         async def begin_and_read(call: Call) -> Response | Deferred:
             try:
-                await call.api.backend.authority.begin()
+                await call.api.backend.ca.begin()
             except PyconsulError as error:
                 return error_response(error, head=self.error_head)
             return read(call)
 
         def respond(call: Call) -> Answer:
-            if call.api.consensus.store.authority.current is None and call.api.config.connect.enabled:
+            if call.api.consensus.store.ca.current is None and call.api.config.connect.enabled:
                 return in_task(begin_and_read(call))
             return read(call)
 
@@ -59,9 +59,7 @@ def check_enabled(api: Api) -> None:
 def roots(call: Call) -> CatalogQuery:
     """The roots that services trust. Certificates are signed by the active one."""
     check_enabled(call.api)
-    return CatalogQuery(
-        call.options.mode, index=lambda store: store.authority.index, watch=watch_tables("authority"), body=_roots
-    )
+    return CatalogQuery(call.options.mode, index=lambda store: store.ca.index, watch=watch_tables("ca"), body=_roots)
 
 
 class PemQuery(CatalogQuery):
@@ -70,7 +68,7 @@ class PemQuery(CatalogQuery):
     __slots__ = ()
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
-        authority = store.authority.current
+        authority = store.ca.current
         certificates = "".join(root.certificate for root in authority.roots) if authority else ""
         return Response(200, certificates.encode(), PEM_HEAD + read_head(self.index(store), meta))
 
@@ -90,7 +88,7 @@ def wants_pem(call: Call) -> bool:
 
 
 def _roots(store: Store) -> bytes:
-    authority = store.authority.current
+    authority = store.ca.current
     if authority is None:  # a snapshot without a root was restored while the query blocked
         return json.encode({"ActiveRootID": "", "TrustDomain": "", "Roots": []})
     return json.encode(
@@ -105,8 +103,8 @@ def _roots(store: Store) -> bytes:
 async def configuration(call: Call) -> Response:
     check_enabled(call.api)
     await call.api.consensus.read(call.options.mode)
-    while (authority := call.api.consensus.store.authority.current) is None:
-        await call.api.backend.authority.begin()
+    while (authority := call.api.consensus.store.ca.current) is None:
+        await call.api.backend.ca.begin()
     config = dict(authority.config)
     answer = {
         "Provider": PROVIDER,
@@ -122,7 +120,7 @@ async def configuration(call: Call) -> Response:
 async def configure(call: Call) -> Response:
     """Replaces the configuration. A change of the key rotates the root, and the old root cross-signs the new one."""
     check_enabled(call.api)
-    await call.api.backend.authority.configure(call.fields.get("provider", ""), call.fields.get("config", {}))
+    await call.api.backend.ca.configure(call.fields.get("provider", ""), call.fields.get("config", {}))
     return Response(200)
 
 

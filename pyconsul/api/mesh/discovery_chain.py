@@ -61,7 +61,7 @@ def chain(call: Call) -> CatalogQuery:
 
 def trust_domain(api: Api) -> str:
     """Raises CallerError."""
-    authority = api.consensus.store.authority.current
+    authority = api.consensus.store.ca.current
     if authority is None:
         raise CallerError("no cluster ca config setup", 500)
     return authority.trust_domain

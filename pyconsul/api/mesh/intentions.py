@@ -220,7 +220,7 @@ async def authorize(call: Call) -> Response:
         raise CallerError("ClientCertURI not a valid Service identifier")
     await call.api.consensus.read(call.options.mode)
     store = call.api.consensus.store
-    authority = store.authority.current
+    authority = store.ca.current
     if authority is None or uri[1].lower() != authority.trust_domain.lower():
         allowed, reason = False, f"Identity from an external trust domain: {uri[1]}"
     else:

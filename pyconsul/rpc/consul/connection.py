@@ -91,9 +91,9 @@ class CallConnection(asyncio.Protocol):
         self.answers = True
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
-        self._answers = answers
+        self._dispatcher = answers
         self._session = streams
-        self._turns = time_slices
+        self._time_slices = time_slices
         self._bytes_max = bytes_max
         self._refusals = refusals
         self._loop = asyncio.get_running_loop()
@@ -149,8 +149,8 @@ class CallConnection(asyncio.Protocol):
         self._schedule(partial(self._advance, number, stream))
 
     def _schedule(self, work: Callable[[], None]) -> None:
-        if self._turns.is_over():
-            self._turns.later(work)
+        if self._time_slices.is_over():
+            self._time_slices.later(work)
         else:
             work()
 
@@ -187,7 +187,7 @@ class CallConnection(asyncio.Protocol):
         if after:
             self._serial += 1
             self._waiting[number] = self._serial
-        serving = self._answers.begin(call, self._turns, partial(self._on_reply, number, stream))
+        serving = self._dispatcher.begin(call, self._time_slices, partial(self._on_reply, number, stream))
         if stream.is_busy:
             stream.serving = serving
 
@@ -204,7 +204,7 @@ class CallConnection(asyncio.Protocol):
             self._session.send(number, data)
             if stream.reader.waiting_bytes:
                 self._flush_soon()
-                self._turns.later(partial(self._advance, number, stream))
+                self._time_slices.later(partial(self._advance, number, stream))
             else:
                 self._update_window(number, stream)
 
@@ -243,9 +243,9 @@ class CallConnection(asyncio.Protocol):
         if paused != self._paused:
             self._paused = paused
             if paused:
-                self._turns.hold()
+                self._time_slices.hold()
             else:
-                self._turns.release()
+                self._time_slices.release()
 
     def pause_writing(self) -> None:
         self._full = True
@@ -264,4 +264,4 @@ class CallConnection(asyncio.Protocol):
         for number in list(self._streams):
             self._close_stream(number)
         if self._paused:
-            self._turns.release()
+            self._time_slices.release()

@@ -51,7 +51,7 @@ class GrpcConnection(asyncio.Protocol):
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         self._endpoints = endpoints
-        self._turns = time_slices
+        self._time_slices = time_slices
         self._refusals = refusals
         self._h2: H2Connection | None = None
         self._buffered = b""
@@ -176,11 +176,11 @@ class GrpcConnection(asyncio.Protocol):
             raise GrpcStatusError(INVALID, "unreadable request")
         path, message = stream.headers.get(b":path", b""), stream.request[PREFIX_BYTES:]
         if path == SUBSCRIBE:
-            return Subscription(self._endpoints, self._turns, message).pieces()
+            return Subscription(self._endpoints, self._time_slices, message).pieces()
         return self._unary(UnaryRequest(path, stream.headers, message))
 
     async def _unary(self, request: UnaryRequest) -> AsyncGenerator[bytes, None]:
-        yield framed(await unary_reply(request, self._endpoints, self._turns))
+        yield framed(await unary_reply(request, self._endpoints, self._time_slices))
 
     async def _send(self, number: int, stream: _Stream, data: bytes) -> None:
         """Returns when flow control has let all of it through."""

@@ -45,7 +45,7 @@ async def sign_intermediate(api: Api, argument: Argument) -> Any:
         raise CallerError("not the primary datacenter", 500)
     if api.resolver is not None:
         (await resolve_token(api.resolver, argument.token)).require("operator:write")
-    return await api.backend.authority.sign_intermediate(argument.text("CSR"))
+    return await api.backend.ca.sign_intermediate(argument.text("CSR"))
 
 
 async def legacy_intentions(api: Api, argument: Argument) -> Any:

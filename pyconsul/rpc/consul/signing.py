@@ -63,4 +63,4 @@ async def certify(api: Api, request: str, subject: SpiffeId, hosts: list[Host]) 
             "a certificate does not get the DNS name of a server that its CSR asks for",
             extra=pairs(kind=subject.kind, name=subject.name),
         )
-    return await api.backend.authority.certify(subject.name, request, subject.kind, allowed)
+    return await api.backend.ca.certify(subject.name, request, subject.kind, allowed)

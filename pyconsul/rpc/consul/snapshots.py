@@ -41,7 +41,7 @@ class SnapshotConnection(asyncio.Protocol):
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         self._endpoints = endpoints
-        self._turns = time_slices
+        self._time_slices = time_slices
         self._request: ValueReader | None = ValueReader(REQUEST_BYTES_MAX)
         self._archive: deque[bytes] = deque()
         self._archive_bytes = 0
@@ -125,7 +125,7 @@ class SnapshotConnection(asyncio.Protocol):
 
     async def _serve(self, asked: EndpointRequest, secret: bytes, datacenter: bytes) -> None:
         response = await response_of(
-            self._endpoints.request(self._turns, asked, secret, datacenter, stream=self._chunks())
+            self._endpoints.request(self._time_slices, asked, secret, datacenter, stream=self._chunks())
         )
         error = "" if has_value(response) else error_of(response)
         meta = query_meta(response.head)

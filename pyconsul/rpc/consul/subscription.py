@@ -94,7 +94,7 @@ class Subscription:
         self._index = index if isinstance(index := fields.get(4, 0), int) else 0
         """The last index that the subscriber has received."""
         self._endpoints = endpoints
-        self._turns = time_slices
+        self._time_slices = time_slices
         self._sent: dict[Key, int] = {}
         """Hash of each instance as last sent to the subscriber."""
         self._basis: object = None
@@ -111,7 +111,7 @@ class Subscription:
                     async for piece in pieces:
                         began = True
                         yield piece
-                        await self._turns.next()
+                        await self._time_slices.next()
                 return
             except PyconsulError as error:
                 if began:
@@ -160,7 +160,7 @@ class Subscription:
         options = ReadOptions(ReadMode.STALE, index, self._wait_ns)
         asked = EndpointRequest(TOPICS[self._topic], self._name, query, options=options)
         reading = asyncio.ensure_future(
-            response_of(self._endpoints.request(self._turns, asked, self._secret, self._datacenter))
+            response_of(self._endpoints.request(self._time_slices, asked, self._secret, self._datacenter))
         )
         try:
             while True:
@@ -178,7 +178,7 @@ class Subscription:
 
     async def _basis_now(self) -> object:
         """The store's epoch, and the token's permissions if ACLs are enabled and it is valid here."""
-        api, permissions = self._endpoints.api(self._turns), None
+        api, permissions = self._endpoints.api(self._time_slices), None
         if api.resolver is not None:
             with suppress(CallerError):
                 access = await resolve_token(api.resolver, to_text(self._secret))
@@ -189,15 +189,15 @@ class Subscription:
         """The changes since the last response, in batches."""
         gone = set(self._sent)
         batch = bytearray()
-        async for piece in chunks_of(response, self._turns.next):
+        async for piece in chunks_of(response, self._time_slices.next):
             for rows in rows_in(piece):
                 for row in rows:
                     batch += self._changed(row, gone, index)
                     if len(batch) >= BATCH_BYTES:
                         yield bytes(batch)
                         batch.clear()
-                        await self._turns.next()
-                await self._turns.next()
+                        await self._time_slices.next()
+                await self._time_slices.next()
         if batch:
             yield bytes(batch)
         for key in gone:

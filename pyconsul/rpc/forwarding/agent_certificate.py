@@ -39,20 +39,20 @@ RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.5, 30.0
 class AutoEncryptHandlers:
     """The server's side. ``allowed``: ``auto_encrypt.allow_tls``."""
 
-    def __init__(self, authority: CaApi, resolver: Resolver | None) -> None:
+    def __init__(self, ca: CaApi, resolver: Resolver | None) -> None:
         self.allowed = False
-        self._ca = authority
+        self._ca = ca
         self._resolver = resolver
         self._rpc = RpcServer()
         self._rpc.register_for_clients(CERTIFY_AGENT, self._on_certify)
-        self._answering = ReplyTasks()
-        self.stop = self._answering.stop
+        self._replies = ReplyTasks()
+        self.stop = self._replies.stop
 
     def accept(self) -> FrameConnection:
         return self._rpc.accept()
 
     def _on_certify(self, argument: tuple[str, str, str], reply: Reply) -> None:
-        self._answering.start(self._certify(*argument), reply)
+        self._replies.start(self._certify(*argument), reply)
 
     async def _certify(self, secret: str, node: str, request: str) -> Certificate:
         if not self.allowed:
@@ -72,7 +72,7 @@ class AutoEncryptClient:
         self,
         node: str,
         servers: ServerList,
-        authority: CaApi,
+        ca: CaApi,
         secret: Callable[[], str],
         changed: Callable[[], None],
         clock: Clock,
@@ -84,7 +84,7 @@ class AutoEncryptClient:
         """Dials servers without a client certificate."""
         self._node = node
         self._servers = servers
-        self._ca = authority
+        self._ca = ca
         self._secret = secret
         self._changed = changed
         self._clock = clock

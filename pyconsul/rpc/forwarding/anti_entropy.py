@@ -45,8 +45,8 @@ class AntiEntropyHandlers:
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
         self._resolver = resolver
-        self._answering = ReplyTasks()
-        self.stop = self._answering.stop
+        self._replies = ReplyTasks()
+        self.stop = self._replies.stop
         rpc.register_for_clients(CLIENT_APPLY, self.on_apply)
         rpc.register_for_clients(CLIENT_CATALOG, self.on_catalog)
 
@@ -58,7 +58,7 @@ class AntiEntropyHandlers:
         elif self._resolver is None:
             self._consensus.submit(command, partial(send_reply, reply))
         else:
-            self._answering.start(self._apply_if_allowed(self._resolver, secret, command), reply)
+            self._replies.start(self._apply_if_allowed(self._resolver, secret, command), reply)
 
     async def _apply_if_allowed(
         self, resolver: Resolver, secret: str, command: Register | Deregister | KVLock
@@ -68,7 +68,7 @@ class AntiEntropyHandlers:
         return await self._consensus.write(command)
 
     def on_catalog(self, argument: tuple[str, str, ReadMode], reply: Reply) -> None:
-        self._answering.start(self._catalog(*argument), reply)
+        self._replies.start(self._catalog(*argument), reply)
 
     async def _catalog(self, secret: str, node: str, mode: ReadMode) -> CatalogSlice:
         await self._consensus.read(mode)

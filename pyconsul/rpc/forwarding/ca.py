@@ -66,16 +66,16 @@ def _refuse() -> NoReturn:
 class CaHandlers:
     """Registers the methods on a server."""
 
-    def __init__(self, rpc: RpcServer, authority: CaApi, resolver: Resolver | None) -> None:
-        self._ca = authority
+    def __init__(self, rpc: RpcServer, ca: CaApi, resolver: Resolver | None) -> None:
+        self._ca = ca
         self._resolver = resolver
-        self._answering = ReplyTasks()
-        self.stop = self._answering.stop
+        self._replies = ReplyTasks()
+        self.stop = self._replies.stop
         rpc.register_for_clients(CLIENT_CERTIFY, self._on_certify)
         rpc.register_for_clients(CLIENT_ROOT, self._on_root)
 
     def _on_certify(self, argument: tuple[str, str, str], reply: Reply) -> None:
-        self._answering.start(self._certify(*argument), reply)
+        self._replies.start(self._certify(*argument), reply)
 
     async def _certify(self, secret: str, service: str, request: str) -> Certificate:
         if self._resolver is not None:
@@ -83,7 +83,7 @@ class CaHandlers:
         return await self._ca.certify(service, request)
 
     def _on_root(self, root_id: str, reply: Reply) -> None:
-        self._answering.start(self._wait_for_rotation(root_id), reply)
+        self._replies.start(self._wait_for_rotation(root_id), reply)
 
     async def _wait_for_rotation(self, root_id: str) -> bool:
         with suppress(TimeoutError):

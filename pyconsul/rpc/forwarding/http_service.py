@@ -121,7 +121,7 @@ class HttpService:
     def __init__(self, serve: Serve, clock: Clock) -> None:
         self._serve = serve
         self._clock = clock
-        self._turns = TimeSlices(clock)
+        self._time_slices = TimeSlices(clock)
         """The parent of all connections' time slices."""
         self._in_flight: dict[FrameConnection, dict[int, _InFlight]] = {}
 
@@ -142,7 +142,7 @@ class HttpService:
             reply(failure_of(OverloadedError("too many requests of this client agent in progress")), b"")
             return
         if connection.time_slices is None:
-            connection.time_slices = TimeSlices(self._clock, self._turns)
+            connection.time_slices = TimeSlices(self._clock, self._time_slices)
         request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.time_slices)
 
         def done(answer: HttpAnswer, chunks: Chunks | None) -> None:

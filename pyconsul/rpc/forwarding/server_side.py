@@ -133,8 +133,8 @@ class ForwardedBackend:
         return self._inner.agent
 
     @property
-    def authority(self) -> CaApi:
-        return self._inner.authority
+    def ca(self) -> CaApi:
+        return self._inner.ca
 
     @property
     def certificates(self) -> LeafCertificateCache:
@@ -175,7 +175,7 @@ class ForwardedHttp:
         routes: Iterable[Route] = ROUTES,
         resolver: Resolver | None = None,
     ) -> None:
-        self.elsewhere: Callable[[Any, str], Answer] | None = None
+        self.forwarder: Callable[[Any, str], Answer] | None = None
         self.others: RemoteDatacenters | None = None
         """Copied to each Api."""
         self._resolver = resolver
@@ -224,7 +224,7 @@ class ForwardedHttp:
             api = ForwardedApi(backend, self._config, EventBuffer(), self._clock, self._random, self._metrics)
             api.resolver = self._resolver
             api.prefetch = self._resolver.prefetch if self._resolver is not None else None
-            api.forward_dc = self.elsewhere
+            api.forward_dc = self.forwarder
             api.remote_datacenters = self.others
             api.cache = self._cache
             api.time_slices = time_slices

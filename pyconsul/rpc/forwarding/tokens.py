@@ -60,12 +60,12 @@ class TokenHandlers:
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
         self._resolver = resolver
-        self._answering = ReplyTasks()
-        self.stop = self._answering.stop
+        self._replies = ReplyTasks()
+        self.stop = self._replies.stop
         rpc.register_for_clients(CLIENT_TOKEN, self._on_token)
 
     def _on_token(self, secret: str, reply: Reply) -> None:
-        self._answering.start(self._rules(secret), reply)
+        self._replies.start(self._rules(secret), reply)
 
     async def _rules(self, secret: str) -> TokenRules:
         if self._resolver is None:

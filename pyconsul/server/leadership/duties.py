@@ -89,7 +89,7 @@ class LeaderDuties:
         self._expiry.observe(effects)
         for effect in effects:
             if isinstance(effect, StateReplaced):
-                if effect.before.authority.current is not None:
+                if effect.before.ca.current is not None:
                     self._ca.eager = True  # leaves are in use, and their owners wait for new ones
                 self._restart()
 

@@ -48,7 +48,7 @@ def merge(batches: Sequence[Batch]) -> tuple[HardState | None, list[Entry]]:
     return hard_state, entries
 
 
-class Freeing(partial[None]):
+class CleanupJob(partial[None]):
     """A job that frees disk space."""
 
 
@@ -97,7 +97,7 @@ class DiskWriter:
 
     def free(self, job: Callable[[], None]) -> None:
         """As ``run``, for a job that frees space: it overtakes batches that wait on a full disk."""
-        self._queue.put(Freeing(job))
+        self._queue.put(CleanupJob(job))
 
     async def finish(self, job: Callable[[], None]) -> None:
         """Runs ``job`` and waits for it. Raises DiskFullError and DecodeError. Other errors are fatal."""
@@ -142,7 +142,7 @@ class DiskWriter:
                 batches.append(item)
             if batches:
                 if not self._save(batches):
-                    for item in [each for each in queued if isinstance(each, Freeing)]:
+                    for item in [each for each in queued if isinstance(each, CleanupJob)]:
                         queued.remove(item)
                         item()
                     return self._full_retry_seconds

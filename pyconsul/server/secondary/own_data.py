@@ -35,7 +35,7 @@ def keeps_own_data(config: Datacenter, store: Store) -> bool:
     """Whether the datacenter is its own primary although another one is configured."""
     if not is_unconfirmed(config):
         return False
-    ca, history = store.authority.current, store.history
+    ca, history = store.ca.current, store.history
     if ca is not None:
         if ca.roots[0].signer:
             return False

@@ -45,7 +45,7 @@ async def examine_own_data(
     too.
     """
     wait_seconds = 1.0
-    while consensus.store.authority.current is None and consensus.store.format < THIRD:
+    while consensus.store.ca.current is None and consensus.store.format < THIRD:
         try:
             if await work.is_copy():
                 await consensus.write(SECONDARY)

@@ -114,7 +114,7 @@ class StateReader:
         self._records.end()
         ca = ca_from_records(self._ca_records)
         if ca is not None:
-            yield parts.AUTHORITY, ca
+            yield parts.CA, ca
         else:
             yield from ((parts.FOREIGN, (kind, self._pack(value))) for kind, value in self._ca_records)
         yield from ((parts.INDEX_TABLE, (name, at)) for name, at in self._largest.items() if name not in self._given)

@@ -53,13 +53,13 @@ def _records(contents: Contents) -> Iterator[Record]:
     yield from zip(repeat(kinds.KEY), map(KV_ENTRY.to_msgpack, rows[parts.KEYS]))
     yield from ((kinds.TOMBSTONE, {"Key": name, "ModifyIndex": at}) for name, at in rows[parts.TOMBSTONES])
     yield from ((kinds.CONFIG_ENTRY, _config_entry(row)) for row in rows[parts.CONFIG_ENTRIES])
-    for row in rows[parts.AUTHORITY]:
+    for row in rows[parts.CA]:
         yield from ca_to_records(row)
 
 
 def _foreign(rows: Mapping[int, Any]) -> Iterator[tuple[int, bytes]]:
     """What came with an archive and is not served here, but for a CA that ours has replaced."""
-    replaced = kinds.CA_TYPES if rows[parts.AUTHORITY] else ()
+    replaced = kinds.CA_TYPES if rows[parts.CA] else ()
     return ((kind, data) for kind, data in rows[parts.FOREIGN] if kind not in replaced)
 
 

@@ -308,7 +308,7 @@ class AuthoritySet(Command[bool], frozen=True, tag=80):
     expected: int
 
     def apply(self, index: int, store: Store) -> bool:
-        return store.authority.set(index, self.authority, self.expected)
+        return store.ca.set(index, self.authority, self.expected)
 
 
 class ConfigEntrySet(Command[bool], frozen=True, tag=81):

@@ -48,7 +48,7 @@ PARTS: Mapping[int, int] = {
         FIRST,
     ),
     **dict.fromkeys(
-        (store.AUTHORITY, store.CONFIG_ENTRIES, store.POLICIES, store.ROLES, store.TOKENS, store.AUTH_METHODS,
+        (store.CA, store.CONFIG_ENTRIES, store.POLICIES, store.ROLES, store.TOKENS, store.AUTH_METHODS,
          store.BINDING_RULES, store.FOREIGN, store.PREPARED_QUERIES),
         SECOND,
     ),

@@ -19,7 +19,7 @@ import msgspec
 
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FIRST, FORMAT, SECOND
-from pyconsul.state.store import AUTHORITY, HISTORY, Contents
+from pyconsul.state.store import CA, HISTORY, Contents
 from pyconsul.state.table import Part
 
 MAGIC = b"pyconsul-state\n"
@@ -128,7 +128,7 @@ def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Content
 def _format_of(head: _Head) -> int:
     if head.version > FIRST_VERSION:
         return head.version
-    return SECOND if any(kind >= AUTHORITY for kind in head.rows) else FIRST
+    return SECOND if any(kind >= CA for kind in head.rows) else FIRST
 
 
 def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:

@@ -65,7 +65,7 @@ class SimAgent(ServerAgent):
         self.lan = GossipPool(config, process, cluster.runtime.random, self._heard, logger)
 
     async def start(self) -> None:
-        """What Agent does after the server has started. Raises ConfigError, StorageError."""
+        """What ServerAgent does after the server has started. Raises ConfigError, StorageError."""
         self._checker.watch(self._owner, self.lan)
         self._server.membership = Membership(self.lan)
         await self.lan.start()

@@ -25,7 +25,7 @@ from pyconsul.raft.config import RaftConfig
 from pyconsul.server import connections, consensus_server, rpc_methods
 from pyconsul.server.leadership import autopilot_runner, leader_loop
 from pyconsul.server.replication import raft_loop, snapshotter, startup
-from pyconsul.server.replication.disk_writer import Batch, DiskWriter, Freeing, Item
+from pyconsul.server.replication.disk_writer import Batch, CleanupJob, DiskWriter, Item
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import stored_data
@@ -173,7 +173,7 @@ class SimDiskWriter(DiskWriter):
         self._kick()
 
     def free(self, job: Callable[[], None]) -> None:
-        self._waiting.append(Freeing(job))
+        self._waiting.append(CleanupJob(job))
         self._kick()
 
     async def stop(self) -> None:

@@ -53,7 +53,7 @@ async def guarded_site(**rules: str) -> tuple[LocalApi, SomeTokens, dict[str, st
     """An API with access control and something in it. Returns the IDs of what has one, too."""
     site, tokens = LocalApi(), SomeTokens(**(rules or TOKENS))
     ids: dict[str, str] = {}
-    await site.backend.authority.begin()
+    await site.backend.ca.begin()
     events = site.api.events
     site.backend.agent.deliver = lambda name, payload, time: events.receive(name, payload, time, "", {})
     site.api.resolver = tokens

@@ -25,6 +25,7 @@ from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.memory_server import TestServer, server
 from pyconsul_cli.commands import snapshot
 from pyconsul_cli.migration import by_snapshot
+from pyconsul_cli.migration.cluster_client import ClusterClient, Listing, marker_value
 from pyconsul_cli.migration.diff import (  # fmt: skip
     BATCH_BYTES_MAX,
     STEPS_MAX,
@@ -35,7 +36,6 @@ from pyconsul_cli.migration.diff import (  # fmt: skip
     written_by_others,
 )
 from pyconsul_cli.migration.replicator import KeyReplicator
-from pyconsul_cli.migration.side import Listing, Side, marker_value
 from pyconsul_cli.progress import Progress
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
@@ -157,7 +157,7 @@ def test_tokens_must_see_everything(run: Run) -> None:
 
 async def test_a_copy_goes_on_when_the_target_loses_its_leader(two: tuple[TestServer, TestServer]) -> None:
     _, new = two
-    side = Side(settings_of(new.url, ""), "")
+    side = ClusterClient(settings_of(new.url, ""), "")
     new.fail_next(2, 500, "rpc error making call: EOF")
     await side.write(Changes([Pair("a", b"1"), Pair("b", b"1")], ["c"]), "http://old")
     await side.close()

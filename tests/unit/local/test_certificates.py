@@ -30,7 +30,7 @@ async def test_a_certificate_and_the_one_after_a_rotation() -> None:
 
     index = first["ModifyIndex"]
     waiting = asyncio.create_task(site.ask("GET", f"/v1/agent/connect/ca/leaf/web?index={index}&wait=60s"))
-    await site.backend.authority.configure("consul", {"PrivateKeyBits": 384})
+    await site.backend.ca.configure("consul", {"PrivateKeyBits": 384})
     renewed = await waiting
     assert renewed["ModifyIndex"] > index and renewed["PrivateKeyPEM"] != first["PrivateKeyPEM"]
     leaf, bridge = chain(renewed["CertPEM"])
@@ -42,8 +42,8 @@ async def test_a_certificate_and_the_one_after_a_rotation() -> None:
 
 async def test_the_roots_as_pem() -> None:
     site = LocalApi()
-    await site.backend.authority.begin()
-    await site.backend.authority.configure("consul", {"PrivateKeyBits": 384})
+    await site.backend.ca.begin()
+    await site.backend.ca.configure("consul", {"PrivateKeyBits": 384})
     roots = (await site.ask("GET", "/v1/connect/ca/roots?pem=false"))["Roots"]
     text = await site.ask("GET", "/v1/connect/ca/roots?pem=true")
     assert len(roots) == 2 and text == "".join(root["RootCert"] for root in roots)
@@ -54,7 +54,7 @@ async def test_the_roots_as_pem() -> None:
 
 async def test_the_first_who_needs_it_has_the_root_made() -> None:
     site = LocalApi()
-    assert site.backend.consensus.store.authority.current is None
+    assert site.backend.consensus.store.ca.current is None
     paths = ("connect/ca/roots", "agent/connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/leaf/web")
     roots, same, configuration, _ = await asyncio.gather(*(site.ask("GET", f"/v1/{path}") for path in paths))
     assert roots == same and len(roots["Roots"]) == 1 and configuration["Provider"] == "consul"

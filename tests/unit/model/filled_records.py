@@ -106,7 +106,7 @@ def filled_records() -> dict[int, Any]:
         parts.BINDING_RULES: fill.record(acl.BindingRule, auth_method=method.name),
         parts.PREPARED_QUERIES: fill.record(PreparedQuery, session=session.id),
         parts.AUTOPILOT: fill.record(AutopilotConfig, config=settings),
-        parts.AUTHORITY: fill.record(CaState, roots=roots),
+        parts.CA: fill.record(CaState, roots=roots),
         parts.CONFIG_ENTRIES: fill.record(ConfigEntry, kind="service-defaults", fields={"Protocol": "http"}),
     }
 

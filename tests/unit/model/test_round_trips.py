@@ -70,8 +70,8 @@ VIEWS: list[tuple[int, str, Collection[str]]] = [
     (parts.BINDING_RULES, "/v1/acl/binding-rules", ()),
     (parts.PREPARED_QUERIES, "/v1/query", ()),
     (parts.AUTOPILOT, "/v1/operator/autopilot/configuration", ()),
-    (parts.AUTHORITY, "/v1/connect/ca/roots", {"config", "roots.private_key", "roots.retired", *INDEXES}),
-    (parts.AUTHORITY, "/v1/connect/ca/configuration", {"cluster_id", "roots"}),
+    (parts.CA, "/v1/connect/ca/roots", {"config", "roots.private_key", "roots.retired", *INDEXES}),
+    (parts.CA, "/v1/connect/ca/configuration", {"cluster_id", "roots"}),
     (parts.CONFIG_ENTRIES, "/v1/config/service-defaults", {"kind"}),
 ]
 """The part of the store, a read, and the fields that its response does not have or that its path names."""

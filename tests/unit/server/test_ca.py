@@ -41,7 +41,7 @@ Setting = tuple[CertificateAuthority, LocalConsensus, SetClock]
 
 
 def current(consensus: LocalConsensus) -> CaState:
-    found = consensus.store.authority.current
+    found = consensus.store.ca.current
     assert found is not None
     return found
 
@@ -88,7 +88,7 @@ async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong
     await asyncio.sleep(0.05)
     assert current(consensus).roots == [first], "the clock may be set soon"
     replaced = asyncio.Event()
-    consensus.store.watches.table("authority", replaced.set)
+    consensus.store.watches.table("ca", replaced.set)
     clock.now += DUE_SECONDS
     await replaced.wait()
     new, old = current(consensus).roots
@@ -108,7 +108,7 @@ async def test_a_retired_root_goes_when_nobody_shows_its_certificates(setting: S
         duty = asyncio.create_task(authority.lead())
         fired = asyncio.Event()
         if left == 1:
-            consensus.store.watches.table("authority", fired.set)
+            consensus.store.watches.table("ca", fired.set)
             await fired.wait()
         else:
             await asyncio.sleep(0)

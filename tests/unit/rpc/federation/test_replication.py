@@ -280,7 +280,7 @@ async def test_the_root_is_the_primarys_and_signs_through_a_certificate_of_its_o
 
 
 def current(consensus: LocalConsensus) -> CaState:
-    found = consensus.store.authority.current
+    found = consensus.store.ca.current
     assert found is not None
     return found
 

@@ -51,7 +51,7 @@ def test_everything_comes_back(machine: StateMachine) -> None:
         assert table.values() == b.acl.tables[name].values() != []
         assert a.acl.index(name) == b.acl.index(name) > 1
     assert a.acl.bootstrap_index == b.acl.bootstrap_index > 0
-    assert a.authority.current == b.authority.current is not None
+    assert a.ca.current == b.ca.current is not None
 
 
 def test_the_bytes_are_the_same_again(machine: StateMachine) -> None:

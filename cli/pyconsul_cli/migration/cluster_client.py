@@ -41,7 +41,7 @@ class Listing:
     temporary: int
 
 
-class Side:
+class ClusterClient:
     """``prefix``: of the keys that are copied."""
 
     def __init__(self, settings: Settings, prefix: str) -> None:
