@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
@@ -12,8 +11,9 @@ from pyconsul.codec.protobuf import PREFIX_BYTES, framed
 from pyconsul.net.admission import RefusalLog
 from pyconsul.net.connection import configure_socket
 from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.grpc_stream import send_in_task
 from pyconsul.rpc.consul.grpc_unary import META, UnaryRequest, unary_reply
-from pyconsul.rpc.consul.subscription import SUBSCRIBE, Subscription
+from pyconsul.rpc.consul.subscription import SUBSCRIBE, subscribe
 from pyconsul.rpc.wire.grpc_status import INVALID, GrpcStatusError
 from pyconsul.system.lazy_import import import_in_thread
 from pyconsul.system.tasks import Tasks
@@ -31,16 +31,31 @@ UNREAD_BEFORE_H2 = 65_536
 
 
 class _Stream:
-    """``request``: the bytes received so far. ``task``: sends the reply."""
-
-    __slots__ = ("headers", "request", "task", "window")
+    """A GrpcStream. ``request``: the bytes received so far. ``task``: sends the reply."""
 
     def __init__(self, headers: dict[bytes, bytes]) -> None:
         self.headers = headers
         self.request = b""
         self.task: asyncio.Task[None] | None = None
         self.window = asyncio.Event()
-        """Set when the send window may have grown."""
+        """Set when there may be more to send."""
+        self.queue: list[bytes] = []
+        self.status: tuple[int, str] | None = None
+        self.unsent_bytes = 0
+        self.on_drain: Callable[[], None] | None = None
+        self.on_close: Callable[[], None] | None = None
+
+    def write(self, data: bytes) -> None:
+        if self.status is None and data:
+            self.queue.append(data)
+            self.unsent_bytes += len(data)
+            self.window.set()
+
+    def end(self, code: int, message: str) -> None:
+        if self.status is None:
+            self.status = code, message
+            self.on_drain = self.on_close = None
+            self.window.set()
 
 
 class GrpcConnection(asyncio.Protocol):
@@ -154,30 +169,43 @@ class GrpcConnection(asyncio.Protocol):
             self._request_bytes -= len(stream.request)
         else:
             stream.task.cancel()
+            on_close = stream.on_close
+            stream.end(0, "")
+            if on_close is not None:
+                on_close()
 
     async def _serve(self, number: int, stream: _Stream) -> None:
         assert self._h2 is not None
-        code, text = 0, ""
         self._h2.send_headers(number, [(":status", "200"), ("content-type", "application/grpc"), *META])
         self._flush()
         try:
-            async with aclosing(self._reply(stream)) as pieces:
-                async for chunk in pieces:
-                    await self._send(number, stream, chunk)
+            self._reply(stream)
         except GrpcStatusError as error:
-            code, text = error.code, str(error)
+            stream.end(error.code, str(error))
+        while stream.queue or stream.status is None:
+            if not stream.queue:
+                stream.window.clear()
+                await stream.window.wait()
+                continue
+            data = stream.queue.pop(0)
+            await self._send(number, stream, data)
+            stream.unsent_bytes -= len(data)
+            if not stream.unsent_bytes and stream.on_drain is not None:
+                stream.on_drain()
+        code, text = stream.status
         self._streams.pop(number, None)
         self._h2.send_headers(number, [("grpc-status", str(code)), ("grpc-message", quote(text, " "))], end_stream=True)
         self._flush()
 
-    def _reply(self, stream: _Stream) -> AsyncGenerator[bytes, None]:
-        """Framed messages, in chunks of any size. Raises GrpcStatusError."""
+    def _reply(self, stream: _Stream) -> None:
+        """Raises GrpcStatusError."""
         if stream.request[:1] != b"\0" or len(stream.request) < PREFIX_BYTES:
             raise GrpcStatusError(INVALID, "unreadable request")
         path, message = stream.headers.get(b":path", b""), stream.request[PREFIX_BYTES:]
         if path == SUBSCRIBE:
-            return Subscription(self._endpoints, self._time_slices, message).pieces()
-        return self._unary(UnaryRequest(path, stream.headers, message))
+            subscribe(self._endpoints, self._time_slices, message, stream)
+        else:
+            send_in_task(stream, self._unary(UnaryRequest(path, stream.headers, message)))
 
     async def _unary(self, request: UnaryRequest) -> AsyncGenerator[bytes, None]:
         yield framed(await unary_reply(request, self._endpoints, self._time_slices))

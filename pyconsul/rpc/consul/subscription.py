@@ -28,6 +28,7 @@ from pyconsul.rpc.consul.endpoints import (
     query_meta,
     rows_in,
 )
+from pyconsul.rpc.consul.grpc_stream import GrpcStream, send_in_task
 from pyconsul.rpc.wire.grpc_status import ABORTED, INVALID, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, GrpcStatusError
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import ReadMode
@@ -72,6 +73,11 @@ _identity = msgspec.json.Decoder(_Identity).decode
 _decode = msgspec.json.decode
 
 Key = tuple[str, str]
+
+
+def subscribe(endpoints: Endpoints, time_slices: TimeSlices, request: bytes, stream: GrpcStream) -> None:
+    """Raises GrpcStatusError."""
+    send_in_task(stream, Subscription(endpoints, time_slices, request).pieces())
 
 
 class Subscription:

@@ -5,7 +5,7 @@ from __future__ import annotations
 GRPC = 8
 """The first byte of a connection."""
 
-UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 2, 3, 10, 12, 14
+OK, UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 0, 2, 3, 10, 12, 14
 
 
 class GrpcStatusError(Exception):

@@ -1,0 +1,59 @@
+"""The reply to one gRPC request, as the code that serves the request sees it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Protocol
+
+from pyconsul.rpc.wire.grpc_status import OK, UNKNOWN, GrpcStatusError
+
+
+class GrpcStream(Protocol):
+    """Writing never waits. The writer bounds ``unsent_bytes``: it pauses until ``on_drain``, or ends the stream."""
+
+    unsent_bytes: int
+    """Written, and not yet handed to the socket: until the next flush, by flow control, or by a full socket."""
+    on_drain: Callable[[], None] | None
+    """Called when ``unsent_bytes`` has fallen to 0 again, never from inside ``write``."""
+    on_close: Callable[[], None] | None
+    """Called when the peer has reset the stream, or the connection is gone; not after ``end``."""
+
+    def write(self, data: bytes) -> None:
+        """Queues framed messages. Streams may share ``data``, which is not copied. Ignored once closed."""
+
+    def end(self, code: int, message: str) -> None:
+        """Sends the status, after what was written. Ignored once closed."""
+
+
+def send_in_task(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None:
+    """Writes the chunks as fast as the peer reads, then ends the stream: with OK, or the GrpcStatusError raised.
+
+    It takes over ``on_drain`` and ``on_close``.
+    """
+    task = asyncio.get_running_loop().create_task(_send(stream, chunks))
+
+    def cancel() -> None:
+        task.cancel()
+
+    stream.on_close = cancel  # also keeps the task alive
+
+
+async def _send(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None:
+    drained = asyncio.Event()
+    stream.on_drain = drained.set
+    try:
+        async with aclosing(chunks):
+            async for chunk in chunks:
+                stream.write(chunk)
+                if stream.unsent_bytes:
+                    drained.clear()
+                    await drained.wait()
+    except GrpcStatusError as error:
+        stream.end(error.code, str(error))
+    except Exception:
+        stream.end(UNKNOWN, "internal error")
+        raise  # the event loop logs it
+    else:
+        stream.end(OK, "")
