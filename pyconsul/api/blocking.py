@@ -74,6 +74,7 @@ class BlockedRequest(Deferred):
         if self._finished:
             return
         if self._query.has_changed():
+            self._call.api.woken.total += 1
             self._finish()
         else:
             self._watch = self._query.watch(self._woken)

@@ -29,6 +29,7 @@ from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.names import BLOCKING_EVALUATED, BLOCKING_WOKEN
 
 E = TypeVar("E", bound=PyconsulError)
 
@@ -86,6 +87,8 @@ class Api:
         self.clock = clock
         self.random = random
         self.metrics = metrics or Metrics()
+        self.woken = self.metrics.count(BLOCKING_WOKEN)
+        self.evaluated = self.metrics.count(BLOCKING_EVALUATED)
         self.time_slices = TimeSlices(clock)
         self.cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
         """Encoded lists, cached until their data changes."""

@@ -114,5 +114,6 @@ def parse_max_age(cache_control: str) -> float:
 
 
 def agent_cache_key(call: Call) -> Hashable:
-    """The cache key for ``?cached``. It ignores ``passing``."""
-    return call.access_rules, call.argument, frozenset(pair for pair in call.query.selectors if pair[0] != b"passing")
+    """The cache key for ``?cached``. It ignores ``passing``. Client agents do not share entries."""
+    selectors = frozenset(pair for pair in call.query.selectors if pair[0] != b"passing")
+    return call.api.backend.node_name, call.access_rules, call.argument, selectors

@@ -121,6 +121,8 @@ class RunningQuery:
 
     def _answer(self) -> Answer:
         acl_filter = AclFilter(self.call.access)
+        if self.call.options.index:
+            self.api.evaluated.total += 1
         try:
             response = self.query.respond(self._store(acl_filter), self.meta)
         except PyconsulError as error:

@@ -156,6 +156,8 @@ CLIENT_RPC_EXCEEDED = _counter("client.rpc.exceeded", "Requests that were refuse
 RPC_REQUEST = _counter("rpc.request", "Requests of other agents to this server.")
 RPC_CROSS_DC = _counter("rpc.cross-dc", "Calls to servers of other datacenters.", "datacenter")
 RPC_QUERY = _counter("rpc.query", "Reads of the cluster's state at this server.")
+BLOCKING_WOKEN = _counter("blocking_query.woken", "Blocking queries that waited, and returned after a change.")
+BLOCKING_EVALUATED = _counter("blocking_query.evaluated", "Results that were evaluated for blocking queries.")
 
 # The size of the state
 STATE_NODES = _renamed("state.nodes", "Nodes in the catalog.")

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.api.app import App
-from pyconsul.api.context import CACHE_BYTES_MAX, AgentBackend, Api, CachedBody
+from pyconsul.api.context import AgentBackend, Api
 from pyconsul.api.endpoint import Read, Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -29,7 +28,6 @@ from pyconsul.rpc.forwarding.http_service import Done
 from pyconsul.server.backend import AgentApi, ConsensusApi, OperatorApi, RaftPeer, ReadMeta, ReadMode
 from pyconsul.server.ca import CaApi
 from pyconsul.server.remote_datacenters import RemoteDatacenters
-from pyconsul.state.cache import Cache
 from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
@@ -38,9 +36,6 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_QUERY
 
 T = TypeVar("T")
-
-APPS_MAX = 256
-"""The number of client agents whose ``App`` is cached."""
 
 
 class ForwardedConsensus:
@@ -117,9 +112,9 @@ def _forwarded_meta(meta: ReadMeta) -> ReadMeta:
 class ForwardedBackend:
     """This server, for forwarded requests: the default node of a request is the client agent's."""
 
-    def __init__(self, inner: AgentBackend, node_name: str) -> None:
+    def __init__(self, inner: AgentBackend) -> None:
         self._inner = inner
-        self.node_name = node_name
+        self.node_name = ""
         self.node_id = inner.node_id
         self.datacenter = inner.datacenter
         self.consensus = ForwardedConsensus(inner.consensus)
@@ -178,28 +173,25 @@ class ForwardedHttp:
         self.forwarder: Callable[[Any, str], Answer] | None = None
         self.others: RemoteDatacenters | None = None
         """Copied to each Api."""
-        self._resolver = resolver
-        self._metrics = metrics
         self._queries = metrics.count(RPC_QUERY)
-        self._cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
-        """Shared by all client agents."""
-        self._backend = backend
-        self._routes = [route for route in routes if not any(each.agent_local for each in route.endpoints.values())]
-        self._clock = clock
-        self._random = random
-        self._apps: OrderedDict[tuple[str, TimeSlices], App] = OrderedDict()
+        api = ForwardedApi(ForwardedBackend(backend), config, EventBuffer(), clock, random, metrics)
+        api.resolver = resolver
+        api.prefetch = resolver.prefetch if resolver is not None else None
+        served = [route for route in routes if not any(each.agent_local for each in route.endpoints.values())]
+        self._app = App(api, served)
+        """Shared by all client agents. Each request gets a shallow copy, so nothing is stored per connection."""
         self.configure(config)
 
     def configure(self, config: RuntimeConfig) -> None:
         """Applies a new configuration to all later requests."""
         change = msgspec.structs.replace
-        self._config = change(
+        forwarded = change(
             config,
             http=change(config.http, block_endpoints=(), allow_write_http_from=(), response_headers={}),
             limits=change(config.limits, rpc_rate=math.inf),
             ui=change(config.ui, enabled=False, dir=""),
         )
-        self._apps.clear()
+        self._app.configure(forwarded)
 
     def serve(
         self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done
@@ -208,33 +200,28 @@ class ForwardedHttp:
         peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
         request = Request(call.method, call.target, call.headers, given, call.announced, peer)
         request.stream = body
-        serving = ForwardedRequest(self._app(call.node, time_slices), request, done)
+        app = _shallow_copy(self._app)
+        app.api = self.api(time_slices, call.node)
+        serving = ForwardedRequest(app, request, done)
         if isinstance(request.subject, Read):
             self._queries.total += 1
         return serving
 
     def api(self, time_slices: TimeSlices, node: str = "") -> Api:
-        """For callers other than HTTP. ``node``: what ``_agent`` stands for."""
-        return self._app(node, time_slices).api
+        """The context of one request. ``time_slices``: of its connection. ``node``: what ``_agent`` stands for."""
+        api = _shallow_copy(self._app.api)
+        api.time_slices, api.forward_dc, api.remote_datacenters = time_slices, self.forwarder, self.others
+        if node:
+            backend = api.backend = _shallow_copy(cast(ForwardedBackend, api.backend))
+            backend.node_name = node
+        return api
 
-    def _app(self, node: str, time_slices: TimeSlices) -> App:
-        app = self._apps.get((node, time_slices))
-        if app is None:
-            backend = ForwardedBackend(self._backend, node)
-            api = ForwardedApi(backend, self._config, EventBuffer(), self._clock, self._random, self._metrics)
-            api.resolver = self._resolver
-            api.prefetch = self._resolver.prefetch if self._resolver is not None else None
-            api.forward_dc = self.forwarder
-            api.remote_datacenters = self.others
-            api.cache = self._cache
-            api.time_slices = time_slices
-            app = App(api, self._routes)
-            self._apps[node, time_slices] = app
-            if len(self._apps) > APPS_MAX:
-                self._apps.popitem(last=False)
-        else:
-            self._apps.move_to_end((node, time_slices))
-        return app
+
+def _shallow_copy(original: T) -> T:
+    """Like ``copy.copy``, in a fifth of the time."""
+    copied = object.__new__(type(original))
+    copied.__dict__ = original.__dict__.copy()
+    return copied
 
 
 class ForwardedRequest:
