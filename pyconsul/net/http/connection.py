@@ -116,7 +116,9 @@ class Connection:
         self._line_seen = False
         self._tail_bytes = b""
         self._tail = NO_TAIL
-        """The last header block and its parse result: clients send the same headers with each request."""
+        """The last header block and its parse result: clients send the same headers with each request, except for
+        Content-Length. It may hold a token, so no other connection shares it.
+        """
         self.request = NO_REQUEST
         """The request last returned by ``next_event``."""
         self._body: Body = SizedBody(0)
@@ -192,7 +194,8 @@ class Connection:
         method, target, tail_bytes = head.groups()
         tail = self._tail
         if tail_bytes != self._tail_bytes:
-            tail = self._tail = HeaderBlock(tail_bytes)
+            if not tail.update_length(tail_bytes):
+                tail = self._tail = HeaderBlock(tail_bytes)
             self._tail_bytes = tail_bytes if len(tail_bytes) <= HEAD_CACHED_MAX else b""
         if not target.isascii():
             target = escape_beyond_ascii(target)

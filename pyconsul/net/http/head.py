@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 
 HEADER_LINES_MAX = 2000
+LENGTH_DIGITS_MAX = 18
 
 TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
 FIELD_LINES = rb"(?:%b:[\t -~\x80-\xff]*+\r\n)*+" % TOKEN
@@ -20,7 +21,8 @@ read_head = re.compile(rb"(%b) (/[!-~\x80-\xff]*|\*|[A-Za-z]+://[!-~\x80-\xff]+)
 _tail_of = re.compile(rb" HTTP/([0-9]\.[0-9])\r\n(%b)\r\n" % FIELD_LINES).fullmatch
 _fields_of = re.compile(rb"(%b):[\t ]*([^\r]*)" % TOKEN).findall
 _first_line_of = re.compile(rb"%b [!-~\x80-\xff]+ HTTP/[0-9]\.[0-9]\r\n" % TOKEN).match
-_is_length = re.compile(rb"[0-9]{1,18}").fullmatch
+_is_length = re.compile(rb"[0-9]{1,%d}" % LENGTH_DIGITS_MAX).fullmatch
+_find_length = re.compile(rb"\r\ncontent-length:[\t ]*([0-9]+)", re.IGNORECASE).search
 
 _REASONS = {
     400: b"Bad Request",
@@ -53,7 +55,7 @@ class HeaderBlock:
     None for a chunked body. ``expects_continue``: it has ``Expect: 100-continue``. ``from_page``: a browser sent it.
     """
 
-    __slots__ = ("expects_continue", "from_page", "headers", "http_1_0", "keep_alive", "length")
+    __slots__ = ("_around_length", "expects_continue", "from_page", "headers", "http_1_0", "keep_alive", "length")
 
     def __init__(self, data: bytes) -> None:
         """Raises Refused."""
@@ -71,6 +73,8 @@ class HeaderBlock:
             raise InvalidRequest(400, b": missing required Host header")
         self.from_page = is_from_browser(headers)
         self.length = _length_of_body(headers, self.http_1_0)
+        digits = _find_length(data) if b"content-length" in headers else None
+        self._around_length = digits and (data[: digits.start(1)], data[digits.end(1) :])
         connection = headers.get(b"connection")
         options = connection.lower().translate(None, b" \t").split(b",") if connection is not None else ()
         self.keep_alive = b"keep-alive" in options if self.http_1_0 else b"close" not in options
@@ -79,7 +83,20 @@ class HeaderBlock:
         if expectation is not None and not self.http_1_0:
             if expectation.lower() != b"100-continue":
                 raise InvalidRequest(417)
-            self.expects_continue = self.length != 0
+            self.expects_continue = True
+
+    def update_length(self, data: bytes) -> bool:
+        """Becomes the block ``data`` if that differs in nothing but the digits of Content-Length. Else returns False."""
+        if self._around_length is None:
+            return False
+        before, after = self._around_length
+        digits = data[len(before) : -len(after)]
+        if not (digits.isdigit() and len(digits) <= LENGTH_DIGITS_MAX and data == before + digits + after):
+            return False
+        self.length = int(digits)
+        self.headers = self.headers.copy()  # earlier requests may still be in use
+        self.headers[b"content-length"] = digits
+        return True
 
 
 def has_request_line(data: bytearray) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+from unittest.mock import Mock
 
 import httptools
 import pytest
@@ -12,7 +13,7 @@ from hypothesis import strategies as st
 
 from pyconsul.net.http.connection import CLOSED, CONTINUE, HEAD, RESPOND, UPLOAD, Connection
 from pyconsul.net.http.encoder import ResponseEncoder
-from pyconsul.net.http.head import InvalidRequest
+from pyconsul.net.http.head import HeaderBlock, InvalidRequest
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
 from pyconsul.system.clock import SystemClock
@@ -134,6 +135,54 @@ def test_what_could_be_read_in_two_ways_is_refused(data: bytes, pieces: int) -> 
     found, sent = requests_in(data + put(b"/hidden", b"1"), pieces)
     assert found == []
     assert sent.startswith((b"HTTP/1.1 400 ", b"HTTP/1.1 501 "))
+
+
+def test_headers_are_parsed_once_while_only_the_length_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    parsed = Mock(wraps=HeaderBlock)
+    monkeypatch.setattr("pyconsul.net.http.connection.HeaderBlock", parsed)
+    sizes = [1, 10, 0, 100, 9]
+    http, requests = Connection(Rules()), []
+    for size, token in zip(sizes, b"aaaab", strict=True):
+        http.receive(put(b"/a", b"x" * size, b"X-Consul-Token: %c" % token))
+        request = http.next_event()
+        assert isinstance(request, Request)
+        requests.append(request)
+        http.respond(Response(200))
+    assert parsed.call_count == 2
+    assert [(each.body, each.announced, each.headers[b"content-length"]) for each in requests] == [
+        (b"x" * size, size, b"%d" % size) for size in sizes
+    ]
+    assert b"".join(each.headers[b"x-consul-token"] for each in requests) == b"aaaab"
+
+
+def test_a_body_is_asked_for_after_the_same_headers_without_one() -> None:
+    expect = b"Expect: 100-continue"
+    assert requests_in(put(b"/a", b"", expect) + put(b"/b", b"1", expect)[:-1]) == ([(b"PUT", b"/a", b"")], CONTINUE)
+
+
+@pytest.mark.parametrize(
+    "length",
+    [
+        b"", b"0", b"2", b"03", b" 3", b"3 ", b"+3", b"-3", b"0_3", b"0x3", b"3,3", b"3\n", b"3\r", b"\xb3", b"0" * 18,
+        b"0" * 19, b"3\r\nContent-Length: 3", b"3\r\nTransfer-Encoding: chunked", b"3\r\n 3", b"3\r\nA: 3",
+    ],
+)  # fmt: skip
+@pytest.mark.parametrize(
+    "lines",
+    [
+        b"Content-Length: %b\r\n",
+        b"content-LENGTH:\t%b \r\nA: b\r\n",
+        b"X-Content-Length: %b\r\nContent-Length: 3\r\n",
+        b"A: Content-Length: %b\r\nContent-Length: 3\r\n",
+        b"Content-Length: 3\r\nContent-Length-2: %b\r\n",
+    ],
+)
+def test_a_request_means_the_same_after_one_with_another_length(lines: bytes, length: bytes) -> None:
+    first, second = (b"PUT /a" + HOST + lines % each + b"\r\nabc" for each in (b"3", length))
+    alone, refusal = requests_in(second)
+    found, sent = requests_in(first + second)
+    assert (found, sent) == ([(b"PUT", b"/a", b"abc"), *alone], refusal)
+    assert found == Other(first + second).found[: len(found)]
 
 
 def test_bodies_that_are_too_long_are_left_unread() -> None:
