@@ -159,6 +159,17 @@ RPC_QUERY = _counter("rpc.query", "Reads of the cluster's state at this server."
 BLOCKING_WOKEN = _counter("blocking_query.woken", "Blocking queries that waited, and returned after a change.")
 BLOCKING_EVALUATED = _counter("blocking_query.evaluated", "Results that were evaluated for blocking queries.")
 
+# Subscriptions
+SUBSCRIPTIONS = _gauge("subscriptions.active", "Subscriptions to the change feed of this server.")
+FEED_FILTERED = _counter("subscriptions.filtered", "Changes and items of snapshots that went through the ACL filter.")
+FEED_ENCODED = _counter("subscriptions.encoded", "Changes and items of snapshots that were encoded for subscribers.")
+FEED_DELIVERED = _counter("subscriptions.delivered", "Events that were sent, counted for each subscriber.")
+FEED_SNAPSHOTS = _counter("subscriptions.snapshots", "Snapshots of a topic that were built for new subscribers.")
+FEED_RESUMED = _counter("subscriptions.resumed", "Subscriptions that continued from their index, without a snapshot.")
+FEED_RESET = _counter(
+    "subscriptions.reset", "Subscriptions that were ended by changed permissions, a restore, or for being too slow."
+)
+
 # The size of the state
 STATE_NODES = _renamed("state.nodes", "Nodes in the catalog.")
 STATE_SERVICES = _renamed("state.services", "Services, by name.")
