@@ -68,7 +68,7 @@ class Servers(Pyconsul):
         def token(agent: int) -> tuple[str, bytes]:
             identity = {"NodeName": node_name(agent), "Datacenter": "dc1"}
             body = {"SecretID": plan.token(agent), "NodeIdentities": [identity], "Policies": [{"Name": "services"}]}
-            return "/v1/acl/token", json.dumps(body).encode()
+            return f"/v1/acl/token?token={self.token}", json.dumps(body).encode()
 
         leader, _ = self.leader_and_follower()
         ask(leader, "PUT", "/v1/acl/policy", {"Name": "services", "Rules": RULES})
