@@ -83,7 +83,7 @@ class ProcessGauges:
             metrics.set(names.LOOP_BLOCKED_MAX, round(stalls.longest_seconds * 1000))
         try:
             resident = int(Path("/proc/self/statm").read_text().split()[1]) * PAGE_BYTES
-            files = sum(1 for _ in Path("/proc/self/fd").iterdir())
+            files = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - a Path for each of thousands is slow
         except OSError:
             return  # no /proc, or no descriptor is left
         metrics.set(names.ALLOC_BYTES, resident)

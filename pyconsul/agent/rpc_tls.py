@@ -12,9 +12,7 @@ from pyconsul.config.tls_context import incoming_context, outgoing_context
 from pyconsul.net.dial import Dialer
 from pyconsul.net.listener import Listener
 from pyconsul.net.tls import TlsServer
-from pyconsul.system.clock import Clock
 from pyconsul.system.pem import use_pem
-from pyconsul.system.time_slices import TimeSlices
 
 _certificates = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL).findall
 
@@ -48,7 +46,7 @@ def trust_agent_roots(listener: Listener, context: ssl.SSLContext, own_roots: st
     listener.agents_roots |= set(map(ssl.PEM_cert_to_DER_cert, _certificates(own_roots))) - configured
 
 
-def configure_incoming_tls(listener: Listener, config: RuntimeConfig, clock: Clock, own_roots: str = "") -> None:
+def configure_incoming_tls(listener: Listener, config: RuntimeConfig, own_roots: str = "") -> None:
     """Sets up TLS for incoming RPC connections. Raises ConfigError, with nothing changed.
 
     ``own_roots``: the roots of the Connect CA, which signs for client agents (``auto_encrypt``, ``auto_config``).
@@ -62,7 +60,7 @@ def configure_incoming_tls(listener: Listener, config: RuntimeConfig, clock: Clo
             context.verify_mode = ssl.CERT_OPTIONAL  # the listener lets a peer without one only request one
         if listener.tls is None:
             listener.tls = TlsServer(
-                context, TimeSlices(clock), listener.refusals, listener.handshake_seconds, for_agents=True
+                context, listener.admission, listener.refusals, listener.handshake_seconds, for_agents=True
             )
         listener.tls.context, listener.anonymous_tls = context, anonymous
         listener.agents_roots = frozenset()

@@ -137,7 +137,7 @@ class ServerAgent(MemberAgent):
     async def _start_core(self) -> None:
         server, connections = self._server, self._server.connections
         configure_outgoing_tls(connections.dialer, self.config)
-        configure_incoming_tls(connections.listener, self.config, self._clock)
+        configure_incoming_tls(connections.listener, self.config)
         self._started.append(self.wan_router.stop)
         await server.open(self._primary)
         self._gauges = ServerGauges(self.metrics, server, self._clock.monotonic)

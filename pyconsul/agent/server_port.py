@@ -44,7 +44,6 @@ class ServerPort:
         connections = server.connections
         rpc, listener = connections.rpc, connections.listener
         self._server = server
-        self._clock = clock
         self._own_roots = ""
         """The roots of the Connect CA, which signs for client agents."""
         self.auto_encrypt = AutoEncrypt()
@@ -62,18 +61,18 @@ class ServerPort:
             TokenHandlers(rpc, server.consensus, resolver),
         )
         register_dns_handler(rpc, directory)
-        http = HttpService(self.http.serve, clock)
+        http = HttpService(self.http.serve, listener.time_slices)
         http.register(rpc)
         FirstReleaseHandlers(rpc, http, clients)
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
         endpoints = Endpoints(self.http, config.datacenter, wan_router)
         large = LargeReplies(lambda: listener.unread.bytes)
-        listener.protocols.update(protocols(endpoints, clock, self.auto_encrypt, large))
+        listener.protocols.update(protocols(endpoints, listener.time_slices, self.auto_encrypt, large))
 
     def configure_tls(self, config: RuntimeConfig) -> None:
         """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError, with nothing changed."""
         listener = self._server.connections.listener
-        configure_incoming_tls(listener, config, self._clock, self._own_roots)
+        configure_incoming_tls(listener, config, self._own_roots)
         self._allow_certificates(config)
         listener.apply_rules()
 

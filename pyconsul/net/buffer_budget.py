@@ -6,7 +6,7 @@ affects only broken or malicious peers.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
 C = TypeVar("C")
@@ -16,6 +16,9 @@ BYTES_MAX = 128 * 1024 * 1024
 
 SECONDS_MAX = 30.0
 """A connection that buffers one message for longer is closed."""
+
+OUR_TURN = -1
+"""In place of a frame's number: its bytes count, but its time does not, because the peer has sent all of it."""
 
 
 class _Buffer:
@@ -38,6 +41,9 @@ class BufferBudget(Generic[C]):
     def __len__(self) -> int:
         return len(self._buffers)
 
+    def __iter__(self) -> Iterator[C]:
+        return iter(self._buffers)
+
     def update(self, connection: C, number: int, size: int, now: float) -> None:
         """The connection uses ``size`` bytes for its frame ``number``. A new number restarts its time."""
         buffer = self._buffers.get(connection)
@@ -50,7 +56,7 @@ class BufferBudget(Generic[C]):
                 self._buffers[connection] = _Buffer(number, size, now)
                 self.bytes += size
         while self.bytes > self._bytes_max:
-            self._evict_oldest(f"too many bytes of {self._what}")
+            self._evict(next(iter(self._buffers)), f"too many bytes of {self._what}")
 
     def forget(self, connection: C) -> None:
         """The connection was closed, or uses no memory any more."""
@@ -60,10 +66,12 @@ class BufferBudget(Generic[C]):
 
     def expire(self, now: float) -> None:
         """Closes connections that take too long."""
-        while self._buffers and now - next(iter(self._buffers.values())).began >= SECONDS_MAX:
-            self._evict_oldest(f"{self._what} for too long")
+        for connection, buffer in list(self._buffers.items()):
+            if now - buffer.began < SECONDS_MAX:
+                break
+            if buffer.number != OUR_TURN:
+                self._evict(connection, f"{self._what} for too long")
 
-    def _evict_oldest(self, why: str) -> None:
-        connection = next(iter(self._buffers))
+    def _evict(self, connection: C, why: str) -> None:
         self.forget(connection)
         self.drop(connection, why)

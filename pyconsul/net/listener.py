@@ -6,16 +6,22 @@ import asyncio
 import logging
 import ssl
 from collections.abc import Callable
+from contextlib import closing
+from functools import partial
 from typing import Any, Protocol, cast
 from urllib.parse import urlsplit
 
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.frames import CERTIFICATE_PROTOCOL, CERTIFY_PROTOCOL, RAFT_PROTOCOL, TLS_PROTOCOL
+from pyconsul.net.frames import CERTIFICATE_PROTOCOL, CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL, TLS_PROTOCOL
 from pyconsul.net.rpc import REDIAL
+from pyconsul.net.sliced import QueuedBytes, SlicedConnection
 from pyconsul.net.stream import bind_tcp
 from pyconsul.net.tls import TlsConnection, TlsServer
+from pyconsul.system.clock import Clock, SystemClock
+from pyconsul.system.fair_timers import FairTicker, fair_timeout
+from pyconsul.system.time_slices import TimeSlices
 
 
 class InboundProtocol(Protocol):
@@ -32,7 +38,9 @@ class InboundProtocol(Protocol):
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        """The sequence number of the partly received message, and its bytes so far."""
+        """The sequence number of the partly received message, and its bytes so far. The number is ``OUR_TURN`` if
+        the bytes wait only for this server.
+        """
 
     @property
     def unsent_bytes(self) -> int: ...
@@ -54,6 +62,10 @@ class InboundProtocol(Protocol):
 Acceptor = Callable[[], InboundProtocol]
 """The protocol factory for accepted connections."""
 
+BACKLOG = 4096
+"""Connections that wait in the kernel to be accepted. The system may allow fewer (``net.core.somaxconn``)."""
+ACCEPTS_PER_ITERATION = 16
+"""uvloop accepts one connection per iteration and descriptor, so the port is listened to with this many."""
 SWEEP_SECONDS = 1.0
 REDIAL_SECONDS = 5.0
 """How long peers may take to replace a connection that new TLS settings do not allow."""
@@ -65,26 +77,26 @@ class _Accepted(asyncio.Protocol):
     def __init__(self, listener: Listener) -> None:
         self.address = ""
         self.counted = False
-        self.transport: asyncio.Transport
+        self.transport: SlicedConnection
         self._inner_transport: asyncio.Transport | None = None
         """The transport that the protocol writes to: the socket's, or the TLS connection on it."""
         self._listener = listener
         self._tls: TlsConnection | None = None
         self._frames: InboundProtocol | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: FairTicker | None = None
         self._full = False
         self._inner_protocol: int | None = None
         """The protocol inside TLS, if the byte before the handshake implies it."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports have the interface of asyncio's, but are not subclasses.
-        self.transport = cast(asyncio.Transport, transport)
+        self.transport = cast(SlicedConnection, transport)
         why = self._listener.opened(self)
         if why:
             self.refuse(why)
             return
-        loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(self._listener.handshake_seconds, self.refuse, "no protocol byte in time")
+        listener = self._listener
+        refuse = partial(self.refuse, "no protocol byte in time")
+        self._timer = fair_timeout(listener.admission, listener.handshake_seconds, refuse)
 
     def data_received(self, data: bytes) -> None:
         listener = self._listener
@@ -93,7 +105,9 @@ class _Accepted(asyncio.Protocol):
                 self._inner_protocol = data[0] if data[0] == CERTIFICATE_PROTOCOL else None
                 self._stop_timer()  # the handshake has its own timeout
                 context = listener.anonymous_tls if data[0] == CERTIFICATE_PROTOCOL else None
-                self._tls = listener.tls.accept(lambda: _Decrypted(self), context)
+                self._tls = listener.tls.accept(
+                    lambda: _Decrypted(self), context, urgent=listener.is_peer_host(self.address)
+                )
                 self._tls.connection_made(self.transport)
                 data = data[1:]
             elif listener.only_tls:
@@ -123,6 +137,7 @@ class _Accepted(asyncio.Protocol):
                 return
             self._stop_timer()
             self._inner_transport = transport
+            self.transport.time_slices = self._listener.time_slices_for(first, self.address)
             frames = self._frames = accept()
             frames.answers = True
             frames.from_server = from_server
@@ -131,7 +146,11 @@ class _Accepted(asyncio.Protocol):
             if self._inner_protocol is None:
                 data = data[1:]
         frames.data_received(data)
-        self._listener.partial_frames.update(self, *frames.unfinished, asyncio.get_running_loop().time())
+        self.count_unfinished()
+
+    def count_unfinished(self) -> None:
+        if self._frames is not None:
+            self._listener.partial_frames.update(self, *self._frames.unfinished, self._listener.now)
 
     def eof_received(self) -> bool | None:
         if self._tls is not None:
@@ -142,9 +161,11 @@ class _Accepted(asyncio.Protocol):
         return self._frames.eof_received() if self._frames is not None else None
 
     def _unread_changed(self, number: int, size: int) -> None:
-        if self._full and self._frames is not None:
+        if self._frames is None:
+            return
+        if self._full:
             number, size = 0, self._frames.unsent_bytes
-        self._listener.unread.update(self, number, size, asyncio.get_running_loop().time())
+        self._listener.unread.update(self, number, size, self._listener.now)
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -155,7 +176,7 @@ class _Accepted(asyncio.Protocol):
         self._full = True
         if self._frames is not None:
             self._frames.pause_writing()
-            self._listener.unread.update(self, 0, self._frames.unsent_bytes, asyncio.get_running_loop().time())
+            self._listener.unread.update(self, 0, self._frames.unsent_bytes, self._listener.now)
 
     def resume_writing(self) -> None:
         self._full = False
@@ -180,12 +201,15 @@ class _Accepted(asyncio.Protocol):
         self.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        """Leaves no reference cycle: the garbage collector may never look at a connection again."""
         self._stop_timer()
-        if self._tls is not None:
-            self._tls.connection_lost(exc)
+        tls, frames = self._tls, self._frames
+        self._tls = self._frames = self._inner_transport = None
+        if tls is not None:
+            tls.connection_lost(exc)
         self._listener.closed(self)
-        if self._frames is not None:
-            self._frames.connection_lost(exc)
+        if frames is not None:
+            frames.connection_lost(exc)
 
 
 DER = 2
@@ -241,7 +265,20 @@ class Listener:
     peer with a certificate for this name counts as a server; empty: every peer does.
     """
 
-    def __init__(self, logger: logging.Logger, handshake_seconds: float = 5.0, per_address: int = 100) -> None:
+    def __init__(
+        self, logger: logging.Logger, handshake_seconds: float = 5.0, per_address: int = 100, clock: Clock | None = None
+    ) -> None:
+        clock = clock or SystemClock()
+        self.admission = TimeSlices(clock)
+        """For new connections, until their protocol is known."""
+        self.time_slices = TimeSlices(clock)
+        """For all work of established connections."""
+        self._peer_slices = TimeSlices(clock)
+        self.is_peer_host: Callable[[str], bool] = lambda host: False
+        """Whether a Raft peer has this IP address. That shortens waits, and permits nothing."""
+        self.now = 0.0
+        """The clock of the buffer budgets, in seconds. It stands still while this server is behind."""
+        self.queued = QueuedBytes()
         self.protocols: dict[int, Acceptor] = {}
         self.tls: TlsServer | None = None
         self.anonymous_tls: ssl.SSLContext | None = None
@@ -258,15 +295,26 @@ class Listener:
         self.unread: BufferBudget[_Accepted] = BufferBudget("answers that are not read", _Accepted.refuse)
         self.refusals = RefusalLog(logger, "RPC connection refused")
         self.accepted: set[_Accepted] = set()
-        self._server: asyncio.Server | None = None
-        self._sweeper: asyncio.TimerHandle | None = None
+        self._servers: list[asyncio.Server] = []
+        self._sweeper: FairTicker | None = None
 
     async def start(self, host: str, port: int) -> int:
         """Listens, and returns the bound port (``port`` 0: any). Raises OSError."""
         loop = asyncio.get_running_loop()
-        self._server = await loop.create_server(lambda: _Accepted(self), sock=bind_tcp(host, port), backlog=512)
-        self._sweep()
-        return int(self._server.sockets[0].getsockname()[1])
+        with closing(bind_tcp(host, port)) as bound:
+            for _ in range(ACCEPTS_PER_ITERATION):
+                self._servers.append(await loop.create_server(self._accept, sock=bound.dup(), backlog=BACKLOG))
+            self._sweeper = FairTicker(self.time_slices, SWEEP_SECONDS, self.sweep)
+            return int(bound.getsockname()[1])
+
+    def _accept(self) -> SlicedConnection:
+        return SlicedConnection(_Accepted(self), self.admission, self.queued)
+
+    def time_slices_for(self, protocol: int, address: str) -> TimeSlices | None:
+        """Where the data of an established connection waits. Raft's never does, and other servers' not for agents."""
+        if protocol == RAFT_PROTOCOL:
+            return None
+        return self._peer_slices if protocol == RPC_PROTOCOL and self.is_peer_host(address) else self.time_slices
 
     def opened(self, connection: _Accepted) -> str:
         """Counts the connection. Returns why it is refused, or ""."""
@@ -309,17 +357,18 @@ class Listener:
         if connection.counted:
             self.clients.leave(connection.address)
 
-    def _sweep(self) -> None:
-        loop = asyncio.get_running_loop()
-        self._sweeper = loop.call_later(SWEEP_SECONDS, self._sweep)
-        now = loop.time()
-        self.partial_frames.expire(now)
-        self.unread.expire(now)
+    def sweep(self) -> None:
+        """Another second has passed, not counting delays of this server. Closes connections that take too long."""
+        self.now += SWEEP_SECONDS
+        for connection in list(self.partial_frames):
+            connection.count_unfinished()  # what waited for a time slice has been handled since
+        self.partial_frames.expire(self.now)
+        self.unread.expire(self.now)
 
     async def stop(self) -> None:
         if self._sweeper is not None:
             self._sweeper.cancel()
-        if self._server is not None:
-            self._server.close()
+        for server in self._servers:
+            server.close()
         for connection in list(self.accepted):
             connection.transport.abort()

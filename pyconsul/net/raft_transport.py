@@ -94,6 +94,7 @@ class RaftTransport:
         self._on_payloads = on_payloads
         self._peers: dict[str, _Peer] = {}
         self._unreachable: set[str] = set()
+        self._hosts: set[str] = set()
         self._closed = False
         self.on_lost: Callable[[str], None] = _ignore
 
@@ -107,6 +108,17 @@ class RaftTransport:
 
     def keep_only(self, addresses: set[str]) -> None:
         """Closes connections to all other peers."""
+        self._hosts = {address.rpartition(":")[0].strip("[]") for address in addresses}
+        self._close_except(addresses)
+
+    def redial(self) -> None:
+        """Closes all connections; the next message opens a new one."""
+        self._close_except(set())
+
+    def is_peer_host(self, host: str) -> bool:
+        return host in self._hosts
+
+    def _close_except(self, addresses: set[str]) -> None:
         for address in [each for each in self._peers if each not in addresses]:
             self._peers.pop(address).close()
             self._unreachable.discard(address)

@@ -14,6 +14,7 @@ from typing import Any, cast
 
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
 from pyconsul.net.direct_write import DirectWriter
+from pyconsul.system.fair_timers import FairTicker, fair_timeout
 from pyconsul.system.time_slices import TimeSlices
 
 RECORD_BYTES_MAX = 16_384
@@ -41,32 +42,39 @@ class TlsServer:
         handshakes: ClientLimit | None = None,
     ) -> None:
         self.context = context
-        self.time_slices = time_slices
+        self.first_steps = time_slices.child()
+        self.later_steps = time_slices.child()
+        """Handshakes that have begun are finished, however many others wait for their first step."""
         self.refusals = refusals
         self.handshake_seconds = handshake_seconds
         self.plaintext_response = plaintext_response
         self.for_agents = for_agents
         self.handshakes = handshakes or ClientLimit(0)
 
-    def accept(self, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext | None = None) -> TlsConnection:
+    def accept(
+        self, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext | None = None, *, urgent: bool = False
+    ) -> TlsConnection:
         """The protocol for an accepted connection. ``protocol`` is called after the handshake. ``context`` overrides
-        the server's.
+        the server's. ``urgent``: it does not wait behind other new connections.
         """
-        return TlsConnection(self, protocol, context or self.context)
+        return TlsConnection(self, protocol, context or self.context, self.later_steps if urgent else self.first_steps)
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):
     """A protocol for the transport below, and a transport for the protocol above."""
 
-    def __init__(self, server: TlsServer, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext) -> None:
+    def __init__(
+        self, server: TlsServer, protocol: Callable[[], asyncio.Protocol], context: ssl.SSLContext, steps: TimeSlices
+    ) -> None:
         super().__init__()
+        self._steps = steps
         self._server = server
         self._protocol_factory = protocol
         self._above: asyncio.Protocol | None = None
         self._below: asyncio.Transport
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: FairTicker | None = None
         self._begun = self._step_queued = self._ended = False
         self._counted = ""
         """The client's address, as long as its handshake is counted."""
@@ -84,7 +92,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._refuse("too many handshakes at once")
             return
         self._counted = address
-        self._timer = asyncio.get_running_loop().call_later(self._server.handshake_seconds, self.abort)
+        self._timer = fair_timeout(self._server.first_steps, self._server.handshake_seconds, self.abort)
 
     def data_received(self, data: bytes) -> None:
         if self._ended:
@@ -100,10 +108,10 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._read()
         elif not self._step_queued:
             self._step_queued = True
-            self._server.time_slices.later(self._handshake_step)
+            self._steps.later(self._handshake_step)
 
     def _handshake_step(self) -> None:
-        self._step_queued = False
+        self._step_queued, self._steps = False, self._server.later_steps
         if self._ended:
             return
         try:

@@ -14,6 +14,7 @@ from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.net.rpc import RpcServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.config import ServerConfig
+from pyconsul.system.clock import Clock
 from pyconsul.system.oserrors import errno_text
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_REQUEST
@@ -25,11 +26,11 @@ class Connections:
     ``rpc`` serves incoming calls, ``pool`` makes outgoing ones. ``port`` is the bound one after ``listen``.
     """
 
-    def __init__(self, config: ServerConfig, metrics: Metrics, logger: logging.Logger) -> None:
+    def __init__(self, config: ServerConfig, clock: Clock, metrics: Metrics, logger: logging.Logger) -> None:
         self.port = config.rpc_port
         limits = config.limits
         self.listener = Listener(
-            logger.getChild("rpc"), limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client
+            logger.getChild("rpc"), limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client, clock
         )
         self.dialer = Dialer()
         self.pool = rpc_methods.RpcPool(self.dialer)
@@ -46,6 +47,7 @@ class Connections:
         """Creates the Raft transport. Incoming messages go to ``receive``."""
         self._transport = transport = RaftTransport(logger, receive, self.dialer)
         self.listener.protocols[RAFT_PROTOCOL] = transport.accept
+        self.listener.is_peer_host = transport.is_peer_host
         return transport
 
     async def listen(self) -> None:
@@ -61,7 +63,7 @@ class Connections:
     def redial(self) -> None:
         """Replaces all connections to other servers, without an interruption."""
         if self._transport is not None:
-            self._transport.keep_only(set())
+            self._transport.redial()
         self.pool.redial()
 
     async def close(self) -> None:

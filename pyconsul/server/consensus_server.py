@@ -64,7 +64,7 @@ class ConsensusServer:
     ) -> None:  # fmt: skip
         self.config = config
         self.metrics = metrics or Metrics()
-        self.connections = Connections(config, self.metrics, logger)
+        self.connections = Connections(config, clock, self.metrics, logger)
         self.consensus: Consensus
         self.operators: Operators
         self.ca: ForwardingCa

@@ -33,47 +33,62 @@ def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iter
 
 
 class TimeSlices:
-    """A queue of time-sliced work. One per HTTP server, per connection of a client agent, and per kind of gossip work.
+    """A queue of time-sliced work. Before starting work, check ``is_over``. If it returns True, pass the work to
+    ``later``.
 
-    Before starting work, check ``is_over``. If it returns True, pass the work to ``later``. ``parent``: several queues
-    share its time slice, one after the other.
+    Without ``parent``, it has one time slice per iteration; there are only a few of those, such as one per port. With
+    ``parent``, as for a connection, it takes turns with the parent's other work, and costs nothing while it waits.
     """
 
-    __slots__ = ("_began", "_deadline", "_now", "_parent", "_paused", "_waiting", "began_s")
+    __slots__ = (
+        "_clock", "_deadline", "_now", "_parent", "_paused", "_root", "_scheduled", "_waiting", "_working", "began_s",
+    )  # fmt: skip
 
     def __init__(self, clock: Clock, parent: TimeSlices | None = None) -> None:
+        self._clock = clock
         self._now = clock.monotonic
         self._parent = parent
+        self._root: TimeSlices | None = None if parent is None else parent._root or parent
+        """The ancestor whose time slice this is. None, not ``self``: that would be a reference cycle."""
         self.began_s = 0.0
-        """When the current time slice began, or the last one."""
-        self._began = self._paused = False
+        """When the current time slice began, or the last one. Only without a parent."""
+        self._scheduled = False
+        """``_work`` is going to be called: by the parent, or else by the loop, and then a time slice is running."""
+        self._paused = self._working = False
         self._deadline = 0.0
         self._waiting: deque[Work] = deque()
 
+    def child(self) -> TimeSlices:
+        """A new queue with this one as its parent."""
+        return TimeSlices(self._clock, self)
+
     def is_over(self) -> bool:
         """Whether this iteration's time slice is used up, or other work is already queued."""
-        if self._began or self._paused:
-            return self._paused or bool(self._waiting) or self._now() >= self._deadline
-        if self._parent is not None and self._parent.is_over():
+        if self._paused or self._waiting:
             return True
-        self._begin()
-        return False
+        parent = self._parent
+        if parent is None:
+            if self._scheduled:
+                return self._now() >= self._deadline
+            self._schedule()
+            return False
+        if self._working or parent._working:  # it has waited for its turn already
+            return self._now() >= (self._root or self)._deadline
+        return parent.is_over()
 
     def is_first(self) -> bool:
         """As ``not is_over()``, but only for the first work of an iteration."""
-        return not (self._began or self.is_over())
+        return not ((self._root or self)._scheduled or self.is_over())
 
     def later(self, work: Work) -> None:
-        """Queues ``work`` for a later iteration. It must not raise."""
+        """Queues ``work`` behind what is waiting. It must not raise."""
         self._waiting.append(work)
-        if not self._began:
-            self._begin()
+        if not self._scheduled:
+            self._schedule()
 
     def end(self) -> None:
         """Ends this iteration's time slice early, for work that was just started and continues in the next one."""
-        self._deadline = 0.0
-        if self._parent is not None:
-            self._parent.end()
+        (self._root or self)._deadline = 0.0
 
     def hold(self) -> None:
         """Backpressure: pauses all work until ``release``."""
@@ -81,8 +96,8 @@ class TimeSlices:
 
     def release(self) -> None:
         self._paused = False
-        if self._waiting and not self._began:
-            self._begin()
+        if self._waiting and not self._scheduled:
+            self._schedule()
 
     async def next(self) -> None:
         """Waits for a later iteration and takes its whole time slice, for one large step."""
@@ -95,25 +110,31 @@ class TimeSlices:
             granted.set_result(None)
             self.end()
 
-    def _begin(self) -> None:
-        self._began = True
+    def _schedule(self) -> None:
+        self._scheduled = True
+        if self._parent is not None:
+            self._parent.later(self._work)
+            return
         self.began_s = self._now()
         self._deadline = self.began_s + SLICE_SECONDS
-        asyncio.get_running_loop().call_soon(self._next)
-
-    def _next(self) -> None:
-        if self._parent is not None and self._waiting and self._parent.is_over():
-            self._parent.later(self._work)
-        else:
-            self._work()
+        asyncio.get_running_loop().call_soon(self._work)
 
     def _work(self) -> None:
-        waiting = self._waiting
-        self._began = False
+        waiting, root = self._waiting, self._root or self
         if self._paused or not waiting:
+            self._scheduled = False
             return
-        self._begin()
-        while waiting and not self._paused:
-            waiting.popleft()()
-            if self._now() >= self._deadline:
-                return
+        if root is self:
+            self._schedule()
+        self._working = True
+        try:
+            while waiting and not self._paused:
+                waiting.popleft()()
+                if self._now() >= root._deadline:
+                    return
+        finally:
+            self._working = False
+            if root is not self:
+                self._scheduled = False
+                if waiting and not self._paused:
+                    self._schedule()

@@ -170,7 +170,7 @@ def _of_consul(first: int) -> Target:
         async def serve() -> None:
             backend, clock = LocalBackend(), SystemClock()
             http = ForwardedHttp(backend, AGENT, clock, seeded_random(1), Metrics())
-            connection = protocols(Endpoints(http, "dc1"), clock, AutoEncrypt(), LargeReplies())[first]()
+            connection = protocols(Endpoints(http, "dc1"), TimeSlices(clock), AutoEncrypt(), LargeReplies())[first]()
             await _received(cast(asyncio.Protocol, connection), data, turn)
             backend.consensus.close()
 

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from pyconsul.errors import DecodeError
 from pyconsul.net.admission import RefusalLog
+from pyconsul.net.buffer_budget import OUR_TURN
 from pyconsul.net.connection import configure_socket
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.dispatch import CallHandler, Reply
@@ -101,7 +102,7 @@ class CallConnection(asyncio.Protocol):
         self._refused: set[int] = set()
         """Streams that were reset during this read, which may contain more of their data."""
         self._waiting: dict[int, int] = {}
-        """Streams with calls that have not started, each with a unique serial number."""
+        """Streams that wait for the rest of a call, each with a unique serial number."""
         self._waiting_bytes = self._serial = self._unread = 0
         self._transport: asyncio.Transport
         self._full = self._paused = self._flush_scheduled = self._closed = False
@@ -111,7 +112,7 @@ class CallConnection(asyncio.Protocol):
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        return next(iter(self._waiting.values()), 0), self._waiting_bytes
+        return next(iter(self._waiting.values()), OUR_TURN), self._waiting_bytes
 
     @property
     def unsent_bytes(self) -> int:
@@ -143,9 +144,6 @@ class CallConnection(asyncio.Protocol):
         stream.reader.feed(chunk)
         stream.received += len(chunk)
         self._waiting_bytes += len(chunk)
-        if number not in self._waiting:
-            self._serial += 1
-            self._waiting[number] = self._serial
         self._schedule(partial(self._advance, number, stream))
 
     def _schedule(self, work: Callable[[], None]) -> None:
@@ -161,8 +159,12 @@ class CallConnection(asyncio.Protocol):
         try:
             if stream.reader.is_complete():
                 stream.is_busy = True
+                self._waiting.pop(number, None)
                 self._schedule(partial(self._begin, number, stream))
             else:
+                if stream.reader.waiting_bytes and number not in self._waiting:
+                    self._serial += 1
+                    self._waiting[number] = self._serial
                 self._update_window(number, stream)
         except DecodeError as error:
             self._refuse(number, error)
@@ -181,12 +183,7 @@ class CallConnection(asyncio.Protocol):
         except DecodeError as error:
             self._refuse(number, error)
             return
-        after = stream.reader.waiting_bytes
-        self._waiting_bytes -= before - after
-        del self._waiting[number]
-        if after:
-            self._serial += 1
-            self._waiting[number] = self._serial
+        self._waiting_bytes -= before - stream.reader.waiting_bytes
         serving = self._dispatcher.begin(call, self._time_slices, partial(self._on_reply, number, stream))
         if stream.is_busy:
             stream.serving = serving

@@ -17,7 +17,6 @@ from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.snapshots import SnapshotConnection
 from pyconsul.rpc.wire.grpc_status import GRPC
 from pyconsul.rpc.wire.yamux import Session
-from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import TimeSlices
 
 CALLS, MULTIPLEXED_CALLS, SNAPSHOT = 0, 4, 5
@@ -29,14 +28,13 @@ ANONYMOUS_BYTES_MAX = 256 * 1024
 
 
 def protocols(
-    endpoints: Endpoints, clock: Clock, auto_encrypt: AutoEncrypt, large: LargeReplies
+    endpoints: Endpoints, time_slices: TimeSlices, auto_encrypt: AutoEncrypt, large: LargeReplies
 ) -> dict[int, Acceptor]:
-    """The acceptor of each protocol, by its first byte."""
-    common = TimeSlices(clock)
+    """The acceptor of each protocol, by its first byte. The connections take turns in ``time_slices``."""
     refusals = RefusalLog(logging.getLogger("agent.server"), "RPC connection or stream closed")
 
     def calls(streams: Callable[[], Multiplexer], answers: CallHandler, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:
-        return lambda: CallConnection(answers, streams(), TimeSlices(clock, common), bytes_max, refusals)
+        return lambda: CallConnection(answers, streams(), time_slices.child(), bytes_max, refusals)
 
     answers = RpcDispatcher(endpoints, large)
 
@@ -44,6 +42,6 @@ def protocols(
         CALLS: calls(SingleStream, answers),
         MULTIPLEXED_CALLS: calls(Session, answers),
         CERTIFICATE_PROTOCOL: calls(SingleStream, InsecureHandlers(endpoints, auto_encrypt), ANONYMOUS_BYTES_MAX),
-        SNAPSHOT: lambda: SnapshotConnection(endpoints, TimeSlices(clock, common)),
-        GRPC: lambda: GrpcConnection(endpoints, TimeSlices(clock, common), refusals),
+        SNAPSHOT: lambda: SnapshotConnection(endpoints, time_slices.child()),
+        GRPC: lambda: GrpcConnection(endpoints, time_slices.child(), refusals),
     }

@@ -20,7 +20,6 @@ from pyconsul.rpc.forwarding.http_messages import (
     encode,
 )
 from pyconsul.server.rpc_methods import failure_of
-from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import TimeSlices
 
@@ -118,10 +117,9 @@ def _forget(running: dict[int, _InFlight], number: int) -> None:
 class HttpService:
     """Handles the requests of client agents with ``serve``. Requests are dropped when their connection closes."""
 
-    def __init__(self, serve: Serve, clock: Clock) -> None:
+    def __init__(self, serve: Serve, time_slices: TimeSlices) -> None:
         self._serve = serve
-        self._clock = clock
-        self._time_slices = TimeSlices(clock)
+        self._time_slices = time_slices
         """The parent of all connections' time slices."""
         self._in_flight: dict[FrameConnection, dict[int, _InFlight]] = {}
 
@@ -142,7 +140,7 @@ class HttpService:
             reply(failure_of(OverloadedError("too many requests of this client agent in progress")), b"")
             return
         if connection.time_slices is None:
-            connection.time_slices = TimeSlices(self._clock, self._time_slices)
+            connection.time_slices = self._time_slices.child()
         request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.time_slices)
 
         def done(answer: HttpAnswer, chunks: Chunks | None) -> None:

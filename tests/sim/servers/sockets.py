@@ -43,6 +43,9 @@ class SimSocket:
     def getsockname(self) -> Address:
         return self.address
 
+    def dup(self) -> SimSocket:
+        return self
+
     def close(self) -> None:
         """Nothing is open yet."""
 

@@ -127,7 +127,7 @@ async def test_writes_are_carried_out_for_clients_that_leave_at_once(site: Start
             writer.write(GET)
             await reader.readuntil(b"value")
         for _ in range(50):
-            here.tls.time_slices.later(here.tls.time_slices.end)  # work of others, which takes a turn each
+            here.tls.first_steps.later(here.tls.first_steps.end)  # work of others, which takes a turn each
         for number, (_, writer) in enumerate(clients):
             writer.write(b"PUT /v1/kv/left/%d HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" % number)
             writer.close()

@@ -25,7 +25,6 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.server.certificates import certify, new_csr, new_key, new_root
-from pyconsul.system.clock import SystemClock
 from pyconsul_cli import certificates
 
 NOTHING, READS, ALL = "nothing", "reads", "all"
@@ -113,7 +112,7 @@ async def test_who_may_do_what(folder: Path) -> None:
         how = settings(folder, caller, "verify_outgoing = true" if caller else "")
         found[caller] = []
         for rules in IN_TURN:
-            configure_incoming_tls(server, settings(folder, "server", rules), SystemClock(), "")
+            configure_incoming_tls(server, settings(folder, "server", rules), "")
             found[caller].append(await may_do(port, how))
     await server.stop()
     assert found == {caller: list(may) for caller, may in CALLERS.items()}
@@ -139,7 +138,7 @@ async def test_agents_with_certificates_of_the_own_authority_are_no_servers(fold
     config = replace(config, tls=replace(config.tls, auto_encrypt_allow=True))
     server = listener()
     port = await server.start("127.0.0.1", 0)
-    configure_incoming_tls(server, config, SystemClock(), root.certificate)
+    configure_incoming_tls(server, config, root.certificate)
     assert await may_do(port, settings(folder, "agent", "verify_outgoing = true")) == READS
     assert await may_do(port, settings(folder, "server", "verify_outgoing = true")) == ALL
     await server.stop()
@@ -149,7 +148,7 @@ async def test_agents_with_certificates_of_the_own_authority_are_no_servers(fold
 async def test_an_agent_of_consul_that_asks_for_a_certificate_is_asked_for_none(folder: Path, caller: str) -> None:
     """It would show the one that it has to replace. Nor does a good one make it a server there."""
     server = listener()
-    configure_incoming_tls(server, settings(folder, "server", IN_TURN[2]), SystemClock(), "")
+    configure_incoming_tls(server, settings(folder, "server", IN_TURN[2]), "")
     _, writer = await asyncio.open_connection("127.0.0.1", await server.start("127.0.0.1", 0))
     came: asyncio.Future[FrameConnection] = asyncio.get_running_loop().create_future()
     server.protocols[CERTIFICATE_PROTOCOL] = lambda: came.set_result(RpcServer().accept()) or came.result()
@@ -167,7 +166,7 @@ async def test_whom_a_caller_trusts(folder: Path) -> None:
     port = await server.start("127.0.0.1", 0)
     found = {}
     for name in TRUSTED:
-        configure_incoming_tls(server, settings(folder, name, ""), SystemClock(), "")
+        configure_incoming_tls(server, settings(folder, name, ""), "")
         found[name] = tuple(
             [
                 await may_do(port, settings(folder, "server", f"{rule} = true")) == ALL

@@ -120,3 +120,34 @@ async def test_who_begins_something_asks_for_the_common_time_too() -> None:
     assert not first.is_over()
     time.now += SLICE_SECONDS
     assert second.is_over()
+
+
+async def test_waiting_queues_of_connections_schedule_nothing_on_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    time = SetClock(0.0)
+    common, worker = TimeSlices(time), Worker(time, 0.1)
+    scheduled: list[object] = []
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio.get_running_loop(), "call_soon", scheduled.append)
+        for _ in range(1000):
+            TimeSlices(time, common).later(lambda: worker.work("piece"))
+    assert len(scheduled) == 1
+
+
+async def test_a_queue_gets_only_the_rest_of_the_common_time() -> None:
+    time = SetClock(0.0)
+    common, worker = TimeSlices(time), Worker(time, 0.3)
+    short, long = TimeSlices(time, common), TimeSlices(time, TimeSlices(time, common))
+    for queue in 3 * [short] + 20 * [long]:
+        queue.later(lambda: worker.work("piece"))
+    for turn in range(1, 6):
+        await asyncio.sleep(0)
+        assert len(worker.done) == 4 * turn
+
+
+async def test_work_that_has_waited_for_its_turn_does_not_wait_again_in_the_queue_of_its_connection() -> None:
+    common = TimeSlices(SetClock(0.0))
+    found: list[bool] = []
+    for _ in range(2):
+        common.later(lambda: found.append(common.child().is_over()))
+    await asyncio.sleep(0)
+    assert found == [False, False]

@@ -42,6 +42,7 @@ from pyconsul.rpc.forwarding.server_side import ForwardedHttp, ForwardedRequest
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.sorted_map import BLOCK_MAX
 from pyconsul.system.clock import SystemClock, system_random
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
@@ -114,7 +115,9 @@ async def site(routes: list[Route], context: ssl.SSLContext | None) -> AsyncIter
 async def asking(routes: Iterable[Route]) -> AsyncIterator[ClientRpc]:
     """A client agent's connection to a server that has these endpoints."""
     backend, clock, random = LocalBackend(), SystemClock(), system_random()
-    service = HttpService(ForwardedHttp(backend, agent_config(), clock, random, Metrics(), routes).serve, clock)
+    service = HttpService(
+        ForwardedHttp(backend, agent_config(), clock, random, Metrics(), routes).serve, TimeSlices(clock)
+    )
     answering, listener = RpcServer(), Listener(logging.getLogger("test"))
     service.register(answering)
     listener.protocols[RPC_PROTOCOL] = answering.accept

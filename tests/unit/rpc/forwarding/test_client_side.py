@@ -53,7 +53,7 @@ class FakeServer:
         self.calls: list[HttpCall] = []
         self.waiting: list[tuple[Answering, Done]] = []
         self.rpc = RpcServer()
-        self.service = HttpService(self.serve, SystemClock())
+        self.service = HttpService(self.serve, TimeSlices(SystemClock()))
         self.service.register(self.rpc)
         self.listener = Listener(logger)
         self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept

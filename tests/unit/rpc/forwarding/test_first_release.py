@@ -63,7 +63,7 @@ def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | 
 
 async def test_its_client_agents_fetch_large_answers_in_parts(listener: Listener) -> None:
     rpc, backend = RpcServer(), LocalBackend()
-    http = HttpService(serve, SystemClock())
+    http = HttpService(serve, TimeSlices(SystemClock()))
     http.register(rpc)
     answers = FirstReleaseHandlers(rpc, http, AntiEntropyHandlers(rpc, backend.consensus, None))
     listener.protocols[RPC_PROTOCOL] = rpc.accept

@@ -97,7 +97,9 @@ async def test_agents_of_all_releases_tell_of_their_nodes(
     register: list[Any], read: list[Any], update: list[Any], answer: list[Any]
 ) -> None:
     server, backend, clock = RpcServer(), LocalBackend(), SystemClock()
-    http = HttpService(ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics()).serve, clock)
+    http = HttpService(
+        ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics()).serve, TimeSlices(clock)
+    )
     http.register(server)
     FirstReleaseHandlers(server, http, AntiEntropyHandlers(server, backend.consensus, None))
     connection: Any = Connection()

@@ -62,7 +62,7 @@ async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection()
     def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done) -> Any:
         done(HttpAnswer(200, b"", False, b"", True), pieces())
 
-    service = HttpService(serve, SystemClock())
+    service = HttpService(serve, TimeSlices(SystemClock()))
     connection: Any = Connection()
     answers: asyncio.Queue[bytes] = asyncio.Queue()
 

@@ -1,0 +1,54 @@
+"""Timers for the time limits of peers. They count neither the time that the event loop was late, nor time in a queue.
+
+So a peer is never blamed for bytes that it has sent and that this agent has not read or handled yet.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from pyconsul.system.time_slices import TimeSlices
+
+TIMEOUT_STEPS = 5
+
+
+class FairTicker:
+    """Waits for ``seconds``, then for its turn in ``time_slices``, then calls ``tick``; and so on until ``cancel``."""
+
+    __slots__ = ("_seconds", "_tick", "_time_slices", "_timer")
+
+    def __init__(self, time_slices: TimeSlices, seconds: float, tick: Callable[[], None]) -> None:
+        self._time_slices = time_slices
+        self._seconds = seconds
+        self._tick: Callable[[], None] | None = tick
+        self._timer: asyncio.TimerHandle | None = None
+        self._wait()
+
+    def cancel(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._tick = None
+
+    def _wait(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(self._seconds, self._time_slices.later, self._fire)
+
+    def _fire(self) -> None:
+        if self._tick is not None:
+            self._wait()
+            self._tick()
+
+
+def fair_timeout(time_slices: TimeSlices, seconds: float, expired: Callable[[], None]) -> FairTicker:
+    """Calls ``expired`` once, unless it is cancelled. It counts in steps, with the sockets read between them."""
+    steps = 0
+
+    def step() -> None:
+        nonlocal steps
+        steps += 1
+        if steps == TIMEOUT_STEPS:
+            ticker.cancel()
+            expired()
+
+    ticker = FairTicker(time_slices, seconds / TIMEOUT_STEPS, step)
+    return ticker
