@@ -30,6 +30,8 @@ from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import stored_data
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.system.clock import Clock
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Count
 from tests.sim.runtime import THREAD, current_process
 from tests.sim.servers.network import Answered
@@ -52,7 +54,7 @@ class SimTransport:
     def __init__(self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialer: Dialer) -> None:
         self._node = current_node()
         self._node.on_payloads = on_payloads
-        self.accept = None
+        self.accept = self.is_peer_host = None
 
     def send(self, address: str, payload: bytes) -> None:
         self._node.cluster.network.send(self._node, address, payload)
@@ -67,8 +69,9 @@ class SimTransport:
 class SimListener:
     """Listener: the node is reachable while its process runs."""
 
-    def __init__(self, logger: logging.Logger, handshake_seconds: float, per_address: int) -> None:
+    def __init__(self, logger: logging.Logger, handshake_seconds: float, per_address: int, clock: Clock) -> None:
         self.protocols: dict[Any, Any] = {}
+        self.time_slices = TimeSlices(clock)
 
     async def start(self, host: str, port: int) -> int:
         return port

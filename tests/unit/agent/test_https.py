@@ -25,6 +25,7 @@ from pyconsul.errors import ConfigError
 from pyconsul.net.admission import ClientLimit, RefusalLog
 from pyconsul.net.tls import TlsServer
 from pyconsul.state.fsm.commands import KVSet
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend, local_server
 from pyconsul.testing.processes import AddressBlock
 from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
@@ -72,8 +73,8 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
 class Site:
     """An HTTPS server with the key a, and its clients."""
 
-    def __init__(self, port: int, tls: TlsServer, files: Files) -> None:
-        self.port, self.tls, self._files = port, tls, files
+    def __init__(self, port: int, tls: TlsServer, time_slices: TimeSlices, files: Files) -> None:
+        self.port, self.tls, self.time_slices, self._files = port, tls, time_slices, files
 
     async def connect(
         self, name: str = "", context: ssl.SSLContext | None = None
@@ -111,7 +112,7 @@ def site(files: Files) -> Start:
         )  # fmt: skip
         [(_, port)] = await server.start(["127.0.0.1"], tls=tls)
         try:
-            yield Site(port, tls, files)
+            yield Site(port, tls, server.app.time_slices, files)
         finally:
             await server.close(0)
             backend.consensus.close()
@@ -127,7 +128,7 @@ async def test_writes_are_carried_out_for_clients_that_leave_at_once(site: Start
             writer.write(GET)
             await reader.readuntil(b"value")
         for _ in range(50):
-            here.tls.first_steps.later(here.tls.first_steps.end)  # work of others, which takes a turn each
+            here.time_slices.later(here.time_slices.end)  # work of others, which takes a turn each
         for number, (_, writer) in enumerate(clients):
             writer.write(b"PUT /v1/kv/left/%d HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" % number)
             writer.close()
