@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from compat.bench.rows import Settings, Values
 
 SESSIONS = 200
+HANDSHAKES_AT_ONCE = 8
+"""Few, since those that are unfinished when a turn ends cost time and are not counted."""
 EACH_KEY = """
 local n = 0
 request = function()
@@ -49,6 +51,7 @@ def frequent(peer: Peer, settings: Settings) -> Iterator[Values]:
     """In turns of one second: over longer times, the speed of a machine changes more than versions differ."""
     if peer.name == "etcd":
         return
+    peer.with_https = True
     with peer.running(1) as (server,):
         asyncio.run(load.fill(peer, server, "each/", settings.each_keys, b"v" * 100))
         ids = ",".join(f'"{_session(server)}"' for _ in range(SESSIONS))
@@ -64,6 +67,7 @@ def frequent(peer: Peer, settings: Settings) -> Iterator[Values]:
             "txn": lambda: ask("/", EIGHT_WRITES),
             "renewal": lambda: ask("/", RENEWAL.replace("SESSIONS", ids)),
             "PUT": lambda: load.put_rate(peer, server, settings.connections, 1),
+            "handshake": lambda: load.handshake_rate(server, "/v1/kv/each/0000001", HANDSHAKES_AT_ONCE, 1),
         }
         for name, measure in requests.items():
             for _ in range(int(settings.seconds)):
@@ -74,7 +78,9 @@ def frequent(peer: Peer, settings: Settings) -> Iterator[Values]:
                 cost = (server.processor_seconds() - before) / rate.requests
                 yield {f"each {name}": rate.per_second, f"each {name} cost": cost}
         for _ in range(int(settings.seconds)):
-            yield {"wake few": asyncio.run(load.wake_seconds(peer, server, settings.few_watchers, times=3))}
+            few = asyncio.run(load.wake(peer, server, settings.few_watchers, times=3))
+            many = asyncio.run(load.wake(peer, server, settings.watchers))
+            yield {"wake few": few.latency, "wake cost": many.cost}
 
 
 def _session(server: Server) -> str:

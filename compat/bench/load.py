@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import cast
+from typing import NamedTuple, cast
 
 from compat.bench.peers import HTTPS_PORT, Peer, Server
 
@@ -20,14 +20,27 @@ _UNITS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
 
 DNS_PORT = 8600
 
+X25519_ONLY = """
+openssl_conf = start
+[start]
+ssl_conf = tls
+[tls]
+system_default = groups
+[groups]
+Groups = X25519
+"""
+"""OpenSSL's configuration for ``wrk``, so that all peers make the same key exchange, whatever the machine prefers."""
+
 PUT_SCRIPT = """
 local n = 0
 local headers = {{ ["Content-Type"] = "application/x-www-form-urlencoded", {headers} }}
 request = function()
   n = n + 1
-  return wrk.format("PUT", "{path}" .. (n % {keys}), headers, "{prefix}" .. string.format("%099d", n))
+  local value = string.format("%050d", n) .. string.rep("v", math.random(0, 100))
+  return wrk.format("PUT", "{path}" .. (n % {keys}), headers, "{prefix}" .. value)
 end
 """
+"""Values have 100 bytes on average. Their lengths vary as real ones do, and with them the headers."""
 
 
 class Rate:
@@ -49,12 +62,13 @@ def http_rate(
     url = place + path
     command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds:.0f}s", "--latency"]
     command += [f"-H{name}: {value}" for name, value in server.headers.items()]
-    with tempfile.NamedTemporaryFile("w", suffix=".lua") as file:
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "openssl.cnf").write_text(X25519_ONLY)
         if script is not None:
-            file.write(script)
-            file.flush()
-            command += ["-s", file.name]
-        text = subprocess.run([*command, url], check=True, capture_output=True, text=True).stdout
+            Path(folder, "requests.lua").write_text(script)
+            command += ["-s", f"{folder}/requests.lua"]
+        environment = {**os.environ, "OPENSSL_CONF": f"{folder}/openssl.cnf"}
+        text = subprocess.run([*command, url], env=environment, check=True, capture_output=True, text=True).stdout
     errors = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", text)))
     errors += sum(map(int, re.findall(r"(?:connect|read|write|timeout) (\d+)", text)))
 
@@ -78,6 +92,11 @@ def put_rate(
     prefix = peer.put_body(b"").decode()
     script = PUT_SCRIPT.format(path=peer.key_path("bench/"), keys=keys, prefix=prefix, headers=headers)
     return http_rate(server, "/", connections, seconds, script, https)
+
+
+def handshake_rate(server: Server, path: str, connections: int, seconds: float) -> Rate:
+    """A new TLS connection for each GET."""
+    return http_rate(server, path, connections, seconds, 'wrk.headers["Connection"] = "close"', https=True)
 
 
 def dns_rate(server: Server, questions: list[str], seconds: float) -> float:
@@ -127,8 +146,15 @@ class _Waiter(asyncio.Protocol):
             self._transport.close()
 
 
-async def wake_seconds(peer: Peer, server: Server, watchers: int, times: int = 1) -> float:
-    """From one write to the last of so many blocking reads of its key that it wakes: the median of ``times``."""
+class Woken(NamedTuple):
+    """Seconds. ``latency``: from the write to the last answer. ``cost``: of the server, to take and answer one read."""
+
+    latency: float
+    cost: float
+
+
+async def wake(peer: Peer, server: Server, watchers: int, times: int = 1) -> Woken:
+    """One write wakes so many blocking reads of its key: the medians of ``times``."""
     loop = asyncio.get_running_loop()
     ends: list[float] = []
     all_there = asyncio.Event()
@@ -143,10 +169,11 @@ async def wake_seconds(peer: Peer, server: Server, watchers: int, times: int = 1
         _, waiter = await loop.create_connection(lambda: _Waiter(answered), server.address, server.http_port)
         waiters.append(waiter)
     path = peer.key_path("watched")
-    taken = []
+    taken, costs = [], []
     for number in range(times):
         await loop.run_in_executor(None, server.request, "PUT", path, peer.put_body(b"before %d" % number))
         request = await loop.run_in_executor(None, _blocking_read, peer, server, path)
+        used = server.processor_seconds()
         for waiter in waiters:
             waiter.ask(request)
         await asyncio.sleep(1.0 if watchers > 200 else 0.2)  # all of them wait now
@@ -157,9 +184,10 @@ async def wake_seconds(peer: Peer, server: Server, watchers: int, times: int = 1
         await loop.run_in_executor(None, server.request, "PUT", path, peer.put_body(b"after %d" % number))
         await asyncio.wait_for(all_there.wait(), 60)
         taken.append(max(ends) - begin)
+        costs.append((server.processor_seconds() - used) / watchers)
     for waiter in waiters:
         waiter.close()
-    return statistics.median(taken)
+    return Woken(statistics.median(taken), statistics.median(costs))
 
 
 def _blocking_read(peer: Peer, server: Server, path: str) -> bytes:

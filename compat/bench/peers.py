@@ -54,8 +54,7 @@ class Server:
     def processor_seconds(self) -> float:
         """What the process has used so far, in user space and in the kernel (Linux)."""
         assert self.process is not None
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return time.clock_gettime(~self.process.pid << 3 | 2)  # the clock of clock_getcpuclockid(3)
 
     def forget_peak(self) -> None:
         """Peaks count from now on (proc(5), clear_refs)."""

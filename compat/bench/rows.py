@@ -54,7 +54,7 @@ def one_server(peer: Peer, settings: Settings) -> Values:
         asyncio.run(load.fill(peer, server, "list/", settings.list_keys, b"v" * 100))
         listing = "?recurse" if peer.name != "etcd" else "?recursive=true&quorum=true"
         values["1 list"] = load.get_rate(peer, server, "list/", listing, 8, settings.seconds).per_second
-        values["wake"] = asyncio.run(load.wake_seconds(peer, server, settings.watchers))
+        values["wake"] = asyncio.run(load.wake(peer, server, settings.watchers)).latency
     return values
 
 
@@ -104,7 +104,7 @@ def access(peer: Peer, settings: Settings) -> Values:
 
 
 def encrypted(peer: Peer, settings: Settings) -> Values:
-    """HTTPS with connections that stay open, and with a new one for each request."""
+    """HTTPS with connections that stay open."""
     if peer.name == "etcd":
         return {}
     values: Values = {}
@@ -114,8 +114,6 @@ def encrypted(peer: Peer, settings: Settings) -> Values:
         connections, seconds, path = settings.connections, settings.seconds, peer.key_path("one")
         values["https GET"] = load.http_rate(server, path, connections, seconds, https=True).per_second
         values["https PUT"] = load.put_rate(peer, server, connections, seconds, https=True).per_second
-        server.headers = {"Connection": "close"}
-        values["https new"] = load.http_rate(server, path, connections, seconds, https=True).per_second
     return values
 
 
@@ -197,7 +195,10 @@ ROWS = (
     Row("each renewal cost", "… CPU time", "µs"),
     Row("each PUT", "PUT", "/s"),
     Row("each PUT cost", "… CPU time", "µs"),
+    Row("each handshake", "new TLS connections with X25519, each for one GET", "/s"),
+    Row("each handshake cost", "… CPU time", "µs"),
     Row("wake few", "one write wakes 150 blocking queries, latency of the last", "ms"),
+    Row("wake cost", "one write wakes 1,000 blocking queries, CPU time to take and answer each", "µs"),
     Row("1 GET", "one server, GET, 64 connections", "/s"),
     Row("1 GET p99", "… p99 latency", "ms"),
     Row("1 PUT", "one server, PUT, 64 connections", "/s"),
@@ -211,7 +212,6 @@ ROWS = (
     Row("access PUT ratio", "… throughput ÷ that without access control", ""),
     Row("https GET", "one server, HTTPS, GET, 64 connections", "/s"),
     Row("https PUT", "one server, HTTPS, PUT, 64 connections", "/s"),
-    Row("https new", "… new connections, each for one GET", "/s"),
     Row("3 PUT leader", "three servers, PUT at the leader", "/s"),
     Row("3 PUT leader p99", "… p99 latency", "ms"),
     Row("3 PUT follower", "three servers, PUT at a follower", "/s"),
