@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 from functools import cached_property
 from typing import Any, ClassVar
 
@@ -42,9 +43,9 @@ class AgentOperations(ABC):
     def _role_stats(self) -> Stats:
         """The section ``consul`` of ``info``; on servers also ``raft``."""
 
-    def members(self, wan: bool) -> list[MemberInfo]:
+    def members(self, wan: bool, role: str | None = None) -> Iterable[MemberInfo]:
         pool = self.wan if wan else self.lan
-        return [] if pool is None else [member_info(member) for member in pool.members()]
+        return () if pool is None else map(member_info, pool.members(role))
 
     async def self_info(self) -> dict[str, Any]:
         config = self.config

@@ -7,12 +7,19 @@ from __future__ import annotations
 
 import heapq
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
 import msgspec
 
 from pyconsul.gossip.member import Member
 from pyconsul.system.clock import Random
+
+T = TypeVar("T")
+
+AT_ONCE = 64
+"""Members or timers that are handled before yielding to other work."""
+PAUSE = 0.005
 
 
 class Datagram(msgspec.Struct, frozen=True):
@@ -163,6 +170,13 @@ class Context:
 
         self.after(self.random.random() * interval, fire)
 
+    def in_steps(self, items: Sequence[T], work: Callable[[T], None], begin: int = 0) -> None:
+        """Calls ``work`` with the first items now, and with the others after pauses."""
+        for item in items[begin : begin + AT_ONCE]:
+            work(item)
+        if begin + AT_ONCE < len(items):
+            self.after(PAUSE, lambda: self.in_steps(items, work, begin + AT_ONCE))
+
     def deadline(self) -> float | None:
         """When to call ``run_due`` next."""
         while self._heap and self._heap[0][2].callback is None:
@@ -170,8 +184,11 @@ class Context:
         return self._heap[0][0] if self._heap else None
 
     def run_due(self) -> None:
-        while self._heap and self._heap[0][0] <= self.now:
+        """Runs some of the timers that are due. Thousands may be: ``deadline`` is then not in the future."""
+        left = AT_ONCE
+        while left and self._heap and self._heap[0][0] <= self.now:
             timer = heapq.heappop(self._heap)[2]
             if timer.callback is not None:
                 callback, timer.callback = timer.callback, None
                 callback()
+                left -= 1

@@ -156,7 +156,7 @@ class GossipCore:
     ) -> OpenStream:
         stream = self.context.token()
         self._push_pulls[stream] = (join, ignore_old_events)
-        message = self.swim.state(join, to_stranger=not is_known).encode()
+        message = self.swim.state(join, to_stranger=not is_known)
         deadline = self.context.now + self.swim.timings.stream_timeout
         return OpenStream(stream, address, port, message, deadline)
 
@@ -192,13 +192,13 @@ class GossipCore:
             self.serf.user_message(message.payload)
             return None
         if isinstance(message, PushPull):
-            reply = self.swim.state(message.join).encode()
+            reply = self.swim.state(message.join)
             try:
                 self.merger.merge(message, message.join, False)
             except PeerError as error:
                 # The protocol has no rejection message: the other side decides by itself.
                 self.context.log(LOGGER, logging.ERROR, f"memberlist: Failed push/pull merge: {error}")
-                return self.swim.state(message.join, to_stranger=True).encode()
+                return self.swim.state(message.join, to_stranger=True)
             return reply
         raise DecodeError(f"unexpected {type(message).__name__} as first message of a stream")
 

@@ -28,9 +28,9 @@ def normal_address(address: bytes) -> bytes:
 def address_text(address: bytes) -> str:
     """The address in its usual notation; bytes of an invalid length in hex."""
     address = normal_address(address)
-    if len(address) in (4, 16):
-        return str(ipaddress.ip_address(address))
-    return address.hex()
+    if len(address) == 4:
+        return f"{address[0]}.{address[1]}.{address[2]}.{address[3]}"  # ipaddress takes five times as long
+    return str(ipaddress.ip_address(address)) if len(address) == 16 else address.hex()
 
 
 def endpoint_text(address: bytes, port: int) -> str:
@@ -38,9 +38,12 @@ def endpoint_text(address: bytes, port: int) -> str:
 
 
 class Node:
-    """SWIM's record of a member. ``state``: one of the STATE constants; ``state_change``: monotonic seconds."""
+    """SWIM's record of a member. ``state``: one of the STATE constants; ``state_change``: monotonic seconds.
 
-    __slots__ = ("address", "incarnation", "meta", "name", "port", "state", "state_change", "versions")
+    Every change ends with ``update``.
+    """
+
+    __slots__ = ("_encoded", "address", "incarnation", "meta", "name", "port", "state", "state_change", "versions")
 
     def __init__(self, name: str, address: bytes, port: int, state_change: float) -> None:
         self.name = name
@@ -51,6 +54,22 @@ class Node:
         self.incarnation = 0
         self.state = STATE_DEAD
         self.state_change = state_change
+        self._encoded = b""
+
+    def update(self, incarnation: int, state: int, now: float) -> None:
+        """Also encodes the record, since each member that joins asks for all of them."""
+        self.incarnation = incarnation
+        if state != self.state:
+            self.state, self.state_change = state, now
+        self._encoded = self._encode()
+
+    def encoded(self) -> bytes:
+        """The record in a push/pull."""
+        return self._encoded or self._encode()
+
+    def _encode(self) -> bytes:
+        state = NodeState(self.name, self.address, self.port, self.meta, self.incarnation, self.state, self.versions)
+        return state.body()
 
     @property
     def protocol_max(self) -> int:
@@ -71,9 +90,6 @@ class Node:
     @property
     def suspect(self) -> bool:
         return self.state == STATE_SUSPECT
-
-    def to_state(self) -> NodeState:
-        return NodeState(self.name, self.address, self.port, self.meta, self.incarnation, self.state, self.versions)
 
 
 class Member(msgspec.Struct, frozen=True):

@@ -10,14 +10,11 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 
 from pyconsul.errors import PeerError
-from pyconsul.gossip.context import Context
+from pyconsul.gossip.context import AT_ONCE, PAUSE, Context
 from pyconsul.gossip.member import Node
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_LEFT, Alive, Dead, NodeState, PushPull, Suspect
 from pyconsul.gossip.swim import LOGGER, Swim
 
-AT_ONCE = 64
-"""Node records that are merged before yielding to other work."""
-PAUSE = 0.005
 WAITING_MAX = 128 * 1024
 """The most node records in all pending merges."""
 

@@ -200,8 +200,12 @@ class PushPull(msgspec.Struct, frozen=True):
     user_state: bytes = b""
 
     def encode(self) -> bytes:
-        header = PushPullHeader(len(self.nodes), len(self.user_state), self.join)
-        return b"".join((b"\x06", header.body(), *(node.body() for node in self.nodes), self.user_state))
+        return encode_push_pull(self.join, [node.body() for node in self.nodes], self.user_state)
+
+
+def encode_push_pull(join: bool, records: list[bytes], user_state: bytes) -> bytes:
+    """``records``: the bodies of NodeStates."""
+    return b"".join((b"\x06", PushPullHeader(len(records), len(user_state), join).body(), *records, user_state))
 
 
 SimpleMessage = Ping | IndirectPing | Ack | Nack | Suspect | Dead | Alive | Err

@@ -383,7 +383,8 @@ class Serf:
         now = self.context.now
         timings = self.config.timings
         override = self.config.reconnect_timeout_of
-        for member in list(self.members.values()):
+        expired: list[Member] = []
+        for member in self.members.values():
             if member.status == LEAVING:
                 self.queues.intents.push(LeaveIntent(member.status_ltime, member.name).encode())
             if member.status not in (FAILED, LEFT):
@@ -392,8 +393,13 @@ class Serf:
             if override is not None:
                 limit = override(member, limit)
             if now - member.leave_time > limit:
-                self._erase(member)
+                expired.append(member)
+        self.context.in_steps(expired, self._erase_unchanged)
         self._recent_intents.forget_before(now - timings.recent_intent_timeout)
+
+    def _erase_unchanged(self, member: Member) -> None:
+        if self.members.get(member.name) is member:  # it may have come back meanwhile
+            self._erase(member)
 
     def reconnect_target(self) -> Target | None:
         """The member to reconnect to now, if any."""
@@ -406,7 +412,10 @@ class Serf:
 
     def reap_missing(self) -> None:
         """Reaps the members from the snapshot that were not seen within the reconnect timeout."""
-        for name in self._reconnect.give_up():
+        self.context.in_steps(self._reconnect.give_up(), self._forget_missing)
+
+    def _forget_missing(self, name: str) -> None:
+        if name not in self.members:
             self._record_gone(name)
 
     def check_queues(self) -> None:

@@ -345,12 +345,18 @@ def encode_tags(tags: dict[str, str]) -> bytes:
     return bytes((TAG_MAGIC,)) + pack(dict(sorted(tags.items())))
 
 
+_decode_plain_tags = msgspec.msgpack.Decoder(dict[str, str]).decode
+
+
 def decode_tags(meta: bytes) -> dict[str, str]:
     """Invalid UTF-8 is replaced. Meta without the magic byte is the value of tag ``role``. Raises DecodeError."""
     if not meta or meta[0] != TAG_MAGIC:
         return {"role": meta.decode("utf-8", "replace")}
-    tags: dict[str, str] = TEXT_MAP.load(unpack_map(meta[1:]))
-    return {valid_text(key): valid_text(value) for key, value in tags.items()}
+    try:
+        return _decode_plain_tags(meta[1:])
+    except (msgspec.DecodeError, UnicodeDecodeError):  # the lenient decoder takes ten times as long
+        tags: dict[str, str] = TEXT_MAP.load(unpack_map(meta[1:]))
+        return {valid_text(key): valid_text(value) for key, value in tags.items()}
 
 
 AnySerfMessage = (

@@ -24,9 +24,9 @@ from pyconsul.gossip.messages import (
     Alive,
     Dead,
     NodeState,
-    PushPull,
     Suspect,
     User,
+    encode_push_pull,
 )
 from pyconsul.gossip.packet import (
     COMPOUND_ENTRY,
@@ -44,6 +44,8 @@ LOGGER = "memberlist"
 MEMBERS_MAX = 64 * 1024
 CLAIMS_SIZE_MAX = 32 * 1024 * 1024
 """The most bytes of queued claims; more than one claim about every member takes."""
+DRAWS_MAX = 64
+"""Random members are drawn this often. If that finds too few, as when most have failed, all are searched."""
 
 
 class SwimConfig(msgspec.Struct, kw_only=True):
@@ -151,7 +153,7 @@ class Swim:
 
     def _refute(self, node: Node, accused: int) -> None:
         self.incarnation = _next_incarnation(max(self.incarnation, accused))
-        node.incarnation = self.incarnation
+        node.update(self.incarnation, node.state, self.context.now)
         self.awareness.apply(1)
         self.queue.push(_alive_claim(node).encode(), node.name)
 
@@ -209,14 +211,11 @@ class Swim:
         self.queue.push(claim.encode(), node.name)
         was_gone = node.gone
         meta_changed = node.meta != claim.meta
-        node.incarnation = claim.incarnation
         node.meta = claim.meta
         node.address = claim.address
         node.port = port
         node.versions = claim.versions
-        if node.state != STATE_ALIVE:
-            node.state = STATE_ALIVE
-            node.state_change = self.context.now
+        node.update(claim.incarnation, STATE_ALIVE, self.context.now)
         if was_gone:
             self.delegate.node_joined(node)
         elif meta_changed:
@@ -271,9 +270,7 @@ class Swim:
             self._refute(node, claim.incarnation)
             return
         self.queue.push(claim.encode(), node.name)
-        node.incarnation = claim.incarnation
-        node.state = STATE_SUSPECT
-        node.state_change = self.context.now
+        node.update(claim.incarnation, STATE_SUSPECT, self.context.now)
         wanted, shortest, longest = bounds(self.timings, len(self.order))
         self._watch_suspicion(node, Suspicion(claim.sender, wanted, shortest, longest, self.context.now))
 
@@ -331,9 +328,7 @@ class Swim:
             self._refute(node, claim.incarnation)
             return
         self.queue.push(claim.encode(), node.name, token)
-        node.incarnation = claim.incarnation
-        node.state = STATE_LEFT if claim.node == claim.sender else STATE_DEAD
-        node.state_change = self.context.now
+        node.update(claim.incarnation, STATE_LEFT if claim.node == claim.sender else STATE_DEAD, self.context.now)
         self.delegate.node_left(node)
 
     # --- the list ----------------------------------------------------------------------------------------------
@@ -356,17 +351,15 @@ class Swim:
     def random_nodes(self, count: int, wanted: Callable[[Node], bool]) -> list[Node]:
         """Up to ``count`` random records that are ``wanted``, never ourselves."""
         found: list[Node] = []
-        size = len(self.order)
-        if size <= 64:
-            candidates = [node for node in self.order if node.name != self.me and wanted(node)]
-            return candidates if len(candidates) <= count else self.context.random.sample(candidates, count)
-        for _ in range(3 * size):
+        size, me = len(self.order), self.me
+        for _ in range(DRAWS_MAX if size > DRAWS_MAX else 0):
             if len(found) >= count:
-                break
+                return found
             node = self.order[self.context.random.randrange(size)]
-            if node.name != self.me and node not in found and wanted(node):
+            if node.name != me and node not in found and wanted(node):
                 found.append(node)
-        return found
+        candidates = [node for node in self.order if node.name != me and wanted(node)]
+        return candidates if len(candidates) <= count else self.context.random.sample(candidates, count)
 
     # --- sending -----------------------------------------------------------------------------------------------
 
@@ -407,14 +400,14 @@ class Swim:
 
     # --- push/pull ---------------------------------------------------------------------------------------------
 
-    def state(self, join: bool, to_stranger: bool = False) -> PushPull:
-        """The local state for a push/pull. ``to_stranger``: the peer may belong to another cluster."""
-        nodes = tuple(node.to_state() for node in self.order)
+    def state(self, join: bool, to_stranger: bool = False) -> bytes:
+        """The local state as a push/pull message. ``to_stranger``: the peer may belong to another cluster."""
+        records = [node.encoded() for node in self.order]
         if to_stranger and self.config.sentinel is not None:
             name, meta = self.config.sentinel
             # Incarnation 0: a real member with this name has a later one, and stays.
-            nodes += (NodeState(name, self.config.address, self.config.port, meta, 0, STATE_LEFT, VERSIONS),)
-        return PushPull(join, nodes, self.delegate.local_state())
+            records.append(NodeState(name, self.config.address, self.config.port, meta, 0, STATE_LEFT, VERSIONS).body())
+        return encode_push_pull(join, records, self.delegate.local_state())
 
 
 def _next_incarnation(incarnation: int) -> int:

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import Enum
 from typing import Any, Protocol, TypeVar
 
@@ -203,7 +203,8 @@ class OperatorApi(Protocol):
 class AgentApi(Protocol):
     """Operations on this agent and its gossip pools."""
 
-    def members(self, wan: bool) -> list[MemberInfo]: ...
+    def members(self, wan: bool, role: str | None = None) -> Iterable[MemberInfo]:
+        """The members as they are now, built one by one: all, or those whose tag ``role`` has this value."""
 
     async def self_info(self) -> dict[str, Any]:
         """The response of ``agent/self``: Config, DebugConfig, Coord, Member, Stats and Meta."""

@@ -240,7 +240,9 @@ class LocalAgent:
         self._lamport_time = 0
         self._loop = asyncio.get_running_loop()
 
-    def members(self, wan: bool) -> list[MemberInfo]:
+    def members(self, wan: bool, role: str | None = None) -> list[MemberInfo]:
+        if role not in (None, self.member.tags.get("role")):
+            return []
         if wan:
             return [msgspec.structs.replace(self.member, name=f"{self.member.name}.{self.datacenter}")]
         return [self.member]

@@ -26,9 +26,9 @@ from pyconsul.dns.backend import LocalDnsBackend
 from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.wire import read_records
 from pyconsul.errors import DecodeError
+from pyconsul.gossip.context import PAUSE
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.lzw import decompress
-from pyconsul.gossip.merger import PAUSE
 from pyconsul.gossip.packet import RECEIVED_MAX, Security
 from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream

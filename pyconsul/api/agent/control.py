@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import islice
+
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.call import Call
+from pyconsul.api.chunked_json import chunked_response, encode_rows
 from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.guards import filtered
 from pyconsul.api.schemas import ANY_OBJECT, list_of
@@ -13,6 +16,8 @@ from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.model.member import MEMBER
 from pyconsul.net.http.response import EMPTY, Response, json_response
+from pyconsul.server.backend import MemberInfo
+from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 
 serialize_member = serializer("Member", MEMBER)
@@ -26,7 +31,7 @@ def version(call: Call) -> Response:
     return json_response({"SHA": "", "BuildDate": BUILD_DATE, "HumanVersion": CONSUL_API_VERSION, "FIPS": ""})
 
 
-def members(call: Call) -> Response:
+async def members(call: Call) -> Response:
     wan = bool(call.query.get("wan"))
     segment = call.query.get("segment")
     if segment not in ("", "_all"):
@@ -34,8 +39,13 @@ def members(call: Call) -> Response:
             raise CallerError("Cannot provide a segment with wan=true")
         raise CallerError("Network segments are not supported in this version of Consul", 500)
     acl_filter = AclFilter(call.access)
-    found = acl_filter.only(call.api.backend.agent.members(wan), "node:read", lambda member: member.name)
-    return json_response([serialize_member(one) for one in call.apply_filter(found)], head=acl_filter.head)
+    found: list[MemberInfo] = []
+    rest = iter(call.api.backend.agent.members(wan))
+    while batch := list(islice(rest, BATCH_ROWS)):
+        found += call.apply_filter(acl_filter.only(batch, "node:read", lambda member: member.name))
+        if len(batch) == BATCH_ROWS:
+            await call.api.time_slices.next()
+    return chunked_response(encode_rows(found, serialize_member), acl_filter.head)
 
 
 async def join(call: Call) -> Response:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from pathlib import Path
 
 import msgspec
@@ -117,7 +118,7 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
                     continue
                 if node_id == own_id and member.name != own_name:
                     return f"Member '{member.name}' has conflicting node ID '{node_id}' with this agent's ID"
-                if _build(member) >= (0, 8, 5):
+                if _version_of(member.tags.get("build", "")) >= (0, 8, 5):
                     other = by_id.setdefault(node_id, member.name)
                     if other != member.name:
                         return f"Member '{member.name}' has conflicting node ID '{node_id}' with member '{other}'"
@@ -154,6 +155,7 @@ def wan_merge_check() -> MergeCheck:
     return check
 
 
-def _build(member: Member) -> tuple[int, ...]:
-    found = _BUILD.match(member.tags.get("build", ""))
+@lru_cache(maxsize=16)
+def _version_of(build: str) -> tuple[int, ...]:
+    found = _BUILD.match(build)
     return tuple(int(part) for part in found.groups()) if found else (0, 0, 0)

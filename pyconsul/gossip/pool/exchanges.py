@@ -78,7 +78,7 @@ class Exchanges:
                     try:
                         message = await stream.read(reader)
                         if isinstance(message, PushPull):
-                            await self._time_slices.next()  # the reply has all members: 20 ms for 5,000 of them
+                            await self._time_slices.next()  # the reply has all members
                         reply = core.serve(self._clock.monotonic(), message)
                         self._flush()
                     except DecodeError as error:

@@ -99,11 +99,11 @@ class GossipPool:
             bound = udp.getsockname()
             self._port = config.advertise_port or bound[1]
             self._address = config.advertise_address or _concrete(bound[0])
+            core = await asyncio.to_thread(self._make_core, lines)  # the snapshot may name thousands of members
             self._udp = UdpEndpoint(udp)
             driver = self._driver = CoreDriver(
-                self._make_core(lines), config, self._clock, self._log, self._udp, self._streams, self._records,
-                self._on_event,
-            )  # fmt: skip
+                core, config, self._clock, self._log, self._udp, self._streams, self._records, self._on_event
+            )
             self._joining = Joining(
                 driver.enter, driver.exchanges, config.default_port or self._port, self._clock, self._random, self._log
             )
@@ -205,11 +205,8 @@ class GossipPool:
         if serf is None or not serf.name_conflicts:
             return {}
         addresses = {name: endpoint_text(member.address, member.port) for name, member in serf.members.items()}
-        found = {
-            name: (addresses[name], other)
-            for name, other in serf.name_conflicts.items()
-            if other not in addresses.values()
-        }
+        in_use = set(addresses.values())
+        found = {name: (addresses[name], other) for name, other in serf.name_conflicts.items() if other not in in_use}
         return {name: (self._short(one), self._short(other)) for name, (one, other) in found.items()}
 
     @property

@@ -69,8 +69,7 @@ async def initial_configuration(
             "Gossip": {
                 "RetryJoinLAN": [
                     join_host_port(member.address, member.port)
-                    for member in api.backend.agent.members(wan=False)
-                    if member.tags.get("role") == "consul"
+                    for member in api.backend.agent.members(wan=False, role="consul")
                 ],
                 "Encryption": {
                     "Key": gossip_key(),

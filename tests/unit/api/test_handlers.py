@@ -6,9 +6,10 @@ import asyncio
 import gzip
 import json
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
+import msgspec
 import pytest
 
 from pyconsul.api.call import token_of
@@ -28,10 +29,11 @@ from pyconsul.errors import (
 from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import Node
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Response
-from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.server.backend import MemberInfo, ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import Command, KVSet, R
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.config import agent_config
@@ -451,6 +453,28 @@ async def test_catalog_and_health() -> None:
         assert (answer.status, answer.body) == (500, text)
     assert (await site.ask("PUT", "/v1/catalog/deregister", b'{"Node":"n1"}')).body == b"true"
     assert await get("/v1/health/service/web") == []
+
+
+async def test_many_members_are_listed_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    site, built = Site(), []
+    (own,) = site.backend.agent.members(False)
+
+    def members(wan: bool) -> Iterator[MemberInfo]:
+        for number in range(3 * BATCH_ROWS):
+            built.append(number)
+            yield msgspec.structs.replace(own, name=f"m{number}")
+
+    monkeypatch.setattr(site.backend.agent, "members", members)
+    asking = asyncio.create_task(site.ask("GET", "/v1/agent/members?filter=Name!=m1"))
+    seen = set()
+    while not asking.done():
+        seen.add(len(built))
+        await asyncio.sleep(0)
+    assert {BATCH_ROWS, 2 * BATCH_ROWS} <= seen
+    answer = asking.result()
+    assert isinstance(answer, StreamedResponse)
+    names = [member["Name"] async for piece in answer.pieces if piece for member in json.loads(piece)]
+    assert names == [f"m{number}" for number in built if number != 1]
 
 
 async def test_agent_and_operator() -> None:

@@ -8,10 +8,11 @@ from typing import Any, TypeVar
 from pyconsul.gossip.context import Datagram, Effect, GossipEvent, OpenStream, Record
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import VERSIONS, Member, Node
-from pyconsul.gossip.messages import Alive, SimpleMessage, User
+from pyconsul.gossip.messages import Alive, PushPull, SimpleMessage, User
 from pyconsul.gossip.packet import Security, decode_packet, encode_packet
 from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.serf_messages import AnySerfMessage, decode_serf, encode_tags
+from pyconsul.gossip.stream_codec import StreamDecoder
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, Timings
 from pyconsul.system.clock import seeded_random
@@ -101,6 +102,12 @@ class Bench:
         self.streams.clear()
         self.records.clear()
         self.other.clear()
+
+    def state(self, to_stranger: bool = False) -> PushPull:
+        """What the core sends when it joins."""
+        message = StreamDecoder(self.security, False).feed(self.core.swim.state(True, to_stranger))
+        assert isinstance(message, PushPull)
+        return message
 
     def node(self, name: str) -> Node:
         return self.core.swim.nodes[name]

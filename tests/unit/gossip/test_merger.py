@@ -6,6 +6,7 @@ import pytest
 
 from pyconsul.errors import PeerError
 from pyconsul.gossip import merger, swim
+from pyconsul.gossip.context import AT_ONCE, PAUSE
 from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.members import Members
 from pyconsul.gossip.messages import STATE_ALIVE, NodeState, PushPull
@@ -31,7 +32,7 @@ def merge(bench: Bench, state: PushPull) -> list[int]:
     """The steps of each call that the loop makes until all is taken over."""
     steps = [steps_of(lambda: bench.core.serve(bench.now, state))]
     while bench.core.merger.busy:
-        bench.now += merger.PAUSE
+        bench.now += PAUSE
         steps.append(steps_of(lambda: bench.core.tick(bench.now)))
     bench.take()
     return steps
@@ -46,8 +47,8 @@ def test_a_crowd_is_taken_over_in_steps_that_do_not_grow_with_it(bench: Bench) -
 
 
 def test_few_members_are_taken_over_at_once(bench: Bench) -> None:
-    bench.core.serve(bench.now, crowd(merger.AT_ONCE))
-    assert len(bench.core.serf.members) == merger.AT_ONCE + 1
+    bench.core.serve(bench.now, crowd(AT_ONCE))
+    assert len(bench.core.serf.members) == AT_ONCE + 1
     assert bench.member("host-3").status_ltime == 7
 
 
@@ -55,7 +56,7 @@ def test_states_that_come_together_share_the_time(bench: Bench) -> None:
     bench.core.serve(bench.now, crowd(1000))
     bench.core.serve(bench.now, crowd(100, first=5000))
     for _ in range(2):
-        bench.now += merger.PAUSE
+        bench.now += PAUSE
         bench.core.tick(bench.now)
     assert "host-5099" in bench.core.serf.members
     assert "host-999" not in bench.core.serf.members

@@ -561,7 +561,7 @@ def test_what_happens_is_recorded() -> None:
 
 def test_a_push_pull_answer_is_our_state_before_the_merge(bench: Bench) -> None:
     bench.meet(1)
-    assert bench.core.serve(bench.now, PushPull(True, ())) == bench.core.swim.state(True).encode()
+    assert bench.core.serve(bench.now, PushPull(True, ())) == bench.core.swim.state(True)
 
 
 def test_nobody_has_an_answer_relayed_by_everybody(bench: Bench) -> None:

@@ -173,7 +173,7 @@ def test_mapped_addresses_are_relayed_as_they_came(bench: Bench) -> None:
     bench.forget()
     bench.advance(0.3)
     assert all(claim.address == mapped for _, claim in bench.sent(Alive) if claim.node == "p1")
-    assert mapped in {node.address for node in bench.core.swim.state(False).nodes}
+    assert mapped in {node.address for node in bench.state().nodes}
 
 
 def test_left_and_dead_differ(bench: Bench) -> None:
@@ -243,7 +243,7 @@ def test_who_is_told_of_it_has_no_member_more(bench: Bench) -> None:
 
 
 def test_a_member_that_has_its_name_stays(bench: Bench) -> None:
-    told = Bench(sentinel=("p1", b"\xff\x80")).core.swim.state(True, to_stranger=True)
+    told = Bench(sentinel=("p1", b"\xff\x80")).state(to_stranger=True)
     bench.meet(1)
     bench.core.serve(bench.now, told)
     assert bench.node("p1").state == STATE_ALIVE

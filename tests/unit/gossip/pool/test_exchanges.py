@@ -77,7 +77,7 @@ async def answers_to(core: Core, messages: list[PushPull | Ping]) -> list[bytes]
 async def test_the_event_loop_goes_on_between_answers_with_all_members(join: bool) -> None:
     core = Core()
     answers = await answers_to(core, [PushPull(join, ())] * 10)
-    assert answers == [core.swim.state(join).encode()] * 10
+    assert answers == [core.swim.state(join)] * 10
     assert len({iteration for _, iteration in core.answered}) == 10
 
 
