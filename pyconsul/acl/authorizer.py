@@ -135,7 +135,7 @@ def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
 class Authorizer:
     """``default``: the default policy; True allows what no rule covers."""
 
-    __slots__ = ("_decisions", "_default", "_kinds", "_lowercase_kinds", "rules")
+    __slots__ = ("_decisions", "_default", "_kinds", "_lowercase_kinds", "reads_catalog", "rules")
 
     def __init__(self, rules: Iterable[Rule], *, default: bool) -> None:
         self.rules = merged(_without_weak_levels(list(rules), default))
@@ -148,6 +148,8 @@ class Authorizer:
         if any(rule.kind in _CASE_INSENSITIVE and rule.name != _lower(rule.name) for rule in self.rules):
             lowered = (replace(rule, name=_lower(rule.name)) for rule in self.rules if rule.kind in _CASE_INSENSITIVE)
             self._lowercase_kinds = _by_kind(merged(lowered))
+        self.reads_catalog = self._allows_all("node", b"", _READ) and self._allows_all("service", b"", _READ)
+        """Whether all nodes and services may be read, so that the ACL filter would remove none."""
 
     def allows(self, right: str, name: str | bytes = "") -> bool:
         """``right``: a permission, as a resource with ``read``, ``list`` or ``write``, for example ``key:read``.

@@ -16,7 +16,7 @@ from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit, body_max, may_write, parse_networks
-from pyconsul.api.query import NO_QUERY, FlagQueryCache, Query
+from pyconsul.api.query import NO_QUERY, Query, QueryCache
 from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
@@ -55,7 +55,7 @@ class App:
         self.encoder = ResponseEncoder(api.clock)
         self.measure = RequestMetrics(api.metrics).take
         self._router = Router(routes)
-        self._flag_queries = FlagQueryCache()
+        self._queries = QueryCache()
         self._exceeded = api.metrics.count(CLIENT_RPC_EXCEEDED)
         self.configure(api.config)
 
@@ -119,13 +119,13 @@ class App:
 
     def _query(self, request: Request, raw: bytes) -> Query:
         """Raises CallerError."""
-        query = self._flag_queries.find(raw)
+        query = self._queries.find(raw)
         if query is None:
             try:
                 query = Query.parse(raw) or NO_QUERY
             except DecodeError as error:
                 raise CallerError("", 500) from error
-            self._flag_queries.keep(raw, query)
+            self._queries.keep(raw, query)
         if query.pretty:
             request.style = self._pretty
         return query

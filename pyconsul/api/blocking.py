@@ -40,12 +40,12 @@ class BlockingQuery(Protocol):
 class BlockedRequest(Deferred):
     """Blocks until the result of the query changes or the timeout expires.
 
-    It is one small object with a timer and a watch, not a task, so ten thousand idle ones need no CPU time. Until
-    ``_finish`` or ``cancel`` is called, there is a timer, and either a registered watch or a pending call of
+    It is one small object with a timeout and a watch, not a task, so ten thousand idle ones need no CPU time. Until
+    ``_finish`` or ``cancel`` is called, there is a timeout, and either a registered watch or a pending call of
     ``_recheck``.
     """
 
-    __slots__ = ("_call", "_finished", "_query", "_timer", "_watch")
+    __slots__ = ("_call", "_due", "_finished", "_query", "_watch")
 
     def __init__(self, call: Call, query: BlockingQuery, seconds: float) -> None:
         super().__init__()
@@ -53,7 +53,7 @@ class BlockedRequest(Deferred):
         self._query = query
         self._finished = False
         self._watch = query.watch(self._woken)
-        self._timer = asyncio.get_running_loop().call_later(seconds, call.api.time_slices.later, self._finish)
+        self._due = call.api.timeouts.start(seconds, self._expired)
 
     def cancel(self) -> None:
         self._stop_waiting()
@@ -69,6 +69,9 @@ class BlockedRequest(Deferred):
     def _woken(self) -> None:
         # One change may wake thousands of watchers, so the responses are built in time slices.
         self._call.api.time_slices.later(self._recheck)
+
+    def _expired(self) -> None:
+        self._call.api.time_slices.later(self._finish)
 
     def _recheck(self) -> None:
         if self._finished:
@@ -107,7 +110,7 @@ class BlockedRequest(Deferred):
     def _stop_waiting(self) -> None:
         self._finished = True
         self._watch.cancel()
-        self._timer.cancel()
+        self._call.api.timeouts.cancel(self._due, self._expired)
 
 
 def wait_seconds(api: Api, wait_ns: int) -> float:

@@ -13,6 +13,7 @@ import msgspec
 
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
@@ -66,6 +67,7 @@ class Call(msgspec.Struct, eq=False):
     - ``headers``: by name in lower case. ``peer``: the address of the client, empty for a Unix socket.
     - ``fields``: the decoded JSON body. ``record_filter``: the compiled ``filter``, if any. ``dispatch`` sets both.
     - ``access``: the resolved token, with its permissions.
+    - ``body_format``: for the response. Handlers that do not look at it respond with JSON.
     """
 
     api: Api
@@ -85,13 +87,14 @@ class Call(msgspec.Struct, eq=False):
     access: ResolvedToken = UNCHECKED
     forwarded: bool = False
     """Another server took part in the call, which changes the text of errors."""
+    body_format: BodyFormat = JSON
 
     # The request
 
     @property
     def cache_key(self) -> tuple[Hashable, ...]:
-        """Equal for calls that select the same data."""
-        return self.access_rules, self.argument, self.query.selectors
+        """Equal for calls that select the same data, in the same format."""
+        return self.access_rules, self.argument, self.query.selectors, self.body_format
 
     @property
     def argument_text(self) -> str:

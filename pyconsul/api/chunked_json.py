@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from pyconsul.api.acl_filter import FilteredStore
-from pyconsul.codec import json
+from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS, in_batches
@@ -21,12 +21,12 @@ T = TypeVar("T")
 Chunks = Iterator[bytes]
 
 
-def encode_rows(rows: Sequence[T], serialize: Callable[[T], Any]) -> Chunks:
-    """A JSON list of the serialized rows."""
+def encode_rows(rows: Sequence[T], serialize: Callable[[T], Any], body_format: BodyFormat = JSON) -> Chunks:
+    """A list of the serialized rows."""
     if len(rows) > BATCH_ROWS:
         yield b""
     for begin in range(0, len(rows) or 1, BATCH_ROWS):
-        yield json.encode(list(map(serialize, rows[begin : begin + BATCH_ROWS])))
+        yield body_format.encode(list(map(serialize, rows[begin : begin + BATCH_ROWS])))
 
 
 def scan(store: Store, rows: Callable[[Store], Sequence[T]], work: Callable[[Sequence[T]], object]) -> Chunks:
@@ -44,13 +44,13 @@ def encode_readable(store: Store, rows: Callable[[Store], Sequence[T]], serializ
     yield from encode_rows(found, serialize)
 
 
-def chunked_response(chunks: Chunks, head: bytes) -> Response:
+def chunked_response(chunks: Chunks, head: bytes, body_format: BodyFormat = JSON) -> Response:
     """Streams the chunks, or responds at once if there is only one. ``head``: further header lines."""
     whole = next(chunks)
     if not whole:
-        return StreamedResponse(pieces=_stream(chunks), head=JSON_HEAD + head, is_json=True)
+        return StreamedResponse(pieces=_stream(chunks), head=body_format.head + head, is_json=body_format.is_json)
     next(chunks, None)  # lets the generator finish, which may cache the body
-    return Response(200, whole, JSON_HEAD + head, True)
+    return Response(200, whole, body_format.head + head, body_format.is_json)
 
 
 def chunked_object_response(frame: bytes, name: bytes, lists: Chunks, head: bytes) -> Response:

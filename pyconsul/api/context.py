@@ -12,6 +12,8 @@ from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, ResolvedToken, Resolver
 from pyconsul.api.cached import ResponseCache, SeenRequests
 from pyconsul.api.limits import OTHER_BODY_MAX
+from pyconsul.api.shared_results import SharedResults
+from pyconsul.api.timeouts import Timeouts
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.local.agent_tokens import AgentTokenStore
@@ -92,6 +94,8 @@ class Api:
         self.time_slices = TimeSlices(clock)
         self.cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
         """Encoded lists, cached until their data changes."""
+        self.shared_results = SharedResults(clock)
+        self.timeouts = Timeouts()
         self.seen_requests = SeenRequests()
         self.response_cache = ResponseCache(clock)
         self.resolver: Resolver | None = None

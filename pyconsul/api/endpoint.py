@@ -14,6 +14,7 @@ from typing import Any, Union, cast
 from pyconsul.acl.rules import UNNAMED
 from pyconsul.api.blocking import in_task, respond_after
 from pyconsul.api.bodies import Body
+from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import AccessRules, Call, Guard
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
@@ -168,15 +169,16 @@ class Endpoint(AccessRules):
         stream: AsyncIterator[bytes] | None = None,
         peer: str = "",
         more: Iterable[tuple[str, str]] = (),
+        body_format: BodyFormat = JSON,
     ) -> Answer:
         """Handles a call that does not come over HTTP. ``more``: further parameters. Never raises."""
         named = [pair for pair in (("dc", datacenter), ("filter", filter), ("near", near)) if pair[1]]
         pairs = [(name.encode(), value.encode("utf-8", "surrogateescape")) for name, value in (*named, *more)]
         query = NO_QUERY if not pairs and options is DEFAULT_OPTIONS else Query(pairs, options)
+        call = Call(api, self, argument, query, options, body, len(body), peer=peer, stream=stream, secret=token)
+        call.body_format = body_format
         try:
-            return self.dispatch(
-                Call(api, self, argument, query, options, body, len(body), peer=peer, stream=stream, secret=token)
-            )
+            return self.dispatch(call)
         except Exception as error:
             return error_response(error)
 

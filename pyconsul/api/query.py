@@ -6,6 +6,7 @@ HTTP reference, "Query".
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Collection
 from urllib.parse import quote_plus
 
@@ -102,19 +103,31 @@ class Query:
 NO_QUERY = Query([])
 
 
-class FlagQueryCache:
-    """Caches parsed queries that have no values, such as ``recurse`` or ``raw&consistent``.
+class QueryCache:
+    """Caches the parsed queries that many requests have.
 
-    There are few different ones, and almost every read with a query uses one of them.
+    Those without values, such as ``recurse`` or ``raw&consistent``: there are few different ones. And the newest ones
+    with ``index``: all clients that one change wakes send the same next. A query with a token is never cached.
     """
 
-    ENTRIES_MAX = QUERY_BYTES_MAX = 64
+    ENTRIES_MAX = 64
+    """Of each of the two kinds."""
+    QUERY_BYTES_MAX = 256
 
     def __init__(self) -> None:
         self._cache: dict[bytes, Query] = {}
+        self._blocking: deque[bytes] = deque()
         self.find = self._cache.get
         """The cached query for these bytes, or None."""
 
     def keep(self, raw: bytes, query: Query) -> None:
-        if query and b"=" not in raw and len(raw) <= self.QUERY_BYTES_MAX and len(self._cache) < self.ENTRIES_MAX:
+        """``raw`` must not be cached yet."""
+        if not query or len(raw) > self.QUERY_BYTES_MAX or "token" in query:
+            return
+        if "index" in query:
+            if len(self._blocking) == self.ENTRIES_MAX:
+                del self._cache[self._blocking.popleft()]
+            self._blocking.append(raw)
+            self._cache[raw] = query
+        elif b"=" not in raw and len(self._cache) - len(self._blocking) < self.ENTRIES_MAX:
             self._cache[raw] = query

@@ -6,16 +6,19 @@ this state is newer than the request.
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import AsyncGenerator, Coroutine
 from functools import partial
 from typing import Any, Protocol
 
-from pyconsul.api.acl_filter import AclFilter, FilteredStore, acl_filtered
+from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer
+from pyconsul.api.acl_filter import AclFilter, FilteredStore, filtered_head
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, in_task, respond_after, wait_seconds
 from pyconsul.api.call import Call
 from pyconsul.api.errors import error_response
+from pyconsul.api.shared_results import Result
 from pyconsul.errors import PyconsulError
-from pyconsul.net.http.response import JSON_HEAD, Answer, Response, StreamedResponse
+from pyconsul.net.http.response import Answer, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
@@ -51,6 +54,36 @@ def read_head(index: int, meta: ReadMeta) -> bytes:
         b"X-Consul-Query-Backend: blocking-query\r\n"
         % (index, b"true" if meta.known_leader else b"false", meta.last_contact_ms)
     )
+
+
+class SharedQuery:
+    """A ``StateQuery`` whose result blocking queries share (shared_results.py).
+
+    The result may depend on the state, ``Call.cache_key``, ``Call.near`` and the ACL filter, and on nothing else. It
+    must not contain a token's secret.
+    """
+
+    __slots__ = ()
+
+    collects_streams = False
+    """A streamed result is shared too, unless it is very long."""
+
+    @abstractmethod
+    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
+        """Whether these permissions cover all that the query can find. All such tokens share one result."""
+
+    @abstractmethod
+    def evaluate(self, store: Store) -> tuple[int, Response]:
+        """The index, and a new response without the headers of a read."""
+
+    def head(self, index: int, meta: ReadMeta) -> bytes:
+        """The headers of the read, which may differ between requests."""
+        return read_head(index, meta)
+
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
+        index, response = self.evaluate(store)
+        response.head += self.head(index, meta)
+        return response
 
 
 def run_query(call: Call, query: StateQuery) -> Answer:
@@ -101,8 +134,8 @@ class RunningQuery:
         call, store = self.call, self.api.consensus.store
         if store.epoch is not self.epoch:
             return True  # a snapshot was restored, so indexes may have gone back
-        if not call.access_rules.skips_acl_filter:
-            store = acl_filtered(call.access, store)
+        if self._viewer() is not None:
+            store = FilteredStore(store, AclFilter(call.access))
         try:
             return self.query.index(store) > call.options.index
         except PyconsulError:
@@ -120,13 +153,50 @@ class RunningQuery:
         return self._answer()
 
     def _answer(self) -> Answer:
-        acl_filter = AclFilter(self.call.access)
-        if self.call.options.index:
-            self.api.evaluated.total += 1
+        query = self.query
         try:
-            response = self.query.respond(self._store(acl_filter), self.meta)
+            if self.call.options.index and isinstance(query, SharedQuery):
+                return self._shared_answer(query)
+            return self._own_answer()
         except PyconsulError as error:
             return self.call.failed(error)
+
+    def _shared_answer(self, query: SharedQuery) -> Answer:
+        api, call = self.api, self.call
+        results, key = api.shared_results, (call.cache_key, call.near, self._viewer())
+        result = results.find(api.consensus.store, key)
+        if result is None:
+            api.evaluated.total += 1
+            acl_filter = AclFilter(call.access)
+            index, response = query.evaluate(self._store(acl_filter))
+            if not isinstance(response, StreamedResponse):
+                result = Result(index, response, acl_filter.filtered_by_acls)
+            elif query.collects_streams and results.may_collect:
+                result = results.collect(index, response, call.body_format, acl_filter)
+            else:
+                response.head += query.head(index, self.meta)
+                return in_task(self._start_stream(response, acl_filter))
+            results.put(key, result)
+        if result.collecting is not None:
+            return respond_after(
+                result.collecting.add_done_callback, api.time_slices, lambda _: self._answer_with(query, result)
+            )
+        return self._answer_with(query, result)
+
+    def _answer_with(self, query: SharedQuery, result: Result) -> Answer:
+        shared = result.response
+        if shared is None:
+            return self._own_answer()
+        head = shared.head + query.head(result.index, self.meta)
+        if result.filtered_by_acls:
+            head += filtered_head(self.call.access, True)
+        return Response(shared.status, shared.body, head, shared.is_json)
+
+    def _own_answer(self) -> Answer:
+        if self.call.options.index:
+            self.api.evaluated.total += 1
+        acl_filter = AclFilter(self.call.access)
+        response = self.query.respond(self._store(acl_filter), self.meta)
         if isinstance(response, StreamedResponse):
             return in_task(self._start_stream(response, acl_filter))
         if not isinstance(response, Response):
@@ -149,18 +219,21 @@ class RunningQuery:
                 await self.api.time_slices.next()
                 first = await anext(pieces)
         except PyconsulError as error:
-            return error_response(error, head=response.head.removeprefix(JSON_HEAD))
+            return error_response(error, head=response.head.removeprefix(self.call.body_format.head))
         response.pieces = _with_first(first, pieces)
         response.head += acl_filter.head
         return response
 
     def _store(self, acl_filter: AclFilter) -> Store:
         store = self.api.consensus.store
-        return (
-            store
-            if acl_filter.allows_all or self.call.access_rules.skips_acl_filter
-            else FilteredStore(store, acl_filter)
-        )
+        return store if self._viewer() is None else FilteredStore(store, acl_filter)
+
+    def _viewer(self) -> Authorizer | None:
+        """The permissions that the result is filtered by; None if it needs no filter."""
+        authorizer, query = self.call.access.authorizer, self.query
+        if authorizer is MANAGE_ALL or self.call.access_rules.skips_acl_filter:
+            return None
+        return None if isinstance(query, SharedQuery) and query.is_unfiltered_for(authorizer) else authorizer
 
 
 async def _with_first(first: bytes, rest: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:

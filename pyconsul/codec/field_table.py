@@ -53,16 +53,7 @@ class FieldTable(tuple[Field, ...], Generic[R]):
     @cached_property
     def to_msgpack(self) -> Converter:
         """From a record to a dict."""
-        names: dict[str, Any] = {}
-        items = []
-        for at, field in enumerate(field for field in (*self, *self.msgpack_only) if field.in_responses):
-            names[f"convert{at}"] = field.kind.to_msgpack
-            value = f"record.{field.attribute}" if field.attribute else repr(field.empty)
-            if field.kind.to_msgpack is not None:
-                value = f"convert{at}({value})"
-            items.append(f"{field.name!r}: {value}{' or None' if field.null else ''}")
-        compiled: Converter = eval(f"lambda record: {{{', '.join(items)}}}", names)
-        return compiled
+        return _msgpack_converter((*self, *self.msgpack_only), like_json=False)
 
     def from_msgpack(self, value: Any, **others: Any) -> R:
         """The record in a MessagePack map. ``others``: attributes that the table does not carry. Raises DecodeError."""
@@ -99,6 +90,29 @@ class FieldTable(tuple[Field, ...], Generic[R]):
             f"lambda get{others}: record({', '.join(values.get(name, name) for name in zeros)})", names
         )
         return compiled
+
+
+def reply_converter(fields: Iterable[Field]) -> Converter:
+    """From a record to a dict for an RPC reply. As in JSON, an empty field is left out or has its ``empty`` value."""
+    return _msgpack_converter(fields, like_json=True)
+
+
+def _msgpack_converter(fields: Iterable[Field], like_json: bool) -> Converter:
+    names: dict[str, Any] = {}
+    items = []
+    for at, field in enumerate(field for field in fields if field.in_responses):
+        names |= {f"convert{at}": field.kind.to_msgpack, f"empty{at}": field.empty}
+        value = f"record.{field.attribute}" if field.attribute else f"empty{at}"
+        if field.kind.to_msgpack is not None:
+            value = f"convert{at}({value})"
+        if like_json and field.omit:
+            items.append(f"**({{{field.name!r}: value}} if (value := {value}) else {{}})")
+        elif like_json and field.empty is not None:
+            items.append(f"{field.name!r}: {value} or empty{at}")
+        else:
+            items.append(f"{field.name!r}: {value}{' or None' if field.null else ''}")
+    compiled: Converter = eval(f"lambda record: {{{', '.join(items)}}}", names)
+    return compiled
 
 
 def table_of(

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json as _json
 import re
-from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -49,11 +48,6 @@ def encode(value: object) -> bytes:
 def pretty(data: bytes) -> bytes:
     """The indented form of compact JSON."""
     return msgspec.json.format(data, indent=4) + b"\n"
-
-
-def encode_keys(names: Iterable[bytes]) -> bytes:
-    """Encodes a list of KV key names."""
-    return encode(list(map(to_text, names)))
 
 
 class _InvalidNumber(ValueError):

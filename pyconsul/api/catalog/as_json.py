@@ -6,6 +6,8 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.api.body_format import Forms
+from pyconsul.codec.field_table import reply_converter
 from pyconsul.codec.fields import serializer
 from pyconsul.model.catalog import CHECK, CRITICAL, INSTANCE, NODE, SERVICE, Check, Health, Node, Service
 
@@ -23,6 +25,23 @@ def serialize_health(health: Health) -> dict[str, Any]:
         "Service": serialize_service(health.service),
         "Checks": [serialize_check(check) for check in health.checks],
     }
+
+
+NODE_FORMS = Forms(serialize_node, reply_converter(NODE))
+SERVICE_FORMS = Forms(serialize_service, reply_converter(SERVICE))
+INSTANCE_FORMS = Forms(serialize_instance, reply_converter(INSTANCE))
+CHECK_FORMS = Forms(serialize_check, reply_converter(CHECK))
+
+
+def _health_in_reply(health: Health) -> dict[str, Any]:
+    return {
+        "Node": NODE_FORMS.msgpack(health.node),
+        "Service": SERVICE_FORMS.msgpack(health.service),
+        "Checks": list(map(CHECK_FORMS.msgpack, health.checks)),
+    }
+
+
+HEALTH_FORMS = Forms(serialize_health, _health_in_reply)
 
 
 def node_of(given: dict[str, Any], datacenter: str) -> Node:

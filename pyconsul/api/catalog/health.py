@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pyconsul.acl.resolver import PERMISSION_DENIED
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import serialize_check, serialize_health
+from pyconsul.api.catalog.as_json import CHECK_FORMS, HEALTH_FORMS
 from pyconsul.api.catalog.queries import (
     CachedRead,
     CatalogQuery,
@@ -146,7 +146,7 @@ def _instances(
                 yield Health(its_node, instance, its_checks)
 
     return instances_query(
-        call, index=index, watch=watch, rows=own_rows, find=find, serialize=serialize_health, version=version
+        call, index=index, watch=watch, rows=own_rows, find=find, forms=HEALTH_FORMS, version=version
     )
 
 
@@ -170,7 +170,7 @@ def _checks(
         watch=watch,
         rows=rows,
         find=find,
-        serialize=serialize_check,
+        forms=CHECK_FORMS,
     )
 
 

@@ -8,10 +8,11 @@ from typing import Any
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.as_json import serialize_instance, serialize_node, serialize_service
+from pyconsul.api.catalog.as_json import INSTANCE_FORMS, NODE_FORMS, SERVICE_FORMS
 from pyconsul.api.catalog.queries import (
     CachedRead,
     CatalogQuery,
+    SharedCatalogQuery,
     cached_chunks,
     has_meta,
     has_tags,
@@ -32,7 +33,7 @@ from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS
 
 NO_SERVICES: dict[str, Any] = {}
-NO_NODE = b'{"Node":null,"Services":null}'
+NO_NODE = {"Node": None, "Services": None}
 
 
 def nodes(call: Call) -> CatalogQuery:
@@ -47,14 +48,14 @@ def nodes(call: Call) -> CatalogQuery:
         watch=watch_tables("nodes"),
         rows=lambda store: store.catalog.nodes(),
         find=lambda store, nodes: (node for node in nodes if has_meta(node, wanted)),
-        serialize=serialize_node,
+        forms=NODE_FORMS,
         version=index,
     )
 
 
 def services(call: Call) -> CatalogQuery:
     """The names of all services, each with the tags of its instances."""
-    wanted = node_meta_filter(call)
+    wanted, body_format = node_meta_filter(call), call.body_format
     tables = ("services", "nodes") if wanted else ("services",)
 
     def index(store: Store) -> int:
@@ -72,7 +73,7 @@ def services(call: Call) -> CatalogQuery:
         if wanted or call.record_filter:
             tags = Tags()
             yield from scan(store, lambda store: store.catalog.services(), lambda part: tags.add(chosen(part)))
-            yield json.encode(tags.by_name)
+            yield body_format.encode(tags.by_name)
             return
         found = []
         for at, name in enumerate(store.catalog.service_names()):
@@ -83,12 +84,12 @@ def services(call: Call) -> CatalogQuery:
                     found.append(step[1:-1])
                 else:
                     yield step
-        yield b"{%b}" % b",".join(sorted(filter(None, found)))
+        yield body_format.from_json(b"{%b}" % b",".join(sorted(filter(None, found))))
 
     def body(store: Store) -> Chunks:
-        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode)
+        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode, body_format=body_format)
 
-    return CatalogQuery(call.options.mode, index=index, watch=watch_tables(*tables), body=body)
+    return SharedCatalogQuery(call.options.mode, index, watch_tables(*tables), body, body_format)
 
 
 def _name_with_tags(api: Api, store: Store, name: str) -> Chunks:
@@ -170,9 +171,7 @@ def _instances(
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
         return _with_nodes(store, filter(matches, services), wanted)
 
-    return instances_query(
-        call, index=index, watch=watch, rows=rows, find=find, serialize=serialize_instance, version=version
-    )
+    return instances_query(call, index=index, watch=watch, rows=rows, find=find, forms=INSTANCE_FORMS, version=version)
 
 
 def _with_nodes(store: Store, services: Iterable[Service], wanted: dict[str, str]) -> Iterator[Instance]:
@@ -183,7 +182,8 @@ def _with_nodes(store: Store, services: Iterable[Service], wanted: dict[str, str
 
 
 def node(call: Call) -> CatalogQuery:
-    return _node(call, lambda instances: a_map({one.id: serialize_service(one) for one in instances}), by_id=True)
+    form = call.body_format.form(SERVICE_FORMS)
+    return _node(call, lambda instances: a_map({one.id: form(one) for one in instances}), by_id=True)
 
 
 def node_services(call: Call) -> CatalogQuery:
@@ -192,7 +192,7 @@ def node_services(call: Call) -> CatalogQuery:
     def serialize(instances: Iterable[Service]) -> list[Any]:
         if is_merged(call):
             instances = (merge_central_config(call.api.consensus.store, one) for one in instances)
-        return [serialize_service(one) for one in instances]
+        return list(map(call.body_format.form(SERVICE_FORMS), instances))
 
     no_services: list[Any] | None = [] if call.query.get("filter") else None
     read = _node(call, serialize, no_services, missing=NO_NODE)
@@ -205,11 +205,11 @@ def _node(
     call: Call,
     serialize: Callable[[Iterable[Service]], Any],
     no_services: Any = NO_SERVICES,
-    missing: bytes = b"null",
+    missing: Any = None,
     by_id: bool = False,
 ) -> CatalogQuery:
     """``by_id``: the ACL filter goes by the service's ID instead of its name, as in Consul."""
-    name = call.argument_text
+    name, body_format = call.argument_text, call.body_format
 
     def found(store: Store) -> Node | None:
         return store.catalog.node_by_name_or_id(name)
@@ -221,21 +221,21 @@ def _node(
     def body(store: Store) -> bytes:
         node = found(store)
         if node is None:
-            return missing
+            return body_format.encode(missing)
         instances = store.catalog.services_of_node(node.node)
         has_any = bool(instances)
         if isinstance(store, FilteredStore):
             has_any = bool(store.unfiltered.catalog.services_of_node(node.node))
             instances = store.services_by_id(node.node) if by_id else instances
         services = serialize(call.apply_filter(instances)) if has_any else no_services
-        return json.encode({"Node": serialize_node(node), "Services": services})
+        return body_format.encode({"Node": body_format.form(NODE_FORMS)(node), "Services": services})
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
         if store.catalog.node(name) is not None:
             return store.watches.node(name, wake)
         return watch_tables("nodes", "services")(store, wake)  # the name may be an ID, or the node may appear later
 
-    return CatalogQuery(call.options.mode, index=index, watch=watch, body=body)
+    return SharedCatalogQuery(call.options.mode, index, watch, body, body_format)
 
 
 INSTANCE_FILTERS = Filters(INSTANCE)

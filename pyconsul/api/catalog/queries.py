@@ -7,8 +7,10 @@ from typing import Any, cast
 
 import msgspec
 
+from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
+from pyconsul.api.body_format import JSON, BodyFormat, Forms
 from pyconsul.api.cached import cache_head
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
@@ -16,10 +18,10 @@ from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody
 from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler
 from pyconsul.api.errors import error_response
 from pyconsul.api.params import agent_cache_key
-from pyconsul.api.state_query import read_head, run_query
+from pyconsul.api.state_query import SharedQuery, read_head, run_query
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Node, Service
-from pyconsul.net.http.response import Answer, Response, json_bytes
+from pyconsul.net.http.response import Answer, Response
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.cache import SHARE_MAX
 from pyconsul.state.distance import nearest_first
@@ -73,7 +75,7 @@ class CatalogQuery:
     ``hit``: whether it is a cache hit; None without ``?cached``. ``mode``: reported in a header unless it is None.
     """
 
-    __slots__ = ("_body", "_consistency", "hit", "index", "watch")
+    __slots__ = ("_body", "_consistency", "_format", "hit", "index", "watch")
 
     def __init__(
         self,
@@ -81,22 +83,42 @@ class CatalogQuery:
         index: Callable[[Store], int],
         watch: Callable[[Store, Wake], WatchHandle],
         body: Callable[[Store], bytes | Chunks],
+        body_format: BodyFormat = JSON,
     ) -> None:
+        self._format = body_format
         self._consistency = consistency_head(mode) if mode is not None else b""
         self.hit: bool | None = None
         self.index = index
         self.watch = watch
         self._body = body
 
+    def head(self, index: int, meta: ReadMeta) -> bytes:
+        head = read_head(index, meta) + self._consistency
+        return head if self.hit is None else head + cache_head(self.hit, meta.last_contact_ms)
+
     def respond(self, store: Store, meta: ReadMeta) -> Response:
-        head = read_head(self.index(store), meta) + self._consistency
-        if self.hit is not None:
-            head += cache_head(self.hit, meta.last_contact_ms)
+        return self._response(store, self.head(self.index(store), meta))
+
+    def _response(self, store: Store, head: bytes) -> Response:
         try:
             body = self._body(store)
-            return json_bytes(body, head) if isinstance(body, bytes) else chunked_response(body, head)
+            return chunked_response(iter((body,)) if isinstance(body, bytes) else body, head, self._format)
         except CallerError as error:
             return error_response(error, head=head)
+
+
+class SharedCatalogQuery(CatalogQuery, SharedQuery):
+    """A query for nodes, services and checks, which needs no other permissions than to read those."""
+
+    __slots__ = ()
+
+    collects_streams = True
+
+    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
+        return authorizer.reads_catalog
+
+    def evaluate(self, store: Store) -> tuple[int, Response]:
+        return self.index(store), self._response(store, b"")
 
 
 def records_query(
@@ -106,7 +128,7 @@ def records_query(
     watch: Callable[[Store, Wake], WatchHandle],
     rows: Callable[[Store], Sequence[Any]],
     find: Callable[[Store, Sequence[Any]], Iterable[Any]],
-    serialize: Callable[[Any], Any],
+    forms: Forms,
     version: Callable[[Store], int] | None = None,
 ) -> CatalogQuery:
     """A query for the records that match ``filter``, sorted by ``near``.
@@ -114,19 +136,20 @@ def records_query(
     ``rows``: the candidates. ``find``: the results for a batch of them. ``version``: changes whenever the response
     would, which is cached until then. None: no caching.
     """
-    near = call.near
+    near, body_format = call.near, call.body_format
 
     def encode(store: Store) -> Chunks:
         found: list[Any] = []
         yield from scan(store, rows, lambda part: found.extend(call.apply_filter(find(store, part))))
-        yield from encode_rows(nearest_first(store.catalog, near, found) if near else found, serialize)
+        ordered = nearest_first(store.catalog, near, found) if near else found
+        yield from encode_rows(ordered, body_format.form(forms), body_format)
 
     def body(store: Store) -> Chunks:
         if version is None or near:
             return encode(store)
-        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode)
+        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode, body_format=body_format)
 
-    return CatalogQuery(call.options.mode, index, watch, body)  # positional arguments are faster
+    return SharedCatalogQuery(call.options.mode, index, watch, body, body_format)  # positional arguments are faster
 
 
 def cached_chunks(
@@ -136,6 +159,7 @@ def cached_chunks(
     *,
     version: Callable[[Store], int],
     make: Callable[[Store], Chunks],
+    body_format: BodyFormat = JSON,
 ) -> Chunks:
     """The chunks of ``make``, cached per key and permissions while ``version`` stays the same."""
     acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
@@ -155,7 +179,7 @@ def cached_chunks(
         yield part
     newest = api.consensus.store
     if size <= CACHE_BYTES_MAX // SHARE_MAX and now == (newest.epoch, version(newest)):  # nothing has changed meanwhile
-        body = parts[0] if len(parts) == 1 else b"[%b]" % b",".join(part[1:-1] for part in parts)
+        body = body_format.whole(parts)
         left_out = acl_filter is not None and acl_filter.filtered_by_acls
         api.cache.put(key, now, CachedBody(now[1], body, left_out), len(body) + len(repr(cache_key)))
 

@@ -6,8 +6,10 @@ from collections.abc import AsyncGenerator, Iterable, Iterator
 from functools import partial
 from itertools import chain, islice
 
-from pyconsul.api.acl_filter import AclFilter, filtered_head
+from pyconsul.acl.authorizer import Authorizer
+from pyconsul.api.acl_filter import AclFilter, FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
+from pyconsul.api.body_format import BodyFormat, Forms
 from pyconsul.api.call import Call
 from pyconsul.api.context import CachedBody
 from pyconsul.api.endpoint import BYTES, KeyWrite, Read, Route
@@ -17,12 +19,13 @@ from pyconsul.api.keys.audit import BY_KEY, audit_header
 from pyconsul.api.limits import SEE_LIMIT
 from pyconsul.api.query import NO_QUERY, Query
 from pyconsul.api.schemas import DONE, TEXTS, list_of, ref
-from pyconsul.api.state_query import read_head, run_query
-from pyconsul.codec.json import encode, encode_keys
+from pyconsul.api.state_query import SharedQuery, read_head, run_query
+from pyconsul.codec.field_table import reply_converter
 from pyconsul.codec.numbers import parse_uint
+from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.model.kv import KVEntry, encode_entries, serialize_entry
-from pyconsul.net.http.response import FALSE, JSON_HEAD, RAW_HEAD, TRUE, Answer, Deferred, Response, StreamedResponse
+from pyconsul.model.kv import KV_ENTRY, KVEntry, serialize_entry
+from pyconsul.net.http.response import FALSE, RAW_HEAD, TRUE, Answer, Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import Command, KVCas, KVDelete, KVDeleteCas, KVDeleteTree, KVLock, KVSet, KVUnlock
@@ -39,15 +42,18 @@ NAME_LISTS_PER_CHUNK = 16
 only one chunk is buffered.
 """
 
+ENTRY_FORMS = Forms(serialize_entry, reply_converter(KV_ENTRY))
 
-class KeyQuery:
+
+class KeyQuery(SharedQuery):
     """A read of one key. ``raw``: the body is the bare value."""
 
-    __slots__ = ("key", "raw")
+    __slots__ = ("_format", "key", "raw")
 
-    def __init__(self, key: bytes, raw: bool) -> None:
+    def __init__(self, key: bytes, raw: bool, body_format: BodyFormat) -> None:
         self.key = key
         self.raw = raw
+        self._format = body_format
 
     def index(self, store: Store) -> int:
         return store.kv.index_of_key(self.key)
@@ -55,21 +61,20 @@ class KeyQuery:
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.key(self.key, wake)
 
-    def respond(self, store: Store, meta: ReadMeta) -> Response:
-        if not self.raw:
-            return _entry_response(self.key, store, meta)
-        entry = store.kv.get(self.key)
+    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
+        return True  # without the permission, the guard denies the read
+
+    def evaluate(self, store: Store) -> tuple[int, Response]:
+        entry, body_format = store.kv.get(self.key), self._format
         if entry is None:
-            return Response(404, b"", read_head(store.kv.index, meta))
-        return Response(200, entry.value, RAW_HEAD + read_head(entry.modify_index, meta))
+            return store.kv.index, Response(404)
+        if self.raw:
+            return entry.modify_index, Response(200, entry.value, RAW_HEAD)
+        return entry.modify_index, Response(200, _encode((entry,), body_format), body_format.head, body_format.is_json)
 
 
-def _entry_response(key: bytes, store: Store, meta: ReadMeta) -> Response:
-    """The JSON response for one key."""
-    entry = store.kv.get(key)
-    if entry is None:
-        return Response(404, b"", read_head(store.kv.index, meta))
-    return Response(200, encode((serialize_entry(entry),)), JSON_HEAD + read_head(entry.modify_index, meta), True)
+def _encode(entries: Iterable[KVEntry], body_format: BodyFormat) -> bytes:
+    return body_format.encode(list(map(body_format.form(ENTRY_FORMS), entries)))
 
 
 def _plain(call: Call, meta: ReadMeta) -> Response:
@@ -80,7 +85,12 @@ def _plain(call: Call, meta: ReadMeta) -> Response:
         except PyconsulError as error:
             call.forwarded = meta.forwarded
             return call.failed(error)
-    return _entry_response(call.argument, call.api.consensus.store, meta)
+    keys, body_format = call.api.consensus.store.kv, call.body_format
+    entry = keys.get(call.argument)
+    if entry is None:
+        return Response(404, b"", read_head(keys.index, meta))
+    body = body_format.encode((body_format.form(ENTRY_FORMS)(entry),))
+    return Response(200, body, body_format.head + read_head(entry.modify_index, meta), body_format.is_json)
 
 
 class DeferredRead(Deferred):
@@ -104,7 +114,7 @@ class DeferredRead(Deferred):
         self.resolve(error_response(meta) if isinstance(meta, PyconsulError) else _plain(self._call, meta))
 
 
-class PrefixQuery:
+class PrefixQuery(SharedQuery):
     """A read of all entries under a prefix, filtered by ACLs.
 
     Responses are cached by parameters and permissions.
@@ -125,36 +135,36 @@ class PrefixQuery:
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.prefix(self.prefix, wake)
 
-    def respond(self, store: Store, meta: ReadMeta) -> Response:
-        access = self._call.access
-        reads_all = access.allows("key_prefix:read", self.prefix)
-        key = (self._cache_key, None if reads_all else access.authorizer)
+    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
+        return authorizer.allows("key_prefix:read", self.prefix)
+
+    def evaluate(self, store: Store) -> tuple[int, Response]:
+        acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
+        key, body_format = (self._cache_key, store.viewer), self._call.body_format
         found = self._cache.find(key, _version(store))
         if found is None:
-            acl_filter = AclFilter(access)
-            index, body = self.encoded(store, None if reads_all else acl_filter)
+            index, body = self.encoded(store, acl_filter)
             if not isinstance(body, bytes):
-                return StreamedResponse(
-                    pieces=body, head=JSON_HEAD + read_head(index, meta) + acl_filter.head, is_json=True
-                )
-            found = CachedBody(index, body, acl_filter.filtered_by_acls)
+                return index, StreamedResponse(pieces=body, head=body_format.head, is_json=body_format.is_json)
+            found = CachedBody(index, body, acl_filter is not None and acl_filter.filtered_by_acls)
             self._cache.put(key, _version(store), found, len(body) + len(repr(self._cache_key)))
-        head = read_head(found.index, meta) + filtered_head(access, found.filtered_by_acls)
+        elif acl_filter is not None:
+            acl_filter.filtered_by_acls |= found.filtered_by_acls
         if not found.body:
-            return Response(404, b"", head)
-        return Response(200, found.body, JSON_HEAD + head, True)
+            return found.index, Response(404)
+        return found.index, Response(200, found.body, body_format.head, body_format.is_json)
 
     def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
-        """The index and the JSON list: as a stream if it is large, b"" if there are no entries."""
+        """The index and the encoded list: as a stream if it is large, b"" if there are no entries."""
         index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
         if acl_filter is not None:
             found = acl_filter.keys(self.prefix, found)
         if len(found) > UNSTREAMED_ENTRIES_MAX:
-            return index, _stream_entries(found)
+            return index, _stream_entries(found, self._call.body_format)
         entries = found.values()
         if sum(map(_size, entries)) > UNSTREAMED_BYTES_MAX:
-            return index, _stream_entries(entries)
-        return index, encode_entries(entries) if entries else b""
+            return index, _stream_entries(entries, self._call.body_format)
+        return index, _encode(entries, self._call.body_format) if entries else b""
 
 
 def _version(store: Store) -> tuple[object, int, int]:
@@ -166,9 +176,9 @@ def _size(entry: KVEntry) -> int:
     return len(entry.value)
 
 
-async def _stream_entries(entries: Iterable[KVEntry]) -> AsyncGenerator[bytes, None]:
+async def _stream_entries(entries: Iterable[KVEntry], body_format: BodyFormat) -> AsyncGenerator[bytes, None]:
     for part in in_parts(entries, _size):
-        yield encode_entries(part)
+        yield _encode(part, body_format)
 
 
 class KeyNamesQuery(PrefixQuery):
@@ -183,16 +193,18 @@ class KeyNamesQuery(PrefixQuery):
         cut = truncate_keys(found.lists(), self.prefix, _separator(self._call.query))
         names = list(chain.from_iterable(islice(cut, NAME_LISTS_PER_CHUNK)))
         if len(found.blocks) > NAME_LISTS_PER_CHUNK:
-            return index, _stream_names(names, cut)
-        return index, encode_keys(names) if names or not self.prefix else b""
+            return index, self._stream(names, cut)
+        return index, self._encode(names) if names or not self.prefix else b""
 
+    def _encode(self, names: list[bytes]) -> bytes:
+        return self._call.body_format.encode(list(map(to_text, names)))
 
-async def _stream_names(names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
-    """A chunk is empty if all of its names collapse into one that was already sent."""
-    yield encode_keys(names)
-    while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
-        names = list(chain.from_iterable(lists))
-        yield encode_keys(names) if names else b""
+    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
+        """A chunk is empty if all of its names collapse into one that was already sent."""
+        yield self._encode(names)
+        while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
+            names = list(chain.from_iterable(lists))
+            yield self._encode(names) if names else b""
 
 
 def _one_or_list(call: Call) -> None:
@@ -241,7 +253,7 @@ def get(call: Call) -> Answer:
     elif "recurse" in query:
         state_query = PrefixQuery(call)
     else:
-        state_query = KeyQuery(key, "raw" in query)
+        state_query = KeyQuery(key, "raw" in query, call.body_format)
     return run_query(call, state_query)
 
 

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.api.blocking import Wake, WatchHandle
+from pyconsul.api.body_format import Forms
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, WatchSet, records_query
 from pyconsul.api.mesh.lookup import Fields, find_in
@@ -40,12 +41,12 @@ def instances_query(
     watch: Watch,
     rows: Callable[[Store], Sequence[Any]],
     find: Callable[[Store, Sequence[Any]], Iterable[Any]],
-    serialize: Callable[[Any], Any],
+    forms: Forms,
     version: Callable[[Store], int] | None,
 ) -> CatalogQuery:
     """Like ``records_query``, for records with a ``service``. When merging, config entries also wake the query."""
     if not is_merged(call):
-        return records_query(call, index=index, watch=watch, rows=rows, find=find, serialize=serialize, version=version)
+        return records_query(call, index=index, watch=watch, rows=rows, find=find, forms=forms, version=version)
 
     def found(store: Store, some: Sequence[Any]) -> Iterable[Any]:
         return (
@@ -54,7 +55,7 @@ def instances_query(
         )
 
     index, watch = with_entries(index, watch)
-    return records_query(call, index=index, watch=watch, rows=rows, find=found, serialize=serialize)
+    return records_query(call, index=index, watch=watch, rows=rows, find=found, forms=forms)
 
 
 def with_entries(index: Index, watch: Watch) -> tuple[Index, Watch]:

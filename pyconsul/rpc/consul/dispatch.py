@@ -16,7 +16,7 @@ from pyconsul.rpc.consul.endpoints import Endpoints, error_of, has_value
 from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.large_replies import Fill, LargeReplies
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
-from pyconsul.rpc.consul.reply_encoding import append_forwarded, append_result, encode_result
+from pyconsul.rpc.consul.reply_encoding import append_forwarded, append_result, encode_result, format_for
 from pyconsul.rpc.wire import hops
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, as_bytes, encode_reply, pack
@@ -69,7 +69,7 @@ class RpcDispatcher:
             if argument.number(hops.FIELD):
                 request = request._replace(query=(*request.query, (hops.PARAMETER, str(argument.number(hops.FIELD)))))
             answer = self._endpoints.request(
-                time_slices, request, as_bytes(argument.token), argument.data("Datacenter")
+                time_slices, request, as_bytes(argument.token), argument.data("Datacenter"), None, format_for(binding)
             )
         except (CallerError, DecodeError, RecursionError) as error:
             done(encode_reply(call, EMPTY_RESULT, str(error)))

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.context import Api
 from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
@@ -83,6 +84,7 @@ class Endpoints:
         secret: bytes,
         datacenter: bytes,
         stream: AsyncIterator[bytes] | None = None,
+        body_format: BodyFormat = JSON,
     ) -> Response | Deferred:
         """``secret``: of the token. ``stream``: a body of any length.
 
@@ -98,6 +100,7 @@ class Endpoints:
             stream=stream,
             peer=request.client,
             more=request.query,
+            body_format=body_format,
         )
 
 

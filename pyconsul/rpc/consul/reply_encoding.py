@@ -1,14 +1,19 @@
-"""Encodes an endpoint's response as the MessagePack reply to an RPC call."""
+"""Encodes an endpoint's response as the MessagePack reply to an RPC call.
+
+The handlers of frequent reads encode their records as MessagePack themselves. The JSON of all others is converted.
+"""
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from operator import attrgetter
 from typing import Any
 
 import msgspec
 
+from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.net.http.response import Response
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.rpc.consul.endpoints import chunks_of, has_value, query_meta, rows_in
@@ -21,8 +26,39 @@ _LIST = struct.Struct(">BI")
 """The header of a list in its longest form, 0xDD and the length, so that the length can be filled in last."""
 
 
+def _split_list(packed: bytes) -> tuple[int, memoryview] | None:
+    """The length and the items of a list; None for a value of another type."""
+    first, view = packed[0], memoryview(packed)
+    if first >> 4 == 9:
+        return first & 15, view[1:]
+    end = {0xDC: 3, 0xDD: 5}.get(first)
+    return None if end is None else (int.from_bytes(view[1:end]), view[end:])
+
+
+def _join_lists(lists: Sequence[bytes]) -> bytes:
+    parts = list(filter(None, map(_split_list, lists)))
+    return b"".join([pack_list_head(sum(count for count, _ in parts)), *(items for _, items in parts)])
+
+
+MSGPACK = BodyFormat(
+    head=b"Content-Type: application/msgpack\r\n",
+    is_json=False,
+    form=attrgetter("msgpack"),
+    encode=pack,
+    join=_join_lists,
+    from_json=lambda body: pack(_decode(body)),
+)
+
+
+def format_for(binding: RpcBinding) -> BodyFormat:
+    """The format to ask the handler for. MessagePack goes into a field of the reply as it is."""
+    return MSGPACK if binding.field and binding.join is None else JSON
+
+
 def encode_result(binding: RpcBinding, response: Response) -> bytes:
     """All at once, for a small response."""
+    if response.head.startswith(MSGPACK.head):
+        return _prefix(response.head, binding.field) + response.body
     value = response.body if has_value(response) and response.body else b"null"  # a few responses have no body
     if binding.join is not None:
         return pack(binding.join(_decode(value), query_meta(response.head)))
@@ -37,6 +73,10 @@ def encode_result(binding: RpcBinding, response: Response) -> bytes:
 
 async def append_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
     """The same in time slices: a list row by row. A value of another kind is collected as JSON first."""
+    if response.head.startswith(MSGPACK.head):
+        reply += _prefix(response.head, binding.field)
+        await _append_packed(response, reply, pause)
+        return
     begin, head, count = len(reply), 0, 0
     async for piece in chunks_of(response, pause):
         if len(reply) == begin and binding.field and piece.startswith(b"["):
@@ -52,6 +92,21 @@ async def append_result(binding: RpcBinding, response: Response, reply: bytearra
         _LIST.pack_into(reply, head, 0xDD, count)
     else:
         reply[begin:] = encode_result(binding, Response(response.status, bytes(reply[begin:]), response.head))
+
+
+async def _append_packed(response: Response, reply: bytearray, pause: Pause) -> None:
+    """The chunks are lists, which are joined, or one value of another type."""
+    head, count = len(reply), 0
+    async for piece in chunks_of(response, pause):
+        part = _split_list(piece)
+        if part is None:
+            reply += piece
+            continue
+        if len(reply) == head:
+            reply += bytes(_LIST.size)
+        count += part[0]
+        reply += part[1]
+        _LIST.pack_into(reply, head, 0xDD, count)
 
 
 async def append_forwarded(result: Any, reply: bytearray, pause: Pause) -> None:

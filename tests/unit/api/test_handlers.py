@@ -14,7 +14,7 @@ import pytest
 
 from pyconsul.api.call import token_of
 from pyconsul.api.in_process import response_of
-from pyconsul.api.query import FlagQueryCache, Query
+from pyconsul.api.query import Query, QueryCache
 from pyconsul.codec.filters import Filters
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import (
@@ -543,14 +543,24 @@ async def test_queries_that_are_kept_are_answered_as_the_first_time() -> None:
 
 
 def test_no_more_than_some_queries_are_kept() -> None:
-    flags = FlagQueryCache()
-    for number in range(2 * FlagQueryCache.ENTRIES_MAX):
+    flags = QueryCache()
+    for number in range(2 * QueryCache.ENTRIES_MAX):
         raw = b"flag%d" % number
         flags.keep(raw, Query.parse(raw))
     flags.keep(b"a=1", Query.parse(b"a=1"))
-    long = FlagQueryCache()
+    long = QueryCache()
     long.keep(b"a" * 1000, Query.parse(b"a" * 1000))
     assert long.find(b"a" * 1000) is None
     assert flags.find(b"flag0") is not None
-    assert flags.find(b"flag%d" % FlagQueryCache.ENTRIES_MAX) is None
+    assert flags.find(b"flag%d" % QueryCache.ENTRIES_MAX) is None
     assert flags.find(b"a=1") is None
+
+
+def test_the_newest_blocking_queries_are_kept_unless_they_have_a_token() -> None:
+    cache = QueryCache()
+    queries = [b"index=%d" % number for number in range(2 * QueryCache.ENTRIES_MAX)]
+    for raw in (b"recurse", *queries, b"index=1&%74oken=secret"):
+        cache.keep(raw, Query.parse(raw))
+    assert [raw for raw in queries if cache.find(raw)] == queries[QueryCache.ENTRIES_MAX :]
+    assert cache.find(b"recurse") is not None
+    assert cache.find(b"index=1&%74oken=secret") is None

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.acl.rules import parse_rules
+from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.app import App
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.context import Api, CachedBody
@@ -295,7 +296,7 @@ async def test_a_long_list_is_made_step_by_step(
         call.access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
     monkeypatch.setattr(Block, "names", property(counted))
     read = PrefixQuery(call) if separator is None else KeyNamesQuery(call)
-    answer = read.respond(store, META)
+    answer = read.respond(acl_filtered(call.access, store), META)
     assert isinstance(answer, StreamedResponse)
     found: list[Any] = []
     longest = len(looked)

@@ -31,6 +31,7 @@ class RpcBinding:
     - ``field``: of the reply, holds the response's value. Empty: the value's fields are the reply's, beside the query
       meta. None: the value is the reply. ``join``: makes the reply of value and query meta, where no field would do.
     - ``shape``: converts the value, or each item of a list. ``may_miss``: 404 is an empty value, not an error.
+      A handler that encodes MessagePack itself (``Call.body_format``) needs no ``shape``, but must have a ``field``.
 
     Forwarding a request:
 

@@ -12,7 +12,7 @@ from pyconsul.api.catalog.registration import registration_of
 from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, PASSING, REGISTERED_NODE, SERVICE
-from pyconsul.rpc.consul import mesh_reads, responses, service_dump, shapes
+from pyconsul.rpc.consul import mesh_reads, responses, service_dump
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding, empty_reply
 from pyconsul.rpc.consul.methods.mappings import (
@@ -59,22 +59,15 @@ _TAGS = FieldMap(
 def unless_of_peer(first: RpcBinding, *others: RpcBinding) -> Rows:
     """For a method whose calls may name a cluster peer. There are no peers, so nothing is found then."""
     of_peer = f"GET {mesh_reads.FROM_PEERS}"
-    return RpcBinding(first.method, of_peer, if_set("PeerName"), field=first.field, shape=first.shape), first, *others
+    return RpcBinding(first.method, of_peer, if_set("PeerName"), field=first.field), first, *others
 
 
 # Reads
 
 
 def _instances(endpoint: str, *mappings: FieldMap, respond: render.Respond | None = None) -> RpcBinding:
-    shared = NEAR, _NODE_META, _MERGED
     return RpcBinding(
-        "Catalog.ServiceNodes",
-        endpoint,
-        *mappings,
-        *shared,
-        field="ServiceNodes",
-        shape=shapes.CATALOG_INSTANCE,
-        respond=respond,
+        "Catalog.ServiceNodes", endpoint, *mappings, NEAR, _NODE_META, _MERGED, field="ServiceNodes", respond=respond
     )
 
 
@@ -88,7 +81,7 @@ def _health(kind: str, *mappings: FieldMap) -> RpcBinding:
     return RpcBinding(
         "Health.ServiceNodes", f"GET /v1/health/{kind}/{{service}}", path("ServiceName"), *mappings,
         NEAR, _NODE_META, _MERGED, text("peer", "PeerName"), on_reply("passing", _passing),
-        field="Nodes", shape=shapes.INSTANCE,
+        field="Nodes",
         respond=render.read(lambda each: serialize_health(responses.health(each))),
     )  # fmt: skip
 
@@ -96,7 +89,7 @@ def _health(kind: str, *mappings: FieldMap) -> RpcBinding:
 def _checks(method: str, endpoint: str, *mappings: FieldMap) -> Rows:
     return unless_of_peer(
         RpcBinding(method, endpoint, *mappings, NEAR, _NODE_META,
-                   field="HealthChecks", shape=shapes.CHECK, respond=render.read(responses.check))
+                   field="HealthChecks", respond=render.read(responses.check))
     )  # fmt: skip
 
 
@@ -164,7 +157,7 @@ ROWS: Rows = (
                body("", _decode_deregistration), shape=empty_reply, respond=render.true),
     RpcBinding("Catalog.ListDatacenters", "GET /v1/catalog/datacenters"),
     *unless_of_peer(RpcBinding("Catalog.ListNodes", "GET /v1/catalog/nodes", NEAR, _NODE_META,
-                               field="Nodes", shape=shapes.NODE, respond=render.read(responses.node))),
+                               field="Nodes", respond=render.read(responses.node))),
     RpcBinding("Catalog.ListServices", "GET /v1/catalog/services", _NODE_META,
                unsupported("PeerName", "listing service names imported from a peer is not supported"),
                field="Services", respond=render.read(empty={})),
@@ -174,9 +167,9 @@ ROWS: Rows = (
         _instances("GET /v1/catalog/service/{service}", _TAGS, path("ServiceName"), respond=_INSTANCES),
     ),
     *unless_of_peer(RpcBinding("Catalog.NodeServices", "GET /v1/catalog/node/{node}", path("Node"),
-                               field="NodeServices", shape=shapes.NODE_SERVICES, respond=_NODE_SERVICES)),
+                               field="NodeServices", respond=_NODE_SERVICES)),
     *unless_of_peer(RpcBinding("Catalog.NodeServiceList", "GET /v1/catalog/node-services/{node}", path("Node"), _MERGED,
-                               field="NodeServices", shape=shapes.NODE_SERVICE_LIST, respond=_NODE_SERVICES)),
+                               field="NodeServices", respond=_NODE_SERVICES)),
     RpcBinding("Catalog.GatewayServices", "GET /v1/catalog/gateway-services/{gateway}", path("ServiceName"),
                field="Services", respond=render.read(responses.BEHIND_GATEWAY)),
     *unless_of_peer(RpcBinding("Catalog.ServiceList", f"GET {mesh_reads.SERVICE_NAMES}", field="Services")),

@@ -75,7 +75,7 @@ ROWS: Rows = (
                                field="Dump", shape=shapes.NODE_DUMP, respond=render.read(_NODE, mode=False))),
     *unless_of_peer(RpcBinding("Internal.ServiceDump", f"{_UI}/services", _OF_KIND,
                                served_by=f"GET {service_dump.PATH}",
-                               field="Nodes", shape=shapes.INSTANCE, respond=_summaries)),
+                               field="Nodes", respond=_summaries)),
     *unless_of_peer(RpcBinding("Internal.GatewayServiceDump", f"{_UI}/gateway-services-nodes/{{gateway}}",
                                path("ServiceName"), served_by=f"GET {mesh_reads.BEHIND_GATEWAY}",
                                field="Dump", shape=shapes.INSTANCE, respond=_summaries)),

@@ -23,7 +23,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.keys.kv import NAME_LISTS_PER_CHUNK, UNSTREAMED_ENTRIES_MAX
 from pyconsul.api.routes import ROUTES
-from pyconsul.codec.json import encode_keys, pretty
+from pyconsul.codec.json import encode, pretty
 from pyconsul.model.kv import encode_entries
 from pyconsul.net.connection import UNSENT_BYTES_MAX
 from pyconsul.net.frames import RPC_PROTOCOL
@@ -279,7 +279,7 @@ async def test_a_long_list_of_names_is_the_same_in_parts() -> None:
         backend.consensus.store.kv.set(2, name, b"", 0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"GET /v1/kv/k/?keys HTTP/1.1\r\nHost: x\r\n\r\n")
-    assert (await answer(reader))[1] == encode_keys(names)
+    assert (await answer(reader))[1] == encode([name.decode() for name in names])
     writer.close()
     await server.close(0)
     backend.consensus.close()
