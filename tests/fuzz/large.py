@@ -15,7 +15,9 @@ from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.packet import COMPRESS_HEAD, add_compression, make_compound
 from pyconsul.gossip.serf_messages import Query, SerfState, encode_tags
 from pyconsul.net.frames import frame
+from pyconsul.rpc.wire import http2
 from pyconsul.state.archive.container import ArchiveWriter, Meta
+from tests.support import http2_frames
 
 MEGABYTE = 1024 * 1024
 ADDRESS = bytes((10, 0, 0, 1))
@@ -75,6 +77,18 @@ def _alike_nodes() -> bytes:
     return writer.begin(Meta(index=1, size=len(state))) + writer.write(state) + writer.end()
 
 
+def _grpc(kind: int, flags: int, number: int, payload: bytes, count: int, streams: int = 0) -> bytes:
+    """Many times the same frame, after some incomplete requests."""
+    heads = (
+        http2_frames.frame(http2.HEADERS, http2.END_HEADERS, 2 * place + 1, b"\x83\x84") for place in range(streams)
+    )
+    return http2_frames.OPENING + b"".join(heads) + http2_frames.frame(kind, flags, number, payload) * count
+
+
+def _grpc_requests(block: bytes, count: int) -> bytes:
+    return http2_frames.OPENING + b"".join(http2_frames.request(2 * place + 1, block=block) for place in range(count))
+
+
 LARGE: dict[str, Callable[[], bytes]] = {
     "json/brackets in a text": lambda: b'["' + b"[" * MEGABYTE + b'"]',
     "json/empty lists": lambda: b"[" + b"[]," * (MEGABYTE // 3) + b"[]]",
@@ -102,6 +116,12 @@ LARGE: dict[str, Callable[[], bytes]] = {
         + b"0\r\n\r\n"
     ),
     "archive/nodes that are alike": _alike_nodes,
+    "consul-grpc/pings": lambda: _grpc(http2.PING, 0, 0, bytes(8), 50_000),
+    "consul-grpc/empty frames": lambda: _grpc(http2.DATA, 0, 1, b"", 100_000, streams=1),
+    "consul-grpc/settings for many streams": lambda: _grpc(http2.SETTINGS, 0, 0, b"\0\4\0\0\0\1", 1000, streams=4096),
+    "consul-grpc/requests": lambda: _grpc_requests(b"\x83\x84", 20_000),
+    "consul-grpc/table sizes": lambda: _grpc_requests(b"\x20" * 8190 + b"\x83\x84", 10),
+    "consul-grpc/Huffman codes": lambda: _grpc_requests(b"\x83\x04\xff\x89\x26" + bytes(5000), 100),
     "rpc/empty frames": lambda: frame(b"") * 100_000,
     "rpc/small requests": lambda: frame(b"\x93\x01\xa1a\xc4\x00") * 20_000,
     "datagram/clears": lambda: _clears(16_000),

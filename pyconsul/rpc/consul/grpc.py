@@ -1,254 +1,164 @@
-"""The server side of a gRPC connection (HTTP/2), on which Consul's client agents subscribe to changes."""
+"""The server side of a gRPC connection, on which Consul's client agents subscribe to changes."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from typing import TYPE_CHECKING
-from urllib.parse import quote
 
 from pyconsul.codec.protobuf import PREFIX_BYTES, framed
 from pyconsul.net.admission import RefusalLog
+from pyconsul.net.buffer_budget import OUR_TURN
 from pyconsul.net.connection import configure_socket
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.grpc_stream import send_in_task
 from pyconsul.rpc.consul.grpc_unary import META, UnaryRequest, unary_reply
 from pyconsul.rpc.consul.subscription import SUBSCRIBE, subscribe
-from pyconsul.rpc.wire.grpc_status import INVALID, GrpcStatusError
-from pyconsul.system.lazy_import import import_in_thread
-from pyconsul.system.tasks import Tasks
+from pyconsul.rpc.wire.grpc_server import GrpcRequest, GrpcSession
+from pyconsul.rpc.wire.grpc_status import INTERNAL_ERROR, INVALID, UNKNOWN, GrpcStatusError
+from pyconsul.rpc.wire.http2 import Http2Error, header_block
+from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.system.time_slices import TimeSlices
 
-if TYPE_CHECKING:
-    from h2.connection import H2Connection
-    from h2.events import Event
+UNREAD_BYTES = 65_536
+"""Reading pauses while more than this waits to be parsed."""
 
-REQUEST_BYTES_MAX = 65_536
-STREAMS_MAX = 4096
-"""A client agent opens one stream per service."""
-UNREAD_BEFORE_H2 = 65_536
-"""The most bytes buffered while h2 is being imported."""
-
-
-class _Stream:
-    """A GrpcStream. ``request``: the bytes received so far. ``task``: sends the reply."""
-
-    def __init__(self, headers: dict[bytes, bytes]) -> None:
-        self.headers = headers
-        self.request = b""
-        self.task: asyncio.Task[None] | None = None
-        self.window = asyncio.Event()
-        """Set when there may be more to send."""
-        self.queue: list[bytes] = []
-        self.status: tuple[int, str] | None = None
-        self.unsent_bytes = 0
-        self.on_drain: Callable[[], None] | None = None
-        self.on_close: Callable[[], None] | None = None
-
-    def write(self, data: bytes) -> None:
-        if self.status is None and data:
-            self.queue.append(data)
-            self.unsent_bytes += len(data)
-            self.window.set()
-
-    def end(self, code: int, message: str) -> None:
-        if self.status is None:
-            self.status = code, message
-            self.on_drain = self.on_close = None
-            self.window.set()
+_REPLY_HEADERS = header_block(((":status", "200"), ("content-type", "application/grpc"), *META))
 
 
 class GrpcConnection(asyncio.Protocol):
-    """Serves each stream in a task, with flow control."""
+    """Moves bytes between the socket and a GrpcSession, and starts its requests.
 
-    def __init__(self, endpoints: Endpoints, time_slices: TimeSlices, refusals: RefusalLog) -> None:
+    It parses and writes in turns, which wait in ``time_slices``. All that its streams write before a turn goes out in
+    one system call.
+    """
+
+    def __init__(
+        self, endpoints: Endpoints, time_slices: TimeSlices, shared: SharedBytes, refusals: RefusalLog
+    ) -> None:
         self.answers = True
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         self._endpoints = endpoints
         self._time_slices = time_slices
         self._refusals = refusals
-        self._h2: H2Connection | None = None
-        self._buffered = b""
-        self._streams: dict[int, _Stream] = {}
-        self._tasks = Tasks()
+        self._session = GrpcSession(shared, self._wake)
         self._transport: asyncio.Transport
-        self._writable = asyncio.Event()
-        self._writable.set()
-        self._unread = self._moves = self._requests = self._request_bytes = 0
+        self._reported = 0
+        self._has_turn = self._has_input = self._is_starting = False
+        self._full = self._paused = self._closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = configure_socket(transport)
-        self._tasks.start(self._begin())
-
-    async def _begin(self) -> None:
-        await import_in_thread("h2.connection")
-        from h2.config import H2Configuration
-        from h2.connection import H2Connection
-        from h2.settings import SettingCodes
-
-        connection = H2Connection(H2Configuration(client_side=False, header_encoding=None))
-        connection.local_settings[SettingCodes.MAX_CONCURRENT_STREAMS] = STREAMS_MAX
-        connection.local_settings.acknowledge()
-        connection.initiate_connection()
-        self._h2 = connection
-        buffered, self._buffered = self._buffered, b""
-        self.data_received(buffered)
 
     @property
     def unfinished(self) -> tuple[int, int]:
-        return self._requests, self._request_bytes + len(self._buffered)
+        awaited = None if self._has_input else self._session.awaited
+        return OUR_TURN if awaited is None else awaited, self._session.waiting_bytes
 
     @property
     def unsent_bytes(self) -> int:
-        return self._unread + self._transport.get_write_buffer_size()
+        return self._session.unsent_bytes + self._transport.get_write_buffer_size()
 
     def data_received(self, data: bytes) -> None:
-        from h2.exceptions import ProtocolError
-
-        if self._h2 is None:
-            self._buffered += data
-            if len(self._buffered) > UNREAD_BEFORE_H2:
-                self._transport.abort()
+        if self._closed:
             return
+        self._session.feed(data)
+        self._has_input = True
+        if not self._has_turn:
+            self._turn()
+        self._update_reading()
+
+    def _wake(self) -> None:
+        if not self._has_turn:
+            self._has_turn = True
+            self._time_slices.later(self._turn)
+
+    def _turn(self) -> None:
+        """Parses some frames, and writes once. While the socket is full it does neither, so no ACKs pile up."""
+        self._has_turn = True
+        session = self._session
         try:
-            for event in self._h2.receive_data(data):
-                self._on_event(event)
-        except ProtocolError as error:
-            self._refusals.log(self._transport, repr(error))
-            self._flush()
+            if self._has_input and not self._full and not self._closed:
+                self._receive()
+            if self._closed:
+                return
+            if not self._full and (data := session.to_send()):
+                self._transport.write(data)
+        except Exception:  # the state of the streams is unknown
+            self._transport.abort()
+            raise  # the event loop logs it
+        self._has_turn = False
+        if not self._full and (self._has_input or session.can_send):
+            self._wake()
+        if session.unsent_bytes or self._reported:
+            self._reported = session.unsent_bytes
+            self.unread_changed(session.moves, session.unsent_bytes)
+
+    def _receive(self) -> None:
+        try:
+            self._has_input = self._session.receive()
+        except Http2Error as error:
+            self._refusals.log(self._transport, str(error))
+            self._transport.write(self._session.go_away(error.code))
             self._transport.close()
+            self.connection_lost(error)
             return
-        self._flush()
+        self._update_reading()
+        self._start_soon()
 
-    def _on_event(self, event: Event) -> None:
-        from h2 import events
+    def _update_reading(self) -> None:
+        paused = self._full or (self._has_input and self._session.unread_bytes > UNREAD_BYTES)
+        if paused != self._paused and not self._closed:
+            self._paused = paused
+            if paused:
+                self._transport.pause_reading()
+            else:
+                self._transport.resume_reading()
 
-        if isinstance(event, events.RequestReceived):
-            self._streams[event.stream_id] = _Stream(dict(event.headers))
-        elif isinstance(event, events.DataReceived):
-            self._on_data(event.stream_id, event.data, event.flow_controlled_length)
-        elif isinstance(event, events.StreamEnded):
-            stream = self._streams.get(event.stream_id)
-            if stream is not None:
-                self._request_bytes -= len(stream.request)
-                self._requests += 1
-                stream.task = self._tasks.start(self._serve(event.stream_id, stream))
-        elif isinstance(event, events.StreamReset):
-            self._forget(event.stream_id)
-        elif isinstance(event, events.WindowUpdated):
-            self._moves += 1
-            self._wake(event.stream_id)
-        elif isinstance(event, events.RemoteSettingsChanged):  # a larger initial window widens that of every stream
-            self._wake(0)
+    def pause_writing(self) -> None:
+        self._full = True
+        self._update_reading()
 
-    def _wake(self, number: int) -> None:
-        """Makes a stream check its window again; 0: all streams."""
-        for stream in [self._streams.get(number)] if number else self._streams.values():
-            if stream is not None:
-                stream.window.set()
+    def resume_writing(self) -> None:
+        self._full = False
+        self._update_reading()
+        self._wake()
+        self._start_soon()
 
-    def _on_data(self, number: int, data: bytes, size: int) -> None:
-        assert self._h2 is not None
-        stream = self._streams.get(number)
-        if stream is None:
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._closed = True
+        self._session.close()
+
+    # Requests
+
+    def _start_soon(self) -> None:
+        if self._session.has_request and not self._is_starting:
+            self._is_starting = True
+            self._time_slices.later(self._start)
+
+    def _start(self) -> None:
+        self._is_starting = False
+        request = None if self._full else self._session.start(_REPLY_HEADERS)
+        if request is None:
             return
-        stream.request += data
-        self._request_bytes += len(data)
-        if len(stream.request) > REQUEST_BYTES_MAX:
-            self._h2.reset_stream(number)
-            self._forget(number)
-        elif size:
-            self._h2.acknowledge_received_data(size, number)
-
-    def _forget(self, number: int) -> None:
-        stream = self._streams.pop(number, None)
-        if stream is None:
-            return
-        if stream.task is None:
-            self._request_bytes -= len(stream.request)
-        else:
-            stream.task.cancel()
-            on_close = stream.on_close
-            stream.end(0, "")
-            if on_close is not None:
-                on_close()
-
-    async def _serve(self, number: int, stream: _Stream) -> None:
-        assert self._h2 is not None
-        self._h2.send_headers(number, [(":status", "200"), ("content-type", "application/grpc"), *META])
-        self._flush()
+        self._start_soon()
         try:
-            self._reply(stream)
+            self._reply(request)
         except GrpcStatusError as error:
-            stream.end(error.code, str(error))
-        while stream.queue or stream.status is None:
-            if not stream.queue:
-                stream.window.clear()
-                await stream.window.wait()
-                continue
-            data = stream.queue.pop(0)
-            await self._send(number, stream, data)
-            stream.unsent_bytes -= len(data)
-            if not stream.unsent_bytes and stream.on_drain is not None:
-                stream.on_drain()
-        code, text = stream.status
-        self._streams.pop(number, None)
-        self._h2.send_headers(number, [("grpc-status", str(code)), ("grpc-message", quote(text, " "))], end_stream=True)
-        self._flush()
+            request.stream.end(error.code, str(error))
+        except Exception:
+            request.stream.end(UNKNOWN, INTERNAL_ERROR)
+            raise  # the event loop logs it
 
-    def _reply(self, stream: _Stream) -> None:
+    def _reply(self, request: GrpcRequest) -> None:
         """Raises GrpcStatusError."""
-        if stream.request[:1] != b"\0" or len(stream.request) < PREFIX_BYTES:
+        if request.body[:1] != b"\0" or len(request.body) < PREFIX_BYTES:
             raise GrpcStatusError(INVALID, "unreadable request")
-        path, message = stream.headers.get(b":path", b""), stream.request[PREFIX_BYTES:]
+        path, message = request.headers[b":path"], request.body[PREFIX_BYTES:]
         if path == SUBSCRIBE:
-            subscribe(self._endpoints, self._time_slices, message, stream)
+            subscribe(self._endpoints, self._time_slices, message, request.stream)
         else:
-            send_in_task(stream, self._unary(UnaryRequest(path, stream.headers, message)))
+            send_in_task(request.stream, self._unary(UnaryRequest(path, request.headers, message)))
 
     async def _unary(self, request: UnaryRequest) -> AsyncGenerator[bytes, None]:
         yield framed(await unary_reply(request, self._endpoints, self._time_slices))
-
-    async def _send(self, number: int, stream: _Stream, data: bytes) -> None:
-        """Returns when flow control has let all of it through."""
-        assert self._h2 is not None
-        left = memoryview(data)
-        self._count(len(left))
-        try:
-            while left:
-                await self._writable.wait()
-                size = min(self._h2.local_flow_control_window(number), self._h2.max_outbound_frame_size, len(left))
-                if size <= 0:
-                    stream.window.clear()
-                    await stream.window.wait()
-                    continue
-                self._h2.send_data(number, bytes(left[:size]))
-                left = left[size:]
-                self._count(-size)
-                self._flush()
-        finally:
-            self._count(-len(left))
-
-    def _count(self, size: int) -> None:
-        self._unread += size
-        if size and self._writable.is_set():
-            self.unread_changed(self._moves, self._unread)
-
-    def _flush(self) -> None:
-        if self._h2 is not None:
-            data = self._h2.data_to_send()
-            if data:
-                self._transport.write(data)
-
-    def pause_writing(self) -> None:
-        self._writable.clear()
-        self._transport.pause_reading()
-
-    def resume_writing(self) -> None:
-        self._writable.set()
-        self._transport.resume_reading()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        for number in list(self._streams):
-            self._forget(number)

@@ -7,14 +7,14 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Protocol
 
-from pyconsul.rpc.wire.grpc_status import OK, UNKNOWN, GrpcStatusError
+from pyconsul.rpc.wire.grpc_status import INTERNAL_ERROR, OK, UNKNOWN, GrpcStatusError
 
 
 class GrpcStream(Protocol):
     """Writing never waits. The writer bounds ``unsent_bytes``: it pauses until ``on_drain``, or ends the stream."""
 
     unsent_bytes: int
-    """Written, and not yet handed to the socket: until the next flush, by flow control, or by a full socket."""
+    """Written, and held back by flow control or a busy socket. A small write that fits the windows never counts."""
     on_drain: Callable[[], None] | None
     """Called when ``unsent_bytes`` has fallen to 0 again, never from inside ``write``."""
     on_close: Callable[[], None] | None
@@ -53,7 +53,7 @@ async def _send(stream: GrpcStream, chunks: AsyncGenerator[bytes, None]) -> None
     except GrpcStatusError as error:
         stream.end(error.code, str(error))
     except Exception:
-        stream.end(UNKNOWN, "internal error")
+        stream.end(UNKNOWN, INTERNAL_ERROR)
         raise  # the event loop logs it
     else:
         stream.end(OK, "")

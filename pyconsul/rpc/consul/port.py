@@ -16,6 +16,7 @@ from pyconsul.rpc.consul.grpc import GrpcConnection
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.snapshots import SnapshotConnection
 from pyconsul.rpc.wire.grpc_status import GRPC
+from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.rpc.wire.yamux import Session
 from pyconsul.system.time_slices import TimeSlices
 
@@ -36,12 +37,12 @@ def protocols(
     def calls(streams: Callable[[], Multiplexer], answers: CallHandler, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:
         return lambda: CallConnection(answers, streams(), time_slices.child(), bytes_max, refusals)
 
-    answers = RpcDispatcher(endpoints, large)
+    answers, shared = RpcDispatcher(endpoints, large), SharedBytes()
 
     return {
         CALLS: calls(SingleStream, answers),
         MULTIPLEXED_CALLS: calls(Session, answers),
         CERTIFICATE_PROTOCOL: calls(SingleStream, InsecureHandlers(endpoints, auto_encrypt), ANONYMOUS_BYTES_MAX),
         SNAPSHOT: lambda: SnapshotConnection(endpoints, time_slices.child()),
-        GRPC: lambda: GrpcConnection(endpoints, time_slices.child(), refusals),
+        GRPC: lambda: GrpcConnection(endpoints, time_slices.child(), shared, refusals),
     }

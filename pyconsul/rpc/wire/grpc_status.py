@@ -7,6 +7,9 @@ GRPC = 8
 
 OK, UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 0, 2, 3, 10, 12, 14
 
+INTERNAL_ERROR = "internal error"
+"""The message for an unexpected exception, whose own text is only logged."""
+
 
 class GrpcStatusError(Exception):
     """Ends a stream with this gRPC status. After ABORTED, a client agent subscribes again at once."""

@@ -31,6 +31,7 @@ from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.wire import grpc_client
 from pyconsul.rpc.wire.grpc_status import ABORTED, GRPC, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, GrpcStatusError
 from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.server.tags import ServerInfo
 from pyconsul.server.tokens import forwarded_secret
 from pyconsul.state.acl import TOKENS
@@ -206,14 +207,14 @@ async def test_a_subscription_goes_to_the_next_server_and_ends_with_it(federatio
 @pytest.mark.parametrize("lacks", ["the protocol", "the method"])
 async def test_servers_that_do_not_stream_are_polled(federation: Federation, lacks: str) -> None:
     class WithoutStreaming(GrpcConnection):
-        def _reply(self, stream: Any) -> Any:
+        def _reply(self, request: Any) -> Any:
             raise GrpcStatusError(UNIMPLEMENTED, "unknown service")
 
     protocols = federation.far.listener.protocols
     del protocols[GRPC]
     if lacks == "the method":
         refusals = RefusalLog(logging.getLogger("test"), "")
-        protocols[GRPC] = lambda: WithoutStreaming(None, TimeSlices(SystemClock()), refusals)
+        protocols[GRPC] = lambda: WithoutStreaming(None, TimeSlices(SystemClock()), SharedBytes(), refusals)
     events = await federation.following("web", GLOBAL)
     federation.allow("web", "")
     assert changes(await events.event()) == [(1, "n1", "web")]

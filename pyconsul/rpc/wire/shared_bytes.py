@@ -1,0 +1,46 @@
+"""Accounts for buffers that several connections have queued: their memory is counted once."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+
+class Holder(Protocol):
+    def charge(self, size: int) -> None:
+        """Adds to the bytes that count as the holder's; negative: takes away."""
+
+
+class SharedBytes:
+    """A buffer is charged to the holder that has had it longest, and to the next when that one releases it."""
+
+    __slots__ = ("_holders",)
+
+    def __init__(self) -> None:
+        self._holders: dict[int, dict[Holder, int]] = {}
+        """By the buffer's identity: who holds it how many times, the oldest first."""
+
+    def __len__(self) -> int:
+        return len(self._holders)
+
+    def hold(self, data: bytes, holder: Holder) -> None:
+        """The holder must keep a reference to ``data`` until it calls ``release``."""
+        holders = self._holders.get(id(data))
+        if holders is None:
+            self._holders[id(data)] = {holder: 1}
+            holder.charge(len(data))
+        else:
+            holders[holder] = holders.get(holder, 0) + 1
+
+    def release(self, data: bytes, holder: Holder) -> None:
+        holders = self._holders[id(data)]
+        holders[holder] -= 1
+        if holders[holder]:
+            return
+        was_charged = next(iter(holders)) is holder
+        del holders[holder]
+        if was_charged:
+            holder.charge(-len(data))
+            if holders:
+                next(iter(holders)).charge(len(data))
+            else:
+                del self._holders[id(data)]
