@@ -2,40 +2,67 @@
 
 A full collection visits every container in memory: 100 ms with 10,000 connections. So after a slow one, the survivors
 are frozen (``gc.freeze``) and never visited again. Reference counting still frees them; only reference cycles among
-them would leak.
+them would leak, so a connection must leave none when it closes.
+
+Python starts a collection when the number of containers has grown. While new connections replace old ones it does not
+grow, and the next collection would find all of them at once. So collections also start by time.
 """
 
 from __future__ import annotations
 
+import asyncio
 import gc
+import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pyconsul.system.clock import Clock
-
 PASS_SECONDS_MAX = 0.01
-FULL = 2
+INTERVAL_SECONDS = 0.1
+YOUNG, FULL = 1, 2
+"""Generations: a collection of ``YOUNG`` leaves its survivors to the next ``FULL`` one."""
 
 
-class FreezeAfterSlowGc:
-    """A callback for ``gc.callbacks``."""
+class GcPacer:
+    """A callback for ``gc.callbacks``. ``cpu_time``: waiting for a processor does not make a collection slow."""
 
-    def __init__(self, clock: Clock, freeze: Callable[[], None] = gc.freeze) -> None:
-        self._now = clock.monotonic
+    def __init__(
+        self, cpu_time: Callable[[], float] = time.thread_time, freeze: Callable[[], None] = gc.freeze
+    ) -> None:
+        self._cpu_time = cpu_time
         self._freeze = freeze
         self._began = 0.0
+        self._young_seconds = 0.0
+        """The time of young collections since the last full one: about what they have added to the next."""
 
     def __call__(self, phase: str, info: Mapping[str, Any]) -> None:
-        if info["generation"] != FULL:
+        generation = info["generation"]
+        if generation < YOUNG:
             return
         if phase == "start":
-            self._began = self._now()
-        elif self._now() - self._began > PASS_SECONDS_MAX:
+            self._began = self._cpu_time()
+            return
+        seconds = self._cpu_time() - self._began
+        if generation == YOUNG:
+            self._young_seconds += seconds
+            return
+        self._young_seconds = 0.0
+        if seconds > PASS_SECONDS_MAX:
             self._freeze()
 
+    @property
+    def due(self) -> int:
+        """The generation to collect next."""
+        return FULL if self._young_seconds > PASS_SECONDS_MAX / 2 else YOUNG
 
-def tune_gc(clock: Clock) -> None:
-    """Call this once everything is loaded. Until then, the collector may be disabled."""
+    def collect_regularly(self) -> None:
+        asyncio.get_running_loop().call_later(INTERVAL_SECONDS, self.collect_regularly)
+        gc.collect(self.due)
+
+
+def tune_gc() -> None:
+    """Call this on the event loop, once everything is loaded. Until then, the collector may be disabled."""
     gc.freeze()
     gc.enable()
-    gc.callbacks.append(FreezeAfterSlowGc(clock))
+    pacer = GcPacer()
+    gc.callbacks.append(pacer)
+    pacer.collect_regularly()

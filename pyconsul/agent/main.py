@@ -199,7 +199,7 @@ class _Process:
             await agent.stop()
             logger.info("Exit code", extra=pairs(code=1))
             return 1
-        tune_gc(SystemClock())
+        tune_gc()
         if started:
             self._systemd.ready()
             self._systemd.start_watchdog()

@@ -265,10 +265,11 @@ class Raft:
     def paused_for(self, ticks: int) -> None:
         """The process was paused and missed this many ticks.
 
-        They count for the leader's lease. Silence during the pause is not held against other servers, and starts no
-        election.
+        They count for the leader's lease and its next heartbeat. Silence during the pause is not held against other
+        servers, and starts no election.
         """
         self.ticks += ticks
+        self.heartbeat_elapsed += ticks
         for peer in self.peers.values():
             peer.last_contact += ticks
 

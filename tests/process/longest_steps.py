@@ -48,7 +48,6 @@ from pyconsul.state.fsm.commands import (
     SessionCreate,
 )
 from pyconsul.state.store import Store
-from pyconsul.system.clock import SystemClock
 from pyconsul.testing.processes import HTTP_PORT, AddressBlock, is_too_long
 from tests.support.acl_cluster import MANAGEMENT
 
@@ -302,7 +301,7 @@ async def too_long(is_wanted: Callable[[str], bool]) -> list[str]:
 
 
 async def main(parts: Sequence[str]) -> int:
-    tune_gc(SystemClock())
+    tune_gc()
     found = await too_long(lambda name: all(part in name for part in parts))
     for _ in range(ATTEMPTS - 1):
         found = await too_long(found.__contains__) if found else []

@@ -33,6 +33,10 @@ class Backlog(Generic[T]):
             self._work(item, size)
         return True
 
+    def after(self, work: Callable[[], None]) -> None:
+        """Calls ``work`` when all that was added so far has been handled."""
+        self._time_slices.later(work)
+
     def _work(self, item: T, size: int) -> None:
         self.size -= size
         self._working = True

@@ -45,6 +45,10 @@ EVENTS_MAX = 1024 * 1024
 """The most bytes queued for later time slices; the excess is dropped, as by a full socket buffer."""
 EVENT_OVERHEAD = 512
 
+LATE_SECONDS = 0.1
+READ_SECONDS = 0.01
+"""How long a timer that is late waits for datagrams."""
+
 NOT_RUNNING = "gossip is not running"
 
 
@@ -149,6 +153,13 @@ class CoreDriver:
             self._log.bad(f"memberlist: {action}: {error} from={join_host_port(address_text(source[0]), source[1])}")
         self.flush()
 
+    def _on_timer(self) -> None:
+        """After a delay, an ack that seems to be missing may be in the socket: that is read and handled first."""
+        if self._clock.monotonic() - self._timer_when < LATE_SECONDS:
+            self._tick()
+        else:
+            self._timer = asyncio.get_running_loop().call_later(READ_SECONDS, self._datagrams.after, self._tick)
+
     def _tick(self) -> None:
         self._timer = None
         if self.running:
@@ -165,7 +176,7 @@ class CoreDriver:
             self._timer.cancel()
         delay = max(0.0, deadline - self._clock.monotonic())
         self._timer_when = deadline
-        self._timer = asyncio.get_running_loop().call_later(delay, self._tick)
+        self._timer = asyncio.get_running_loop().call_later(delay, self._on_timer)
 
     # --- effects -----------------------------------------------------------------------------------------------
 

@@ -273,6 +273,13 @@ class HttpProtocol(asyncio.Protocol):
         self._waits_since_s = 0.0
         self._server.reading.discard(self)
 
+    def extend_timeouts(self, seconds: float, now: float) -> None:
+        """The server was late by ``seconds``."""
+        if self._waits_since_s:
+            self._waits_since_s = min(now, self._waits_since_s + seconds)
+            self._received_s = min(now, self._received_s + seconds)
+        self.stuck_since_s = min(now, self.stuck_since_s + seconds)
+
     def is_too_slow(self, now: float) -> bool:
         """Whether the client takes too long to send the rest of its request.
 

@@ -22,6 +22,7 @@ from pyconsul.net.http.settings import ServerSettings
 from pyconsul.net.keepalive import keep_alive
 from pyconsul.net.tls import TlsServer
 from pyconsul.system.clock import Clock
+from pyconsul.system.fair_timers import FairTicker
 from pyconsul.system.time_slices import TimeSlices
 
 BACKLOG = 1024
@@ -76,7 +77,8 @@ class HttpServer:
         self._sockets: list[str] = []
         self._idle = asyncio.Event()
         self._idle.set()
-        self._sweeper: asyncio.TimerHandle | None = None
+        self._sweeper: FairTicker | None = None
+        self._swept_s = 0.0
 
     async def start(
         self,
@@ -99,7 +101,7 @@ class HttpServer:
         try:
             for address in addresses:
                 listener = _listen(address, port)
-                server = await self.loop.create_server(accept, sock=listener)
+                server = await self.loop.create_server(accept, sock=listener, backlog=BACKLOG)
                 opened.append(server)
                 name = listener.getsockname()
                 bound.append((name[0], name[1]))
@@ -113,7 +115,8 @@ class HttpServer:
             raise
         self._servers.extend(opened)
         if self._sweeper is None:
-            self._sweeper = self.loop.call_later(SWEEP_SECONDS, self._sweep_again)
+            self._swept_s = self.loop.time()
+            self._sweeper = FairTicker(self.app.time_slices, SWEEP_SECONDS, lambda: self.tick(self.loop.time()))
         return bound
 
     def configured(self) -> None:
@@ -181,9 +184,12 @@ class HttpServer:
     def close_later(self, transport: asyncio.Transport, seconds: float) -> None:
         self.loop.call_later(seconds, transport.close)
 
-    def _sweep_again(self) -> None:
-        self._sweeper = self.loop.call_later(SWEEP_SECONDS, self._sweep_again)
-        self.sweep(self.loop.time())
+    def tick(self, now: float) -> None:
+        """Sweeps. Whatever has passed beyond ``SWEEP_SECONDS`` since the last time is not held against clients."""
+        late_s, self._swept_s = max(0.0, now - self._swept_s - SWEEP_SECONDS), now
+        for connection in self.reading | self.stuck:
+            connection.extend_timeouts(late_s, now)
+        self.sweep(now)
 
     def sweep(self, now: float) -> None:
         """Called once a second: closes connections that send or read too slowly, or are abandoned.

@@ -65,8 +65,8 @@ PROPOSALS_MAX = 16384
 PROGRESS_FROM = 50_000
 """Progress is logged while at least this many entries are left to apply."""
 
-APPLY_SECONDS_MAX = 0.02
-"""The longest time spent applying before yielding to the event loop."""
+APPLY_SECONDS_MAX = 0.01
+"""The longest time spent applying before yielding to the event loop. Answering those writes takes as long again."""
 
 
 def _discard_result(result: object) -> None:

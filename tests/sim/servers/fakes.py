@@ -62,6 +62,9 @@ class SimTransport:
     def keep_only(self, addresses: set[str]) -> None:
         """Messages on their way arrive all the same; a connection would lose them, and Raft does not care."""
 
+    def redial(self) -> None:
+        """There are no connections."""
+
     def close(self) -> None:
         """Nothing is open."""
 

@@ -1,31 +1,50 @@
-"""After a long pass, the garbage collector leaves the survivors alone."""
+"""The garbage collector runs before it has much to visit, and leaves the survivors of a long pass alone."""
 
 from __future__ import annotations
 
-from pyconsul.agent.gc_tuning import PASS_SECONDS_MAX, FreezeAfterSlowGc
+import asyncio
+import gc
+
+import pytest
+
+from pyconsul.agent import gc_tuning
+from pyconsul.agent.gc_tuning import FULL, PASS_SECONDS_MAX, YOUNG, GcPacer
 
 
-class Clock:
-    now = 5.0
+class Collector:
+    def __init__(self) -> None:
+        self.now, self.freezes = 5.0, 0
+        self.pacer = GcPacer(lambda: self.now, self._freeze)
 
-    def monotonic(self) -> float:
-        return self.now
+    def _freeze(self) -> None:
+        self.freezes += 1
 
-    def wall(self) -> float:
-        return self.now
+    def collect(self, generation: int, seconds: float) -> None:
+        self.pacer("start", {"generation": generation})
+        self.now += seconds
+        self.pacer("stop", {"generation": generation})
 
 
-def test_only_long_full_passes_count() -> None:
-    clock, frozen = Clock(), list[float]()
-    watch = FreezeAfterSlowGc(clock, lambda: frozen.append(clock.now))
+def test_only_long_full_passes_freeze() -> None:
+    collector = Collector()
+    collector.collect(FULL, PASS_SECONDS_MAX / 2)
+    collector.collect(YOUNG, 1.0)
+    assert collector.freezes == 0
+    collector.collect(FULL, PASS_SECONDS_MAX * 2)
+    assert collector.freezes == 1
 
-    def collect(generation: int, seconds: float) -> None:
-        watch("start", {"generation": generation})
-        clock.now += seconds
-        watch("stop", {"generation": generation})
 
-    collect(2, PASS_SECONDS_MAX / 2)
-    collect(1, 1.0)
-    assert frozen == []
-    collect(2, PASS_SECONDS_MAX * 2)
-    assert frozen == [clock.now]
+def test_a_full_pass_is_due_before_young_ones_have_left_much_for_it() -> None:
+    collector, due = Collector(), []
+    for _ in range(6):
+        due.append(collector.pacer.due)
+        collector.collect(due[-1], 0.3 * PASS_SECONDS_MAX)
+    assert due == 2 * [YOUNG, YOUNG, FULL]
+
+
+async def test_collections_start_by_time_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    collected: asyncio.Queue[int] = asyncio.Queue()
+    monkeypatch.setattr(gc_tuning, "INTERVAL_SECONDS", 0.001)
+    monkeypatch.setattr(gc, "collect", collected.put_nowait)
+    Collector().pacer.collect_regularly()
+    assert [await asyncio.wait_for(collected.get(), 30) for _ in range(3)] == 3 * [YOUNG]

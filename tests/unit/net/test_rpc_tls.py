@@ -28,6 +28,7 @@ from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
+from tests.support.cycles import freed_without_collector
 
 SERVER_NAME = "server.dc1.consul"
 PLAIN = "plain"
@@ -248,3 +249,19 @@ async def test_new_rules_also_hold_for_old_connections(port: Port, certificates:
     assert await pool.client(port.address).invoke(WRITE_LOG, b"3", None) == b"3"
     assert pool.client(port.address) is not old
     pool.close()
+
+
+async def test_a_raft_peer_does_not_wait_for_the_handshakes_of_others(port: Port, certificates: Certificates) -> None:
+    assert port.listener.tls is not None
+    port.listener.tls.first_steps.hold()
+    port.listener.is_peer_host = lambda host: True
+    client = RpcClient(port.address, dialler(certificates, "server"))
+    assert await client.invoke(READ, b"1", None) == b"1"
+    client.close()
+
+
+async def test_a_closed_connection_is_freed_without_the_collector(port: Port, certificates: Certificates) -> None:
+    client = RpcClient(port.address, dialler(certificates, "server"))
+    await client.invoke(READ, b"1", None)
+    async with freed_without_collector(port.listener):
+        client.close()

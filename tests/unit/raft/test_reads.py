@@ -227,6 +227,16 @@ def test_a_pause_ends_the_lease_and_blames_nobody() -> None:
     assert bench.raft.has_lease()
 
 
+def test_a_leader_that_was_late_sends_its_heartbeat_with_the_next_tick() -> None:
+    bench = Bench(heartbeat_ticks=2).lead()
+    bench.tick().tick().drain()
+    bench.raft.paused_for(5)
+    bench.raft.tick()
+    ready = bench.raft.ready()
+    assert ready is not None
+    assert ready.messages
+
+
 def test_after_an_attempted_transfer_there_is_no_lease_in_the_term() -> None:
     """The target stands without waiting for anybody's election timeout, and the request may arrive late."""
     bench = Bench().lead()

@@ -101,6 +101,21 @@ async def test_a_client_that_does_not_finish_its_headers_is_cut_off() -> None:
         assert (await quiet.ask(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n"))[0] == 404
 
 
+async def test_time_that_the_server_was_late_is_not_held_against_a_client() -> None:
+    async with site() as here:
+        slow = await here.connect()
+        slow.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHo")
+        await here.until(lambda: bool(here.server.reading), "the server has begun to read")
+        now = asyncio.get_running_loop().time() + 100
+        here.server.tick(now)
+        await asyncio.sleep(0)
+        [connection] = here.server.connections
+        assert not connection.is_too_slow(now)
+        for second in range(1, 13):
+            here.server.tick(now + second)
+        assert await slow.rest() == b""
+
+
 async def test_a_client_that_does_not_finish_its_body_is_cut_off() -> None:
     async with site() as here:
         slow = await here.connect()

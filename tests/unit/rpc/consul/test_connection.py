@@ -8,7 +8,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from pyconsul.net.buffer_budget import BufferBudget
+from pyconsul.net.buffer_budget import SECONDS_MAX, BufferBudget
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.yamux import DATA, RST, SYN, WINDOW, header
 from tests.support.consul_client import CallError, ConsulClient
@@ -97,6 +97,37 @@ async def test_what_follows_a_refused_call_is_not_carried_out(client: ConsulClie
     await client.call("KVS.Apply", entry("other", b"1"))
     assert (await client.call("KVS.Get", {"Key": "behind"}))["Entries"] is None
     writer.close()
+
+
+async def sweep_for_long(port: Any) -> None:
+    for _ in range(3 * int(SECONDS_MAX)):
+        port.listener.sweep()
+        await asyncio.sleep(0)
+
+
+async def test_calls_that_wait_for_the_server_are_not_unfinished(port: Any, client: ConsulClient) -> None:
+    """The second waits behind a blocking query, and once it is answered, nothing is left."""
+    index = (await client.call("KVS.Get", {"Key": "a"}))["Index"]
+    stream = client.begin()
+    client.send(stream, "KVS.Get", {"Key": "a", "MinQueryIndex": index})
+    client.send(stream, "Status.Ping", {}, 1)
+    while not port.listener.partial_frames.bytes:
+        await asyncio.sleep(0)
+    await sweep_for_long(port)
+    await client.call("KVS.Apply", entry("a", b"1"))
+    assert (await client.answer(stream))["Entries"]
+    assert await client.answer(stream) == {}
+    await sweep_for_long(port)
+    assert (port.listener.refusals.count, port.listener.partial_frames.bytes) == (0, 0)
+
+
+async def test_half_a_call_is_given_up_after_its_time(port: Any, client: ConsulClient) -> None:
+    part = pack({"ServiceMethod": "Status.Ping", "Seq": 1})
+    client.writer.write(header(DATA, 0, client.begin(), len(part)) + part)
+    while not port.listener.partial_frames.bytes:
+        await asyncio.sleep(0)
+    await sweep_for_long(port)
+    assert port.listener.refusals.count == 1
 
 
 async def test_half_calls_are_bounded(port: Any) -> None:
