@@ -1,4 +1,4 @@
-"""Time slices: limits how long requests of clients and gossip of members may keep the event loop busy.
+"""Time slices: limits how long clients, client agents and gossip may keep the event loop busy.
 
 After 5 ms of such work, the rest waits for the next iteration of the loop. In between, the loop handles Raft messages,
 timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-time-slices.md).

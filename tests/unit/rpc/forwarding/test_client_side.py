@@ -20,6 +20,7 @@ from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
+from tests.support.cycles import freed_without_collector
 
 
 def info(name: str, port: int) -> ServerInfo:
@@ -321,3 +322,16 @@ def test_servers_keep_their_places() -> None:
     servers.rebalance()
     assert len(servers) == 20
     assert servers.current != before
+
+
+async def test_a_closed_connection_with_a_waiting_request_is_freed_without_the_collector(start: Start) -> None:
+    server = await start("a")
+    client = client_of(info("a", server.port))
+    waiting = asyncio.ensure_future(client.request("node1", b"GET", b"/wait", b""))
+    await until(lambda: server.waiting, "the request has arrived")
+    server.waiting.clear()
+    async with freed_without_collector(server.listener):
+        for connection in server.listener.accepted:
+            connection.transport.abort()
+        del connection
+    waiting.cancel()
