@@ -5,19 +5,16 @@ HTTP reference, "Query".
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Collection
 from urllib.parse import quote_plus
 
 import msgspec
 
-from pyconsul.codec.percent import unescape
+from pyconsul.codec.percent import is_malformed, unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.server.backend import ReadMode
-
-_is_bad = re.compile(rb";|%(?![0-9A-Fa-f]{2})").search
 
 PARAMETERS_MAX = 10_000
 
@@ -51,7 +48,7 @@ class Query:
         """The parameters that select the data. They are part of cache keys."""
         self._first: dict[str, bytes] = {}
         for name, value in pairs:
-            self._first.setdefault(to_text(name), value)
+            self._first.setdefault(name.decode("utf-8", "replace"), value)  # names that are looked up are ASCII
         self.datacenter = self.get("datacenter") or self.get("dc")
         """Empty for the local datacenter."""
         self.pretty = "pretty" in self._first
@@ -59,7 +56,7 @@ class Query:
     @classmethod
     def parse(cls, raw: bytes) -> Query:
         """Raises DecodeError for a semicolon or an invalid escape, CallerError for too many parameters."""
-        if _is_bad(raw):
+        if raw.find(b";") >= 0 or is_malformed(raw):
             raise DecodeError("invalid query")
         if raw.count(b"&") >= PARAMETERS_MAX:
             raise CallerError(f"More than {PARAMETERS_MAX} query parameters")

@@ -7,10 +7,9 @@ tokens are checked, and headers are added, for each request (state_query.py).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Hashable
+from collections.abc import AsyncGenerator, Callable, Hashable
 from contextlib import aclosing
 
-from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.body_format import BodyFormat
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response, StreamedResponse
@@ -70,8 +69,10 @@ class SharedResults:
     def may_collect(self) -> bool:
         return len(self._collecting) < COLLECTING_MAX
 
-    def collect(self, index: int, stream: StreamedResponse, body_format: BodyFormat, acl_filter: AclFilter) -> Result:
-        """The result of a stream, which is read in the background."""
+    def collect(
+        self, index: int, stream: StreamedResponse, body_format: BodyFormat, is_filtered: Callable[[], bool]
+    ) -> Result:
+        """The result of a stream, which is read in the background. ``is_filtered``: known at its end."""
         result = Result(index, None)
 
         async def run() -> None:
@@ -83,7 +84,7 @@ class SharedResults:
                 result.collecting = None
             if chunks:
                 result.response = Response(stream.status, body_format.whole(chunks), stream.head, stream.is_json)
-                result.filtered_by_acls = acl_filter.filtered_by_acls
+                result.filtered_by_acls = is_filtered()
                 self._count(len(result.response.body))
 
         task = result.collecting = asyncio.get_running_loop().create_task(run())

@@ -172,7 +172,7 @@ class RunningQuery:
             if not isinstance(response, StreamedResponse):
                 result = Result(index, response, acl_filter.filtered_by_acls)
             elif query.collects_streams and results.may_collect:
-                result = results.collect(index, response, call.body_format, acl_filter)
+                result = results.collect(index, response, call.body_format, lambda: acl_filter.filtered_by_acls)
             else:
                 response.head += query.head(index, self.meta)
                 return in_task(self._start_stream(response, acl_filter))

@@ -92,6 +92,8 @@ class ValueReader:
     def __init__(self, bytes_max: int, count: int = 1) -> None:
         self._bytes_max = bytes_max
         self._count = count
+        self._list_head = pack_list_head(count)
+        """Makes one value of them."""
         self._data = bytearray()
         self._reset()
 
@@ -138,21 +140,17 @@ class ValueReader:
 
     def _decode_small(self) -> bool:
         """Decodes all values at once if the input is small and complete. It cannot have more values than bytes."""
-        rest = bytes(self._data)
-        if len(rest) > min(SMALL_BYTES, self._bytes_max):
+        size = len(self._data)
+        if size > SMALL_BYTES or size > self._bytes_max:
             return False
-        decoded = list[Any]()
-        while len(decoded) < self._count:
-            try:
-                decoded.append(_unpack(rest))
-                rest = b""
-            except msgpack.ExtraData as more:
-                decoded.append(more.unpacked)
-                rest = more.extra
-            except (ValueError, TypeError, msgpack.UnpackException):  # incomplete or malformed
-                return False
-        self._decoded = decoded
-        self._ends = [len(self._data) - len(rest)]
+        try:
+            self._decoded = _unpack(self._list_head + self._data)
+        except msgpack.ExtraData as more:
+            self._decoded = more.unpacked
+            size -= len(more.extra)
+        except (ValueError, TypeError, msgpack.UnpackException):  # incomplete or malformed
+            return False
+        self._ends = [size]
         return True
 
     def rest(self) -> bytes:

@@ -62,7 +62,7 @@ class Session:
         self.moves = 0
         """Counts the window updates that let such bytes proceed."""
         self._streams: dict[int, Stream] = {}
-        self._out: list[bytes] = []
+        self._out: list[bytes | memoryview] = []
         self._head = b""
         self._stream = self._left = 0
         """The stream of the frame that is arriving, and how many of its bytes are missing."""
@@ -183,7 +183,7 @@ class Session:
             stream.window -= size
             self.unsent_bytes -= size
             self._out.append(header(DATA, 0, number, size))
-            self._out.append(bytes(chunk[:size]))
+            self._out.append(chunk[:size])
 
     def to_send(self) -> bytes:
         data = b"".join(self._out)
