@@ -7,7 +7,7 @@ decision costs a few lookups, however many rules there are.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from itertools import zip_longest
 
 from msgspec.structs import replace
@@ -135,7 +135,7 @@ def _unnamed_levels(rules: Iterable[Rule], default: bool) -> dict[str, str]:
 class Authorizer:
     """``default``: the default policy; True allows what no rule covers."""
 
-    __slots__ = ("_decisions", "_default", "_kinds", "_lowercase_kinds", "reads_catalog", "rules")
+    __slots__ = ("_catalog_scope", "_decisions", "_default", "_kinds", "_lowercase_kinds", "reads_catalog", "rules")
 
     def __init__(self, rules: Iterable[Rule], *, default: bool) -> None:
         self.rules = merged(_without_weak_levels(list(rules), default))
@@ -150,6 +150,7 @@ class Authorizer:
             self._lowercase_kinds = _by_kind(merged(lowered))
         self.reads_catalog = self._allows_all("node", b"", _READ) and self._allows_all("service", b"", _READ)
         """Whether all nodes and services may be read, so that the ACL filter would remove none."""
+        self._catalog_scope: Hashable = self.reads_catalog
 
     def allows(self, right: str, name: str | bytes = "") -> bool:
         """``right``: a permission, as a resource with ``read``, ``list`` or ``write``, for example ``key:read``.
@@ -166,6 +167,14 @@ class Authorizer:
                 self._decisions.clear()
             self._decisions[right, name] = decided
         return decided
+
+    def catalog_scope(self) -> Hashable:
+        """Equal only for authorizers that may read the same nodes and services. True: all of them."""
+        if not self._catalog_scope:
+            limited = [kind for kind in ("node", "service") if not self._allows_all(kind, b"", _READ)]
+            rules = frozenset(rule for rule in self.rules if rule.kind in limited)
+            self._catalog_scope = (self._default, *limited, rules)
+        return self._catalog_scope
 
     def readable(self, prefix: bytes) -> list[Range]:
         """The ranges of keys under the prefix that may be read. Takes a few steps for each rule."""

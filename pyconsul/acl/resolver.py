@@ -44,13 +44,16 @@ class ResolvedToken:
     """A resolved token. ``accessor_id`` identifies it without revealing its secret; ``name`` is its description.
 
     ``expires``: in seconds since 1970; 0: never. ``local``: valid in this datacenter only; set on servers only.
+    ``index``: the state index since which its permissions are unchanged; None if it is not from this agent's state.
     """
 
-    __slots__ = ("accessor_id", "allows", "authorizer", "expires", "local", "name")
+    __slots__ = ("accessor_id", "allows", "authorizer", "expires", "index", "local", "name")
 
     def __init__(
-        self, accessor_id: str, authorizer: Authorizer, expires: float = 0.0, name: str = "", *, local: bool = False
-    ) -> None:
+        self, accessor_id: str, authorizer: Authorizer, expires: float = 0.0, name: str = "", *, local: bool = False,
+        index: int | None = None,
+    ) -> None:  # fmt: skip
+        self.index = index
         self.local = local
         self.accessor_id = accessor_id
         self.name = name

@@ -132,8 +132,10 @@ class TokenResolver:
             if secret:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)
             token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has created it
-        expires = token.expires_ns / 1e9
-        return ResolvedToken(token.accessor, self._authorizer(token), expires, token.description, local=token.local)
+        expires, index = token.expires_ns / 1e9, acl.permissions_index(secret)
+        return ResolvedToken(
+            token.accessor, self._authorizer(token), expires, token.description, local=token.local, index=index
+        )
 
     def _authorizer(self, token: Token) -> Authorizer:
         policies = policies_in(self._datacenter, token, self._datacenter, self._store().acl.policies_of(token))

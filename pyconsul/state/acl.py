@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.acl.identities import node_policy, service_policy
+from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.errors import ApplyError
 from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
 from pyconsul.state.journal import Journal
@@ -89,6 +90,18 @@ class AclTables:
             ]
             found.update((policy.id, policy) for policy in given)
         return list(found.values())
+
+    def permissions_index(self, secret: str) -> int:
+        """An index since which the token, its roles and its policies are unchanged. No secret: the anonymous token."""
+        token = self.tokens.get(secret or ANONYMOUS_SECRET)
+        if token is None:
+            return self.index(TOKENS)
+        policies = [key for holder in (token, *_existing(self.roles, token.roles)) for key in holder.policies]
+        index = token.modify_index
+        for name, keys in ((ROLES, token.roles), (POLICIES, policies)):
+            for record in map(self.tables[name].get, keys):
+                index = max(index, self.index(name) if record is None else record.modify_index)
+        return index
 
     def expired(self, now_ns: int) -> list[Token]:
         """The expired tokens. Costs nothing while there are none."""

@@ -15,6 +15,7 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.model.catalog import Check, Coordinate, Node, Service
+from pyconsul.state.feed import CONNECT, SERVICE
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
@@ -263,17 +264,19 @@ class Catalog:
 
     def service_changed(self, service: Service, index: int) -> None:
         """This instance changed: bumps the index of all reads that return it."""
-        name = service.service.lower()
+        name, key = service.service.lower(), self.service_table.key_of(service)
         self._index_table.set(_SERVICE + name, index)
         self._watches.touch("service", name)
+        self._watches.touch_item(SERVICE, name, key)
         connect = connect_name(service)
         if connect is not None:
             self._index_table.set(_CONNECT + connect, index)
             self._watches.touch("connect", connect)
+            self._watches.touch_item(CONNECT, connect, key)
 
     def node_services_changed(self, node: str, index: int) -> None:
         """Something changed for all instances on the node: bumps the index of all reads that return them."""
-        for service in {(each.service, connect_name(each)): each for each in self.services_of_node(node)}.values():
+        for service in self.services_of_node(node):
             self.service_changed(service, index)
 
     def service_removed(self, service: Service, index: int) -> None:

@@ -66,6 +66,7 @@ class Store:
     - ``shift``: the offset from log indexes to state indexes, after a snapshot with larger indexes was restored.
     - ``format``: the current data format (formats.py). It determines the semantics of log entries.
     - ``epoch``: a new object whenever a snapshot has replaced the whole state.
+    - ``first_index``: the state index at which that happened. Smaller indexes may belong to another state.
     - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
     - ``restoring``: the state that a restore is building. ``successor``: the store that replaces this one.
     """
@@ -92,6 +93,7 @@ class Store:
         self.shift = 0
         self.format = SECOND
         self.epoch = object()
+        self.first_index = 0
         self.viewer: object = None
         self.restoring: PendingRestore | None = None
         self.successor: Store | None = None
@@ -181,6 +183,7 @@ class Store:
         self.shift = self.index_table.get(SHIFT)
         self.use_format(contents.format)
         self.epoch = object()
+        self.first_index = self.applied_index + self.shift
         self.effects.clear()
         self.watches.fire_all()
 
@@ -204,10 +207,11 @@ class PendingRestore:
         store.applied_index = before.applied_index
         store.shift = max(before.shift, index + 1 - before.applied_index)
         store.index_table.set(SHIFT, store.shift)
+        store.first_index = store.applied_index + store.shift
         store.use_format(before.format)
         store.kv.stored_index = key_index
         if before.history.on:  # the old history's indexes would be ambiguous
-            store.history.begin(store.applied_index + store.shift, before.history.now)
+            store.history.begin(store.first_index, before.history.now)
         store.effects.append(StateReplaced(before))
         return store
 

@@ -89,6 +89,10 @@ class Table(Generic[K, V]):
             return list(map(rows.__getitem__, filter(keys.__contains__, rows)))
         return [rows[key] for key in sorted(keys)]  # type: ignore[type-var]
 
+    def keys_with(self, index: str, value: Hashable) -> list[K]:
+        """The primary keys of the rows that ``find`` would return, in no order."""
+        return list(self._indexes[index].get(value, ()))
+
     def has(self, index: str, value: Hashable) -> bool:
         """Whether ``find`` would return any row."""
         return value in self._indexes[index]

@@ -2,6 +2,7 @@
 
 Tables call ``touch…`` while a log entry is applied. ``fire`` runs the callbacks after the whole entry, so that no
 reader sees half of a transaction. Without watches, a write costs one check of an empty dict per kind of watch.
+The same calls drive the change feed (feed.py).
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
+from pyconsul.state.feed import KEY, ChangeFeed
 from pyconsul.state.sorted_map import Slice
 
 Wake = Callable[[], None]
@@ -126,6 +128,8 @@ class Watches:
         self._touched_topics: dict[tuple[str, ...], None] = {}
         self._touched_absent: dict[str, Callable[[str], bool]] = {}
         self.pending = False
+        self.feed = ChangeFeed()
+        self._followed_keys = self.feed.topics[KEY]
 
     # Registration
 
@@ -179,11 +183,21 @@ class Watches:
         if self._keys or self._prefixes:
             self._touched_keys.append(key)
             self.pending = True
+        if self._followed_keys:
+            self.touch_item(KEY, key, key)
 
     def touch_slice(self, keys: Slice[Any]) -> None:
         """All these keys changed."""
         if self._keys or self._prefixes:
             self._touched_slices.append(keys)
+            self.pending = True
+        for key in self._followed_keys:
+            if key in keys:
+                self.touch_item(KEY, key, key)
+
+    def touch_item(self, kind: str, name: Hashable, key: Hashable) -> None:
+        """An item in a topic of the change feed may have changed."""
+        if self.feed.touch(kind, name, key):
             self.pending = True
 
     def touch(self, *topic: str) -> None:
@@ -205,10 +219,12 @@ class Watches:
         self._touched_slices.clear()
         self._touched_topics.clear()
         self._touched_absent.clear()
+        self.feed.discard()
         self.pending = False
 
     def fire(self) -> None:
         """Wakes all watches that are affected by the changes since the last call, each once."""
+        self.feed.publish()
         fired: list[Handle] = []
         for key in self._touched_keys:
             self._take_key(key, fired)
@@ -228,6 +244,7 @@ class Watches:
     def fire_all(self) -> None:
         """Wakes all watches, because the whole state was replaced."""
         self.discard()
+        self.feed.close()
         fired: list[Handle] = []
         self._keys.take_all(fired)
         self._prefixes.take_all(fired)

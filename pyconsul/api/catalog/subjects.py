@@ -1,0 +1,39 @@
+"""What subscribers follow of the catalog. They see what ``/v1/health/service`` and ``/v1/health/connect`` show."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+
+import msgspec
+
+from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.codec.utf8 import to_text
+from pyconsul.errors import CallerError
+from pyconsul.model.catalog import Health
+from pyconsul.state.store import Store
+from pyconsul.state.topics import ServiceHealth
+
+
+class HealthSubject(msgspec.Struct, frozen=True):
+    """A ``Subject``: the instances of a service. ``of_peer``: those of a cluster peer, of which there are none."""
+
+    name: bytes
+    connect: bool = False
+    of_peer: bool = False
+
+    def source(self, store: Store) -> ServiceHealth:
+        return ServiceHealth(store, to_text(self.name), connect=self.connect)
+
+    def authorize(self, access: ResolvedToken) -> None:
+        if self.connect and not access.allows("service:read", self.name):
+            raise CallerError(PERMISSION_DENIED, 403)
+
+    def scope(self, access: ResolvedToken) -> Hashable:
+        return False if self.of_peer else access.authorizer.catalog_scope()
+
+    def visible(self, acl_filter: AclFilter, item: Health) -> Health | None:
+        if self.of_peer or acl_filter.service(item.service) is None or acl_filter.node(item.node) is None:
+            return None
+        checks = acl_filter.rows(item.checks)
+        return item if len(checks) == len(item.checks) else item._replace(checks=checks)

@@ -1,0 +1,103 @@
+"""Turns events of the change feed into bytes: filtered once per scope, and encoded once per wire format."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator
+from typing import NamedTuple
+
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.subscriber import Subscriber, WireFormat
+from pyconsul.state.cache import Cache
+from pyconsul.state.feed import Change, Event
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED
+
+CACHE_BYTES_MAX = 32 * 1024 * 1024
+
+ENCODINGS_PER_STEP = 16
+FILTERINGS_PER_STEP = 256
+
+
+class Encoded(NamedTuple):
+    """``data``: empty if the token sees nothing of the event. ``whole``: the ACL filter removed nothing."""
+
+    data: bytes
+    whole: bool
+
+
+class EventEncoder:
+    """Shared by all subscriptions of a server. Its caches are keyed by scope, never by token."""
+
+    def __init__(self, metrics: Metrics) -> None:
+        self._filtered, self._encoded = metrics.count(FEED_FILTERED), metrics.count(FEED_ENCODED)
+        self._by_scope: Cache[Encoded] = Cache(CACHE_BYTES_MAX)
+        self._by_content: Cache[bytes] = Cache(CACHE_BYTES_MAX)
+        """Lets different scopes that see the same of an event share its bytes."""
+        self._unfinished: dict[Hashable, Iterator[Encoded | None]] = {}
+
+    def encode(
+        self, event: Event, subscriber: Subscriber, access: ResolvedToken, scope: Hashable, *, of_snapshot: bool = False
+    ) -> Encoded | None:
+        """None: a few milliseconds of the work were done, and it must be called again. Raises ResetError."""
+        key = (event.number, subscriber.format, scope)
+        found = self._by_scope.find(key, None)
+        if found is None:
+            steps = self._unfinished.pop(key, None) or self._steps(event, subscriber, access, scope, of_snapshot)
+            found = next(steps)
+            if found is None:
+                self._unfinished[key] = steps
+            else:
+                self._by_scope.put(key, None, found, len(found.data))
+        return found
+
+    def drop_unfinished(self) -> None:
+        """Call it when nobody waits for a result."""
+        self._unfinished.clear()
+
+    def _steps(
+        self, event: Event, subscriber: Subscriber, access: ResolvedToken, scope: Hashable, of_snapshot: bool
+    ) -> Iterator[Encoded | None]:
+        wire, visible, acl_filter = subscriber.format, subscriber.subject.visible, AclFilter(access)
+        parts: list[bytes] = []
+        whole, encoded_before = True, self._encoded.total
+        for number, change in enumerate(event.changes, 1):
+            if number % FILTERINGS_PER_STEP == 0 or self._encoded.total - encoded_before >= ENCODINGS_PER_STEP:
+                yield None
+                encoded_before = self._encoded.total
+            old, new = None if of_snapshot else change.old, change.new
+            if scope is not True:
+                self._filtered.total += 1
+                seen = [None if item is None else visible(acl_filter, item) for item in (old, new)]
+                whole = whole and seen[0] is old and seen[1] is new
+                old, new = seen
+            if old is not None and (new is None or wire.identity(old) != wire.identity(new)):
+                parts.append(self._removal(change, wire))
+            if new is not None and new != old:
+                parts.append(self._upsert(change, wire, new))
+        yield Encoded(self._joined(event, wire, parts, of_snapshot) if parts else b"", whole)
+
+    def _removal(self, change: Change, wire: WireFormat) -> bytes:
+        found = change.encoded.get((wire, None))
+        if found is None:
+            self._encoded.total += 1
+            found = change.encoded[wire, None] = wire.removal(change.index, change.old)
+        return found
+
+    def _upsert(self, change: Change, wire: WireFormat, item: object) -> bytes:
+        """An item of which parts are hidden is rare, and encoded for each scope."""
+        found = change.encoded.get(wire) if item is change.new else None
+        if found is None:
+            self._encoded.total += 1
+            found = wire.upsert(change.index, item)
+            if item is change.new:
+                change.encoded[wire] = found
+        return found
+
+    def _joined(self, event: Event, wire: WireFormat, parts: list[bytes], of_snapshot: bool) -> bytes:
+        key = (event.number, wire, *parts)  # cheap: bytes keep their hash, and equal parts are the same objects
+        found = self._by_content.find(key, None)
+        if found is None:
+            found = (wire.snapshot if of_snapshot else wire.event)(event.index, parts)
+            self._by_content.put(key, None, found, 2 * len(found))
+        return found

@@ -1,0 +1,403 @@
+"""Delivers the change feed to subscribers, in time slices (docs/design/change-feed.md).
+
+A subscription has a position in its topic's buffer, and no queue, task or timer of its own. Whatever concerns it puts
+it into the publisher's queue. When its turn comes, its token is checked, and it gets what it lacks in one write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Hashable, Iterator
+from functools import partial
+
+from pyconsul.acl.authorizer import MANAGE_ALL
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.call import UNCHECKED
+from pyconsul.api.context import Api, AsyncStep
+from pyconsul.api.event_encoder import Encoded, EventEncoder
+from pyconsul.api.subscriber import ResetError, Subscriber
+from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.server.backend import ReadMode
+from pyconsul.state.acl import ACL
+from pyconsul.state.feed import ChangeFeed, Event, Source, Topic
+from pyconsul.state.watch import Handle
+from pyconsul.system.clock import Clock
+from pyconsul.system.time_slices import TimeSlices
+from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
+
+WRITE_BYTES = 256 * 1024
+"""No further event is added to a write of this size."""
+EVENTS_PER_STEP = 64
+
+PAUSE_SECONDS_PER_SUBSCRIBER = 0.0002
+PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 0.005, 0.5
+"""The time from one round of writes to a topic's subscribers to the next. Changes in between share a write."""
+
+TICK_SECONDS = 1.0
+"""How often the publisher looks for tokens that have expired or are due to be checked."""
+RECHECK_SECONDS = 5.0
+"""How often a token is resolved again if this server's log does not announce its changes."""
+
+PERMISSIONS_CHANGED = "the permissions of the token have changed"
+STATE_REPLACED = "the state of this server was replaced"
+TOO_SLOW = "the subscriber is too far behind"
+
+
+class _Group:
+    """Subscriptions that are woken together: at once after a quiet time, otherwise after a pause."""
+
+    __slots__ = ("_clock", "_next_round", "_round", "members")
+
+    def __init__(self, clock: Clock) -> None:
+        self.members: dict[Subscription, None] = {}
+        self._clock = clock
+        self._next_round = 0.0
+        self._round: asyncio.Handle | None = None
+
+    def wake(self) -> None:
+        if self._round is None:
+            loop, pause = asyncio.get_running_loop(), self._next_round - self._clock.monotonic()
+            self._round = loop.call_later(pause, self._begin_round) if pause > 0 else loop.call_soon(self._begin_round)
+
+    def _begin_round(self) -> None:
+        self._round = None
+        pause = min(len(self.members) * PAUSE_SECONDS_PER_SUBSCRIBER, PAUSE_SECONDS_MAX)
+        self._next_round = self._clock.monotonic() + pause if pause >= PAUSE_SECONDS_MIN else 0.0
+        for member in self.members:
+            member.wake()
+
+
+class _Audience(_Group):
+    """The subscriptions of one topic."""
+
+    __slots__ = ("feed", "topic")
+
+    def __init__(self, clock: Clock, feed: ChangeFeed, source: Source) -> None:
+        super().__init__(clock)
+        self.feed = feed
+        self.topic = feed.follow(source, self.wake)
+
+
+class Publisher:
+    """All subscriptions of a server. ``acl_changes`` counts the log entries that changed ACLs while it had any."""
+
+    def __init__(self, api: Api) -> None:
+        self.api = api
+        self.encoder = EventEncoder(api.metrics)
+        self.delivered, self.snapshots = api.metrics.count(FEED_DELIVERED), api.metrics.count(FEED_SNAPSHOTS)
+        self.resumed, self.reset = api.metrics.count(FEED_RESUMED), api.metrics.count(FEED_RESET)
+        self.acl_changes = 0
+        self._time_slices = TimeSlices(api.clock)
+        self._queue: dict[Subscription, None] = {}
+        self._turn: list[Subscription] = []
+        """The part of the queue that is being served, last first."""
+        self._all = _Group(api.clock)
+        self._audiences: dict[Topic, _Audience] = {}
+        self._acl_watch: Handle | None = None
+        self._due: dict[Subscription, float] = {}
+        self._tick: asyncio.TimerHandle | None = None
+
+    def __len__(self) -> int:
+        return len(self._all.members)
+
+    def subscribe(self, subscriber: Subscriber) -> Subscription:
+        """Nothing is written or ended before it returns."""
+        subscription = Subscription(self, subscriber)
+        if not self._all.members:
+            self._watch_acls()
+            self.api.metrics.watchers.add(self._report)
+        self._all.members[subscription] = None
+        self._report()
+        subscription.wake()
+        return subscription
+
+    def _report(self) -> None:
+        self.api.metrics.set(SUBSCRIPTIONS, len(self))
+
+    def _watch_acls(self) -> None:
+        if self.api.resolver is not None:
+            self._acl_watch = self.api.consensus.store.watches.table(ACL, self._on_acl_change)
+
+    def _on_acl_change(self) -> None:
+        self.acl_changes += 1
+        self._watch_acls()
+        self._all.wake()
+
+    # For subscriptions
+
+    def enqueue(self, subscription: Subscription) -> None:
+        if not self._queue and not self._turn:
+            self._time_slices.later(self._serve)
+        self._queue[subscription] = None
+
+    def _serve(self) -> None:
+        """Serves one subscription. While any is queued, exactly one call of this method is too."""
+        if not self._turn:
+            self._turn, self._queue = list(reversed(self._queue)), {}
+        self._turn[-1].serve()
+        self._turn.pop()
+        if self._turn or self._queue:
+            self._time_slices.later(self._serve)
+        else:
+            self.encoder.drop_unfinished()
+
+    def join(self, subscription: Subscription, source: Source) -> Topic:
+        feed = self.api.consensus.store.watches.feed
+        topic = feed.topics[source.kind].get(source.name)
+        audience = None if topic is None else self._audiences.get(topic)
+        if audience is None:
+            audience = _Audience(self.api.clock, feed, source)
+            self._audiences[audience.topic] = audience
+        audience.members[subscription] = None
+        return audience.topic
+
+    def leave(self, subscription: Subscription, topic: Topic | None) -> None:
+        if topic is not None:
+            audience = self._audiences[topic]
+            del audience.members[subscription]
+            if not audience.members:
+                del self._audiences[topic]
+                audience.feed.unfollow(topic, audience.wake)
+        del self._all.members[subscription]
+        self._due.pop(subscription, None)
+        self._report()
+        if not self._all.members:
+            self.api.metrics.watchers.discard(self._report)
+            for handle in (self._acl_watch, self._tick):
+                if handle is not None:
+                    handle.cancel()
+            self._acl_watch = self._tick = None
+
+    def wake_at(self, subscription: Subscription, wall: float) -> None:
+        """Wakes it at the first tick after this time, in place of an earlier wish."""
+        self._due[subscription] = wall
+        if self._tick is None:
+            self._tick = asyncio.get_running_loop().call_later(TICK_SECONDS, self._on_tick)
+
+    def _on_tick(self) -> None:
+        now = self.api.clock.wall()
+        for subscription in [each for each, due in self._due.items() if due <= now]:
+            del self._due[subscription]
+            subscription.wake()
+        self._tick = asyncio.get_running_loop().call_later(TICK_SECONDS, self._on_tick) if self._due else None
+
+
+class Subscription:
+    """One subscriber's place in the feed. Its stream calls ``drained``, and ``cancel`` when the subscriber is gone."""
+
+    __slots__ = (
+        "_access", "_acl_changes", "_ended", "_fetched", "_opening", "_position", "_publisher", "_queued", "_scope",
+        "_stalled", "_subscriber", "_topic", "_waiting",
+    )  # fmt: skip
+
+    def __init__(self, publisher: Publisher, subscriber: Subscriber) -> None:
+        self._publisher = publisher
+        self._subscriber = subscriber
+        self._topic: Topic | None = None
+        self._position = 0
+        self._opening: Iterator[bytes] | None = None
+        """The steps that remain before events are delivered; each yields what to write."""
+        self._access = UNCHECKED
+        self._scope: Hashable = True
+        self._acl_changes = 0
+        """``Publisher.acl_changes`` when the token was last checked."""
+        self._queued = self._stalled = self._waiting = self._fetched = self._ended = False
+
+    def wake(self) -> None:
+        if not self._queued:
+            self._queued = True
+            self._publisher.enqueue(self)
+
+    def drained(self) -> None:
+        if self._stalled:
+            self._stalled = False
+            self.wake()
+
+    def cancel(self) -> None:
+        if not self._ended:
+            self._ended, self._opening = True, None
+            self._publisher.leave(self, self._topic)
+
+    def serve(self) -> None:
+        """Does one step, and queues the subscription again if there is more to do."""
+        self._queued = False
+        if self._ended or self._waiting:
+            return
+        try:
+            topic = self._topic or self._begin()
+            if topic is None:
+                return
+            if topic.closed:
+                raise ResetError(STATE_REPLACED)
+            if self._is_authorized(topic):
+                self._deliver(topic)
+        except Exception as error:
+            self._end(error)
+
+    def _end(self, error: Exception) -> None:
+        self.cancel()
+        subscriber = self._subscriber
+        if isinstance(error, ResetError):
+            self._publisher.reset.total += 1
+        elif isinstance(error, CallerError) and subscriber.index:  # its view may be from before the revocation
+            subscriber.stream.write(subscriber.format.new_snapshot)
+        subscriber.on_end(error)
+
+    # The token
+
+    def _begin(self) -> Topic | None:
+        """Authorizes the subscriber and joins its topic. None: it has to wait for the state or the token."""
+        publisher, subject = self._publisher, self._subscriber.subject
+        api = publisher.api
+        if api.consensus.read_now(ReadMode.STALE) is None:
+            self._wait_for(partial(api.consensus.read_then, ReadMode.STALE), fetches=False)
+            return None
+        if api.resolver is not None:
+            if not self._has_token(partial(api.prepare_token_resolution, self._subscriber.secret, ReadMode.STALE)):
+                return None
+            self._accept(api.resolve_token(self._subscriber.secret))
+            subject.authorize(self._access)
+        self._scope = subject.scope(self._access)
+        self._topic = publisher.join(self, subject.source(api.consensus.store))
+        self._opening = self._open(self._topic)
+        self._fetched = True
+        return self._topic
+
+    def _has_token(self, prepare: Callable[[], AsyncStep | None]) -> bool:
+        """Whether the token can be resolved now. If not, the subscription is woken when it can."""
+        fetched, self._fetched = self._fetched, False
+        step = None if fetched else prepare()
+        if step is not None:
+            self._wait_for(step, fetches=True)
+        return step is None
+
+    def _wait_for(self, step: AsyncStep, *, fetches: bool) -> None:
+        def done(result: object) -> None:
+            self._waiting, self._fetched = False, fetches
+            if not isinstance(result, PyconsulError):
+                self.wake()
+            elif not self._ended:
+                self._end(result if self._topic is None else ResetError(PERMISSIONS_CHANGED))
+
+        self._waiting = True
+        step(done)
+
+    def _accept(self, access: ResolvedToken) -> None:
+        publisher = self._publisher
+        self._access, self._acl_changes = access, publisher.acl_changes
+        due = access.expires or math.inf
+        if access.index is None:
+            due = min(due, publisher.api.clock.wall() + RECHECK_SECONDS)
+        if due < math.inf:
+            publisher.wake_at(self, due)
+
+    def _is_authorized(self, topic: Topic) -> bool:
+        """False while the token is being fetched. Raises ResetError if its permissions are not what they were."""
+        publisher, before = self._publisher, self._access
+        if before is UNCHECKED:
+            return True
+        api, secret = publisher.api, self._subscriber.secret
+        if before.index is not None and not (before.expires and api.clock.wall() >= before.expires):
+            self._fetched = self._fetched and self._acl_changes != publisher.acl_changes
+            if self._acl_changes == publisher.acl_changes:
+                return True
+            if api.consensus.store.acl.permissions_index(secret) == before.index:
+                self._acl_changes = publisher.acl_changes
+                return True
+        if not self._has_token(partial(api.prepare_token_resolution, secret, None)):
+            return False
+        try:
+            access = api.resolve_token(secret)
+        except CallerError as error:
+            raise ResetError(PERMISSIONS_CHANGED) from error
+        # Permissions may have changed and changed back. An index from that time must not get these permissions' view.
+        is_behind = self._opening is not None or self._position != topic.head
+        if not _has_same_permissions(before, access) or (is_behind and access.index != before.index):
+            raise ResetError(PERMISSIONS_CHANGED)
+        self._accept(access)
+        return True
+
+    # Delivery
+
+    def _deliver(self, topic: Topic) -> None:
+        stream = self._subscriber.stream
+        if self._opening is None and self._position < topic.first:
+            raise ResetError(TOO_SLOW)
+        if stream.unsent_bytes:
+            self._stalled = True
+            return
+        data = self._next_events(topic) if self._opening is None else next(self._opening)
+        if data:
+            stream.write(data)
+        if self._opening is not None or self._position != topic.head:
+            self.wake()
+
+    def _next_events(self, topic: Topic) -> bytes:
+        publisher, parts, size = self._publisher, [], 0
+        end = min(topic.head, self._position + EVENTS_PER_STEP)
+        while self._position < end and size < WRITE_BYTES:
+            encoded = publisher.encoder.encode(topic.event(self._position), self._subscriber, self._access, self._scope)
+            if encoded is None:
+                break
+            self._position += 1
+            if encoded.data:
+                parts.append(encoded.data)
+                size += len(encoded.data)
+        publisher.delivered.total += len(parts)
+        return b"".join(parts)  # of one part, it is that part
+
+    def _open(self, topic: Topic) -> Iterator[bytes]:
+        """Resumes from the subscriber's index if that is exact, else sends a snapshot. Ends ``_opening`` itself."""
+        publisher, wire, index = self._publisher, self._subscriber.format, self._subscriber.index
+        while not topic.load():
+            yield b""
+        # An index below this may stand for another state or other permissions, so none is given out or taken back.
+        floor = max(publisher.api.consensus.store.first_index, self._access.index or 0)
+        is_known = index > 1 and (self._access is UNCHECKED or self._access.index is not None)
+        position = topic.position_of(index, floor) if is_known else None
+        if position is not None and self._scope is not True:
+            missed = [topic.event(each) for each in range(position, topic.head)]
+            for event, of_snapshot in [*((each, False) for each in missed), *((each, True) for each in self._parts())]:
+                while (encoded := self._encode(event, of_snapshot)) is None:
+                    yield b""
+                if not encoded.whole:  # it may have been shown more under another default policy
+                    position = None
+                    break
+                yield b""
+        if position is not None:
+            publisher.resumed.total += 1
+            self._position, self._opening = position, None
+            yield wire.event(index, [])
+            return
+        self._position, end = topic.head, wire.end_of_snapshot(max(topic.index, floor))
+        data, parts = wire.new_snapshot if index else b"", self._parts()
+        for event in parts:
+            while (encoded := self._encode(event, of_snapshot=True)) is None:
+                yield b""
+            data += encoded.data
+            if event is not parts[-1]:
+                yield data
+                data = b""
+        if data:
+            self._subscriber.stream.write(data)  # apart from its end, so that subscribers share it
+        self._opening = None
+        yield end
+
+    def _parts(self) -> list[Event]:
+        """The snapshot of the topic."""
+        assert self._topic is not None
+        self._publisher.snapshots.total += not self._topic.has_snapshot
+        return self._topic.snapshot()
+
+    def _encode(self, event: Event, of_snapshot: bool) -> Encoded | None:
+        encoder = self._publisher.encoder
+        return encoder.encode(event, self._subscriber, self._access, self._scope, of_snapshot=of_snapshot)
+
+
+def _has_same_permissions(one: ResolvedToken, other: ResolvedToken) -> bool:
+    return (
+        one.accessor_id == other.accessor_id
+        and (one.authorizer is MANAGE_ALL) == (other.authorizer is MANAGE_ALL)
+        and (one.authorizer is other.authorizer or one.authorizer.rules == other.authorizer.rules)
+    )
