@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from pyconsul.codec import protobuf
 from pyconsul.net.http.response import text_response
-from pyconsul.rpc.consul import auto_config, grpc_unary, snapshots, subscription
+from pyconsul.rpc.consul import auto_config, grpc_unary, snapshots, subscription_messages
 from pyconsul.rpc.consul.auto_encrypt import SIGN, AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest, Endpoints
@@ -30,6 +30,7 @@ from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import RpcCall, pack
+from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
@@ -281,9 +282,9 @@ async def test_each_field_in_protobuf_is_read_or_listed(
     for module in (protobuf, auto_config, grpc_unary):
         monkeypatch.setattr(module, "read", read)
     time_slices = TimeSlices(SystemClock())
-    subscription.Subscription(endpoints, time_slices, protobuf.integer(1, 1) + protobuf.text(2, "web"))
+    subscription_messages.decode_request(protobuf.integer(1, 1) + protobuf.text(2, "web"))
     auto_config.decode_auto_config_request(b"")
-    with pytest.raises(subscription.GrpcStatusError, match="noted"):
+    with pytest.raises(GrpcStatusError, match="noted"):
         await grpc_unary.unary_reply(
             grpc_unary.UnaryRequest(grpc_unary.TRANSFER_LEADER, {}, b""), endpoints, time_slices
         )

@@ -225,12 +225,12 @@ class Subscription:
         if self._ended or self._waiting:
             return
         try:
-            topic = self._topic or self._begin()
+            topic = self._topic
             if topic is None:
-                return
-            if topic.closed:
+                self._begin()
+            elif topic.closed:
                 raise ResetError(STATE_REPLACED)
-            if self._is_authorized(topic):
+            elif self._is_authorized(topic):
                 self._deliver(topic)
         except Exception as error:
             self._end(error)
@@ -246,23 +246,22 @@ class Subscription:
 
     # The token
 
-    def _begin(self) -> Topic | None:
-        """Authorizes the subscriber and joins its topic. None: it has to wait for the state or the token."""
+    def _begin(self) -> None:
+        """Authorizes the subscriber and joins its topic, unless it has to wait for the state or the token."""
         publisher, subject = self._publisher, self._subscriber.subject
         api = publisher.api
         if api.consensus.read_now(ReadMode.STALE) is None:
             self._wait_for(partial(api.consensus.read_then, ReadMode.STALE), fetches=False)
-            return None
+            return
         if api.resolver is not None:
             if not self._has_token(partial(api.prepare_token_resolution, self._subscriber.secret, ReadMode.STALE)):
-                return None
+                return
             self._accept(api.resolve_token(self._subscriber.secret))
             subject.authorize(self._access)
         self._scope = subject.scope(self._access)
         self._topic = publisher.join(self, subject.source(api.consensus.store))
         self._opening = self._open(self._topic)
-        self._fetched = True
-        return self._topic
+        self._deliver(self._topic)
 
     def _has_token(self, prepare: Callable[[], AsyncStep | None]) -> bool:
         """Whether the token can be resolved now. If not, the subscription is woken when it can."""
@@ -299,7 +298,6 @@ class Subscription:
             return True
         api, secret = publisher.api, self._subscriber.secret
         if before.index is not None and not (before.expires and api.clock.wall() >= before.expires):
-            self._fetched = self._fetched and self._acl_changes != publisher.acl_changes
             if self._acl_changes == publisher.acl_changes:
                 return True
             if api.consensus.store.acl.permissions_index(secret) == before.index:

@@ -12,7 +12,8 @@ from pyconsul.net.connection import configure_socket
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.grpc_stream import send_in_task
 from pyconsul.rpc.consul.grpc_unary import META, UnaryRequest, unary_reply
-from pyconsul.rpc.consul.subscription import SUBSCRIBE, subscribe
+from pyconsul.rpc.consul.subscription import subscribe
+from pyconsul.rpc.consul.subscription_messages import SUBSCRIBE
 from pyconsul.rpc.wire.grpc_server import GrpcRequest, GrpcSession
 from pyconsul.rpc.wire.grpc_status import INTERNAL_ERROR, INVALID, UNKNOWN, GrpcStatusError
 from pyconsul.rpc.wire.http2 import Http2Error, header_block

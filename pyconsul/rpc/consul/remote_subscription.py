@@ -144,7 +144,7 @@ class _Poller:
                     gone.discard(key)
                     if self._sent.get(key) != content:
                         self._sent[key] = content
-                        changes.append(registered(index, msgspec.json.decode(row)))
+                        changes.append(registered(index, bytes(row)))
                 if changes:
                     yield changes
                 await self._time_slices.next()

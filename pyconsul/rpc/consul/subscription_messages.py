@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import msgspec
 
 from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.subscriber import ResetError
 from pyconsul.codec import protobuf
+from pyconsul.codec.json import encode
 from pyconsul.codec.protobuf import framed, integer, sized
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import Health, write_health
@@ -74,9 +73,9 @@ def _bytes(fields: dict[int, int | bytes], number: int) -> bytes:
     return value
 
 
-def registered(index: int, instance: dict[str, Any]) -> bytes:
-    """A change within an event. ``instance``: as JSON has it."""
-    return _change(index, write_health(2, instance))
+def registered(index: int, instance: bytes) -> bytes:
+    """A change within an event. ``instance``: in JSON."""
+    return _change(index, write_health(2, msgspec.json.decode(instance)))
 
 
 def deregistered(index: int, node: str, service_id: str) -> bytes:
@@ -102,7 +101,7 @@ class HealthEvents:
         return item.node.node, item.service.id
 
     def upsert(self, index: int, item: Health) -> bytes:
-        return registered(index, serialize_health(item))
+        return registered(index, encode(serialize_health(item)))
 
     def removal(self, index: int, item: Health) -> bytes:
         return deregistered(index, *self.identity(item))

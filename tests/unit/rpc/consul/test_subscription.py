@@ -13,8 +13,9 @@ from h2.events import DataReceived, StreamEnded, TrailersReceived
 from h2.settings import SettingCodes
 
 from pyconsul.codec.protobuf import integer, read, sized, text
-from pyconsul.rpc.consul import subscription
 from pyconsul.rpc.consul.grpc_unary import TRANSFER_LEADER
+from pyconsul.rpc.consul.subscription_messages import EVENT_BYTES_MAX
+from pyconsul.rpc.wire.grpc_status import ABORTED
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
 from tests.support.consul_client import ConsulClient
 from tests.support.consul_port import served_port
@@ -133,11 +134,8 @@ async def test_all_instances_come_first_and_then_each_change(client: ConsulClien
 
 
 @pytest.mark.parametrize("change", ["policy", "no token"])
-async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
-    change: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(change: str) -> None:
     """It answers from what it was told, however long the service stays the same."""
-    monkeypatch.setattr(subscription, "RECHECK_SECONDS", 0.01)
     backend = LocalBackend()
     async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
         client = await ConsulClient.connect("127.0.0.1", port.number)
@@ -155,15 +153,14 @@ async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(
         else:
             await manage("ACL.TokenDelete", TokenID=token["AccessorID"])
         assert await events.event() is None
-        assert events.trailers["grpc-status"] == str(subscription.ABORTED)
+        assert events.trailers["grpc-status"] == str(ABORTED)
         writer.close()
         await client.close()
 
 
 async def test_an_agent_begins_anew_when_an_older_state_is_restored(
-    port: Any, client: ConsulClient, follow: Follow, monkeypatch: pytest.MonkeyPatch
+    port: Any, client: ConsulClient, follow: Follow
 ) -> None:
-    monkeypatch.setattr(subscription, "RECHECK_SECONDS", 0.01)
     machine = port.backend.consensus.machine
     older = list(machine.snapshot())
     await register(client, "n1")
@@ -172,7 +169,7 @@ async def test_an_agent_begins_anew_when_an_older_state_is_restored(
     assert await events.event()
     machine.restore(older)
     assert await events.event() is None
-    assert events.trailers["grpc-status"] == str(subscription.ABORTED)
+    assert events.trailers["grpc-status"] == str(ABORTED)
 
 
 async def large_service(client: ConsulClient, instances: int) -> None:
@@ -187,7 +184,7 @@ async def test_the_first_state_comes_in_events_that_agents_take(client: ConsulCl
     events, batches = await follow(asked("web")), []
     while 4 in (event := await events.event()):
         batches.append(event[4])
-    assert max(map(len, batches)) < subscription.EVENT_BYTES_MAX < sum(map(len, batches))
+    assert max(map(len, batches)) < EVENT_BYTES_MAX < sum(map(len, batches))
     assert b"".join(batches).count(b"x" * 4096) == 120 * 9
 
 
@@ -228,9 +225,9 @@ async def test_the_token_of_a_call_is_in_its_headers() -> None:
             assert ("Permission denied" in answers.trailers["grpc-message"]) == (not secret)
 
 
-async def test_who_comes_back_gets_all_again(client: ConsulClient, follow: Follow) -> None:
+async def test_who_comes_back_with_an_unknown_index_gets_all_again(client: ConsulClient, follow: Follow) -> None:
     await register(client, "n1")
-    events = await follow(asked("web", index=3))
+    events = await follow(asked("web", index=3000))
     assert await events.event() == {3: 1}
     assert changes(await events.event()) == [(0, "n1", "web1")]
 

@@ -23,9 +23,10 @@ from pyconsul.model.prepared_query import Failover, PreparedQuery, ServiceQuery
 from pyconsul.net.admission import RefusalLog
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
-from pyconsul.rpc.consul import subscription
+from pyconsul.rpc.consul import remote_subscription
 from pyconsul.rpc.consul.config_entries import packed_argument
 from pyconsul.rpc.consul.grpc import GrpcConnection
+from pyconsul.rpc.consul.subscription_messages import SUBSCRIBE
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.wire import grpc_client
@@ -35,6 +36,7 @@ from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.server.tags import ServerInfo
 from pyconsul.server.tokens import forwarded_secret
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.feed import SERVICE
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
@@ -120,7 +122,7 @@ class Federation:
 
 @pytest.fixture
 async def federation(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Federation]:
-    monkeypatch.setattr(subscription, "RECHECK_SECONDS", 0.01)
+    monkeypatch.setattr(remote_subscription, "POLL_SECONDS", 0.01)
     async with AsyncExitStack() as stack:
         made = Federation(stack)
         await made.start()
@@ -224,7 +226,7 @@ async def test_a_slow_reader_holds_up_no_other_and_takes_no_memory(federation: F
     for number in range(2, 200):
         federation.register(f"n{number}", "web", "x" * 4096)
     request = asked("web") + text(3, GLOBAL)
-    slow, quick = (federation.wan_router.stream("dc2", subscription.SUBSCRIBE, request) for _ in range(2))
+    slow, quick = (federation.wan_router.stream("dc2", SUBSCRIBE, request) for _ in range(2))
     await anext(slow)
     size = 0
     while size < 198 * 4096:
@@ -238,15 +240,13 @@ async def test_streams_share_connections_which_close_after_the_last(
     federation: Federation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_client, "STREAMS_MAX", 4)
-    watches = federation.far.backend.consensus.store.watches
-    before = len(watches)
-    streams = [federation.wan_router.stream("dc2", subscription.SUBSCRIBE, asked("public")) for _ in range(10)]
+    topics = federation.far.backend.consensus.store.watches.feed.topics[SERVICE]
+    streams = [federation.wan_router.stream("dc2", SUBSCRIBE, asked("public")) for _ in range(10)]
     await asyncio.gather(*map(anext, streams))
     assert federation.came.count(b"PRI * HTTP/2.0") == 3
     async with asyncio.timeout(30):
-        while len(watches) < before + 10:
-            await asyncio.sleep(0)
+        assert list(topics) == ["public"]
         for stream in streams:
             await stream.aclose()
-        while len(watches) > before + 1:  # the resolver's
+        while topics:
             await asyncio.sleep(0)
