@@ -168,6 +168,10 @@ class Authorizer:
             self._decisions[right, name] = decided
         return decided
 
+    @property
+    def allows_by_default(self) -> bool:
+        return self._default
+
     def catalog_scope(self) -> Hashable:
         """Equal only for authorizers that may read the same nodes and services. True: all of them."""
         if not self._catalog_scope:

@@ -352,8 +352,7 @@ class Subscription:
             yield b""
         # An index below this may stand for another state or other permissions, so none is given out or taken back.
         floor = max(publisher.api.consensus.store.first_index, self._access.index or 0)
-        is_known = index > 1 and (self._access is UNCHECKED or self._access.index is not None)
-        position = topic.position_of(index, floor) if is_known else None
+        position = topic.position_of(index, floor) if index > 1 and self._has_logged_permissions() else None
         if position is not None and self._scope is not True:
             missed = [topic.event(each) for each in range(position, topic.head)]
             for event, of_snapshot in [*((each, False) for each in missed), *((each, True) for each in self._parts())]:
@@ -381,6 +380,13 @@ class Subscription:
             self._subscriber.stream.write(data)  # apart from its end, so that subscribers share it
         self._opening = None
         yield end
+
+    def _has_logged_permissions(self) -> bool:
+        """Whether all that the token may read follows from the log, and nothing from this server's configuration."""
+        access = self._access
+        if access is UNCHECKED:
+            return not self._publisher.api.consensus.store.acl.tokens
+        return access.index is not None and (access.authorizer is MANAGE_ALL or not access.authorizer.allows_by_default)
 
     def _parts(self) -> list[Event]:
         """The snapshot of the topic."""

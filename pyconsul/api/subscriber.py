@@ -33,7 +33,7 @@ class Subject(Protocol):
         """The item itself if the token may read all of it, a copy with the readable parts, or None."""
 
 
-class WireFormat(Protocol):
+class WireFormat(Hashable, Protocol):
     """Encodes events. Subscribers with the same format object share the bytes."""
 
     @property

@@ -96,7 +96,7 @@ class AclTables:
         token = self.tokens.get(secret or ANONYMOUS_SECRET)
         if token is None:
             return self.index(TOKENS)
-        policies = [key for holder in (token, *_existing(self.roles, token.roles)) for key in holder.policies]
+        policies = [*token.policies, *(key for role in _existing(self.roles, token.roles) for key in role.policies)]
         index = token.modify_index
         for name, keys in ((ROLES, token.roles), (POLICIES, policies)):
             for record in map(self.tables[name].get, keys):

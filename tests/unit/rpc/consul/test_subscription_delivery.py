@@ -14,6 +14,7 @@ from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.rpc.wire.grpc_status import ABORTED, UNKNOWN
+from pyconsul.server.tokens import TokenResolver
 from pyconsul.state import feed
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
@@ -156,6 +157,22 @@ async def test_a_subscriber_resumes_at_another_server_only_if_that_is_exact(sinc
     await second.settle()
     assert second.count(FEED_RESUMED) == (since in ("changes", "another token"))
     assert agent.view == await second.plain_read(agent)
+
+
+@pytest.mark.parametrize("lenient", ["allow", "disabled"])
+async def test_a_view_is_not_resumed_under_another_acl_configuration(lenient: str) -> None:
+    def allowing(server: FeedServer, _: Resolver) -> Resolver:
+        return TokenResolver(lambda: server.consensus.store, server.clock, "dc1", default=True)
+
+    servers = denies, allows = FeedServer(), FeedServer(allowing if lenient == "allow" else None)
+    for server in servers:
+        grant(server, "t", "")
+        register(server, 0)
+    agent = await following(denies)
+    for server, instances in ((allows, 1), (denies, 0)):
+        agent.subscribe(server)
+        await server.settle()
+        assert len(agent.view) == instances
 
 
 async def test_no_change_follows_a_revocation_and_the_view_is_not_kept() -> None:

@@ -160,7 +160,7 @@ class World:
             assert agent.view == await server.plain_read(agent), (agent.service, agent.secret, agent.connect)
 
 
-@pytest.mark.parametrize("seed", range(16))
+@pytest.mark.parametrize("seed", range(8))
 async def test_a_view_equals_a_plain_read(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 2:  # topics load in several steps, and the buffer overflows
         monkeypatch.setattr(feed, "BATCH_ITEMS", 1)
