@@ -1,5 +1,5 @@
 # The same commands that CI runs; each works from a fresh checkout.
-.PHONY: test coverage check slow sim soak bench clean
+.PHONY: test coverage check slow sim soak bench fleet clean
 
 test:
 	python3 dev.py test
@@ -31,6 +31,12 @@ ROUNDS ?= 3
 bench:
 	python3 dev.py ready
 	.venv/bin/python -m compat.bench.bench --rounds $(ROUNDS)
+
+# make fleet AGENTS=5000
+AGENTS ?= 1000
+fleet:
+	python3 dev.py ready
+	.venv/bin/python -m compat.bench.fleet streaming blocking forwarding gossip one-change --agents $(AGENTS)
 
 clean:
 	rm -rf .venv build dist htmlcov .coverage* *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

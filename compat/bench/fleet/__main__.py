@@ -34,7 +34,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--agents", type=int, default=1000)
     add("--seconds", type=float, default=10.0, help="of changes, and of members that stay")
     add("--rate", type=int, default=20, help="changes per second")
-    add("--patience", type=float, default=150.0, help="seconds after which a phase is given up")
+    add("--patience", type=float, default=300.0, help="seconds after which a phase is given up")
     add("--secure", action="store_true", help="mutual TLS, ACLs, and a token for each agent; not for gossip")
     add("--kill-leader", action="store_true", help="end with kill -9 of the leader, and a change of every service")
     add("--peer", action="append", default=[], metavar="NAME=PATH", help="consul, or a pyconsul by any other name")

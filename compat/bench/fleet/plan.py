@@ -26,7 +26,7 @@ class Plan(msgspec.Struct, frozen=True):
     """Changes per second."""
     seconds: float = 10.0
     """How long they go on."""
-    patience: float = 150.0
+    patience: float = 300.0
     """Seconds after which a phase is given up."""
     servers: tuple[str, ...] = ()
     first_address: str = "127.0.0.1"

@@ -80,6 +80,8 @@ func (p *gossipPool) joinByGossip(members []*member) {
 		m.alive.Store(true)
 		p.spread(m.aliveMessage(), m.joinIntent())
 	}
+	p.awaitSilence()
+	inParallel(len(plan.Servers), p.pushPull) // a busy server drops datagrams, and learns the rest this way
 	p.awaitCatalog(members, "passing")
 }
 

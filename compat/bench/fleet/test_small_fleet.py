@@ -1,0 +1,87 @@
+"""The fleet benchmark at a small size. It asserts counts, and says nothing about speed."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from compat.bench.fleet.plan import GOSSIP_PHASES, Plan, node_name
+from compat.bench.fleet.player import consul_agents, playing
+from compat.bench.fleet.servers import COUNT, Servers, ask
+from compat.real_consul.consul_release import required
+from tests.support.paths import ROOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+
+PROMETHEUS = '-hcl=telemetry { prometheus_retention_time = "1h" }'
+SLACK = 2
+"""A change that is sent again after a timeout is applied twice."""
+
+
+@pytest.fixture(scope="module")
+def built() -> None:
+    required(lambda: consul_agents(quick=True))
+
+
+def total(servers: Servers, counter: str) -> float:
+    """Of all servers."""
+    pages = [server.request("GET", "/v1/agent/metrics?format=prometheus")[1].decode() for server in servers.servers]
+    return sum(float(value) for page in pages for value in re.findall(rf"(?m)^consul_{counter} (\S+)$", page))
+
+
+@pytest.mark.usefixtures("built")
+@pytest.mark.parametrize(
+    ("protocol", "secure", "counter"),
+    [
+        ("streaming", True, "subscriptions_encoded"),
+        ("blocking", False, "blocking_query_evaluated"),
+        ("forwarding", False, "blocking_query_evaluated"),
+    ],
+)
+def test_a_change_is_encoded_once_on_each_server(tmp_path: Path, protocol: str, secure: bool, counter: str) -> None:
+    """60 watchers follow the only service. A phase finishes when each of them has the last change."""
+    servers = Servers(tmp_path, secure=secure, flags=[PROMETHEUS])
+    with servers.running(COUNT):
+        plan = servers.admit(Plan(protocol, agents=20, per_agent=1, instances=20, watches=3, rate=10, seconds=1))
+        with playing(plan, quick_build=True) as play:
+            for phase in ("register", "follow"):
+                assert (tally := play(phase)).finished, tally
+            before = total(servers, counter)
+            assert (tally := play("changes")).finished, tally
+            assert tally.delivered >= plan.agents * plan.watches
+            assert 0 < total(servers, counter) - before <= SLACK * COUNT * plan.changes
+            assert (tally := play("rollout")).finished, tally
+            closed = servers.closed_connections(plan)
+    assert servers.closed_connections(plan) >= closed + plan.agents, "the benchmark notices closed connections"
+
+
+@pytest.mark.usefixtures("built")
+def test_played_members_join_and_fail(tmp_path: Path) -> None:
+    servers = Servers(tmp_path)
+    with servers.running(COUNT):
+        plan = servers.admit(Plan("gossip", agents=9, seconds=0.1))
+        with playing(plan, quick_build=True) as play:
+            for phase in GOSSIP_PHASES:
+                assert (tally := play(phase)).finished, tally
+            checks = ask(servers.servers[0], "GET", "/v1/health/state/any")
+    statuses = {check["Node"]: check["Status"] for check in checks}
+    assert set(statuses) >= set(map(node_name, range(plan.agents)))
+    assert statuses[node_name(plan.agents - 1)] == "critical"
+
+
+def test_the_table_shows_the_loss_of_the_leader() -> None:
+    command = [sys.executable, "-m", "compat.bench.fleet", "forwarding", "--agents=10", "--seconds=0.2"]
+    command += ["--secure", "--kill-leader"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    assert "| 10 agents, forwarding, TLS and ACLs | pyconsul |" in ended.stdout
+    assert "| leader killed: p50, p99 until a watcher knows |" in ended.stdout
+
+
+def test_only_loopback_is_played() -> None:
+    with pytest.raises(ValueError, match="not a loopback address"):
+        Plan("streaming", agents=1, servers=("192.0.2.1",))
