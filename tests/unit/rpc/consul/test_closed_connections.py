@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+
+from pyconsul.codec.protobuf import integer, text
 from tests.support.consul_client import ConsulClient
 from tests.support.consul_port import Port
 from tests.support.cycles import freed_without_collector
+from tests.unit.rpc.consul.test_subscription import PATH, Follower
 
 
 async def test_with_a_blocking_query(port: Port) -> None:
@@ -15,3 +19,11 @@ async def test_with_a_blocking_query(port: Port) -> None:
     await client.call("Status.Ping", {})
     async with freed_without_collector(port.listener):
         await client.close()
+
+
+async def test_with_a_subscription(port: Port) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    follower = Follower(reader, writer, integer(1, 1) + text(2, "web"), PATH)
+    assert await follower.event() is not None
+    async with freed_without_collector(port.listener):
+        writer.close()
