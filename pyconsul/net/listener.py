@@ -270,10 +270,11 @@ class Listener:
     ) -> None:
         clock = clock or SystemClock()
         self.admission = TimeSlices(clock)
-        """For new connections, until their protocol is known."""
+        """For new connections, until their protocol is known, and for reading those of Raft peers."""
+        self.reads = TimeSlices(clock)
+        """For reading established connections, so that a keepalive is answered however many calls wait."""
         self.time_slices = TimeSlices(clock)
-        """For all work of established connections."""
-        self._peer_slices = TimeSlices(clock)
+        """For their calls and subscriptions."""
         self.is_peer_host: Callable[[str], bool] = lambda host: False
         """Whether a Raft peer has this IP address. That shortens waits, and permits nothing."""
         self.now = 0.0
@@ -314,7 +315,7 @@ class Listener:
         """Where the data of an established connection waits. Raft's never does, and other servers' not for agents."""
         if protocol == RAFT_PROTOCOL:
             return None
-        return self._peer_slices if protocol == RPC_PROTOCOL and self.is_peer_host(address) else self.time_slices
+        return self.admission if protocol == RPC_PROTOCOL and self.is_peer_host(address) else self.reads
 
     def opened(self, connection: _Accepted) -> str:
         """Counts the connection. Returns why it is refused, or ""."""

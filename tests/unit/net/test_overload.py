@@ -88,7 +88,7 @@ async def test_calls_of_other_servers_do_not_wait_for_those_of_agents(port: Port
     [agent] = await port.connect(1)
     port.listener.is_peer_host = lambda host: True
     [server] = await port.connect(1)
-    port.listener.time_slices.hold()
+    port.listener.reads.hold()
     agent.sendall(frame(b"agent"))
     server.sendall(frame(b"server"))
     await growth(lambda: len(port.received), 1)
@@ -111,14 +111,14 @@ async def test_a_storm_of_connections_is_accepted_several_at_a_time(port: Port) 
 
 async def test_a_connection_is_not_read_while_much_of_it_waits(port: Port) -> None:
     [agent] = await port.connect(1)
-    port.listener.time_slices.hold()
+    port.listener.reads.hold()
     payload = bytes(range(256)) * 20_000
     sent = asyncio.ensure_future(asyncio.to_thread(agent.sendall, frame(payload)))
     await growth(lambda: port.listener.queued.size, 1)
     for _ in range(200):
         await asyncio.sleep(0)
     assert port.listener.queued.size < 512 * 1024
-    port.listener.time_slices.release()
+    port.listener.reads.release()
     await sent
     await growth(lambda: len(port.received), 1)
     assert (port.received, port.listener.queued.size) == ([payload], 0)
@@ -127,12 +127,12 @@ async def test_a_connection_is_not_read_while_much_of_it_waits(port: Port) -> No
 async def test_queued_bytes_are_bounded_without_closing_anybody(port: Port) -> None:
     agents = await port.connect(10)
     port.listener.queued.size_max = 2500
-    port.listener.time_slices.hold()
+    port.listener.reads.hold()
     for agent in agents:
         agent.sendall(frame(bytes(996)))
     await growth(lambda: len(port.received), 7)
     assert port.listener.queued.size == 3000
-    port.listener.time_slices.release()
+    port.listener.reads.release()
     await growth(lambda: len(port.received), 10)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.net.buffer_budget import SECONDS_MAX, BufferBudget
 from pyconsul.rpc.wire.calls import pack
-from pyconsul.rpc.wire.yamux import DATA, RST, SYN, WINDOW, header
+from pyconsul.rpc.wire.yamux import ACK, DATA, PING, RST, SYN, WINDOW, header
 from tests.support.consul_client import CallError, ConsulClient
 
 
@@ -96,6 +96,19 @@ async def test_what_follows_a_refused_call_is_not_carried_out(client: ConsulClie
             pass
     await client.call("KVS.Apply", entry("other", b"1"))
     assert (await client.call("KVS.Get", {"Key": "behind"}))["Entries"] is None
+    writer.close()
+
+
+async def test_a_keepalive_is_answered_while_calls_wait(port: Any) -> None:
+    """Consul's agents close a connection whose ping is not answered within 10 s."""
+    port.listener.time_slices.hold()
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+    call = pack({"ServiceMethod": "Status.Ping", "Seq": 1}) + pack({})
+    writer.write(b"\x04" + header(WINDOW, SYN, 1, 0) + header(DATA, 0, 1, len(call)) + call)
+    async with asyncio.timeout(30):
+        await reader.readexactly(12)  # the stream is acknowledged
+        writer.write(header(PING, SYN, 0, 7))
+        assert await reader.readexactly(12) == header(PING, ACK, 0, 7)
     writer.close()
 
 
