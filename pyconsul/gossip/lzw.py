@@ -15,6 +15,7 @@ END = 257
 WIDTH_MAX = 12
 PAUSE_EVERY_BYTES = 2048
 """Bytes of input between two pauses."""
+CODES_AT_ONCE = 64
 _LITERALS = [bytes((value,)) for value in range(256)]
 
 
@@ -82,53 +83,47 @@ def compress(data: bytes, pause: Pause = no_pause) -> bytes:
 def decompress(data: bytes, size_max: int, pause: Pause = no_pause) -> bytes:
     """Raises DecodeError on bad codes or a missing end code, OverBudgetError beyond ``size_max`` bytes of output."""
     pieces: list[bytes] = []
-    size = 0
-    bits = 0
-    count = 0
+    table = [*_LITERALS, b"", b""]  # CLEAR and END have no text
+    last = b""
+    size = position = paused_at = 0
     width = 9
-    high = END
-    last: bytes | None = None
-    table: dict[int, bytes] = {}
-    position = 0
     while True:
-        if count < width:
-            piece = data[position : position + 4]
-            bits |= int.from_bytes(piece, "little") << count
-            count += 8 * len(piece)
-            if count < width:
-                raise DecodeError("compressed data cut short")
-            position += 4
-            if not position % PAUSE_EVERY_BYTES:
-                pause()
-        code = bits & ((1 << width) - 1)
-        bits >>= width
-        count -= width
-        if code < CLEAR:
-            text = _LITERALS[code]
-        elif code == CLEAR:
-            width, high, last, table = 9, END, None, {}
-            continue
-        elif code == END:
-            return b"".join(pieces)
-        else:
-            found = table.get(code)
-            if found is not None:
-                text = found
-            elif code == high and last is not None:
+        # The codes up to the next change of width are known to be equally wide, so several are read at once.
+        free = (1 << width) - len(table)
+        count = min(CODES_AT_ONCE, free + (not last) or CODES_AT_ONCE, (8 * len(data) - position) // width)
+        if not count:
+            raise DecodeError("compressed data cut short")
+        begin, done, mask = position >> 3, len(pieces), (1 << width) - 1
+        bits = int.from_bytes(data[begin : begin + 2 + count * width // 8], "little") >> (position & 7)
+        for _ in range(count):
+            position += width
+            code = bits & mask
+            bits >>= width
+            if code < len(table):
+                text = table[code]
+                if not text:
+                    del table[END + 1 :]
+                    last = b""
+                    if code == END or width > 9:
+                        break
+                    continue
+            elif code == len(table) and last:
                 text = last + last[:1]
             else:
                 raise DecodeError(f"bad compressed code {code}")
-        size += len(text)
+            if last and free:
+                table.append(last + text[:1])
+            pieces.append(text)
+            last = text
+        size += sum(map(len, pieces[done:]))
         if size > size_max:
             raise OverBudgetError(f"more than {size_max} bytes of compressed data")
-        pieces.append(text)
-        if last is not None:
-            table[high] = last + text[:1]
-        last = text
-        high += 1
-        if high >= 1 << width:
-            if width == WIDTH_MAX:
-                last = None
-                high -= 1
-            else:
-                width += 1
+        if code == END:
+            return b"".join(pieces)
+        if code == CLEAR:
+            width = 9
+        elif len(table) > mask and width < WIDTH_MAX:
+            width += 1
+        if begin - paused_at >= PAUSE_EVERY_BYTES:
+            paused_at += PAUSE_EVERY_BYTES
+            pause()

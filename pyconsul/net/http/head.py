@@ -86,7 +86,7 @@ class HeaderBlock:
             self.expects_continue = True
 
     def update_length(self, data: bytes) -> bool:
-        """Becomes the block ``data`` if that differs in nothing but the digits of Content-Length. Else returns False."""
+        """Becomes the block ``data`` if that differs only in the digits of Content-Length. Else returns False."""
         if self._around_length is None:
             return False
         before, after = self._around_length

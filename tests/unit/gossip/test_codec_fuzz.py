@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from pyconsul.errors import DecodeError
 from pyconsul.gossip import packet as p
 from pyconsul.gossip.keyring import Keyring
-from pyconsul.gossip.lzw import CLEAR, compress, decompress
+from pyconsul.gossip.lzw import CLEAR, END, compress, decompress
 from pyconsul.gossip.messages import COMPRESS, Alive, Ping, User
 from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.serf_messages import decode_serf, decode_tags, encode_tags
@@ -86,6 +86,19 @@ def test_compression_round_trip(data: bytes) -> None:
 def test_compression_round_trip_over_table_resets(size: int) -> None:
     data = b"".join(index.to_bytes(3, "big") for index in range(size // 3))
     assert decompress(compress(data), size) == data
+
+
+@pytest.mark.parametrize("literals", [0, 1, 254, 255, 256, 767, 3838, 3839, 3840, 5000])
+def test_other_encoders_may_clear_the_table_at_any_time_or_never(literals: int) -> None:
+    bits = count = 0
+    for ending in (CLEAR, END):
+        for number, code in enumerate([*b"x" * literals, ending]):
+            bits |= code << count
+            count += min(12, (END + number).bit_length())
+    data = bits.to_bytes(-(-count // 8), "little")
+    assert decompress(data, 2 * literals) == b"xx" * literals
+    with pytest.raises(DecodeError, match="cut short"):
+        decompress(data[:-1], 2 * literals)
 
 
 @given(st.binary(max_size=300), st.sampled_from([0, 1]), st.sampled_from([b"", b"blue"]), st.booleans())
