@@ -9,6 +9,7 @@ Responses from remote datacenters are never cached, because no local version cha
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
@@ -28,7 +29,8 @@ class Cache(Generic[V]):
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._bytes = 0
-        self._entries: dict[Hashable, tuple[Hashable, V, int]] = {}
+        self._entries: OrderedDict[Hashable, tuple[Hashable, V, int]] = OrderedDict()
+        """A plain dict would scan over all evicted entries to find its oldest."""
 
     def find(self, key: Hashable, version: Hashable) -> V | None:
         """None on a miss, or if the cached value has another version."""
@@ -46,4 +48,4 @@ class Cache(Generic[V]):
         self._entries[key] = (version, value, size)
         self._bytes += size
         while self._bytes > self._bytes_max:
-            self._bytes -= self._entries.pop(next(iter(self._entries)))[2]
+            self._bytes -= self._entries.popitem(last=False)[1][2]
