@@ -13,9 +13,13 @@ from pyconsul.errors import DecodeError, OverBudgetError
 CLEAR = 256
 END = 257
 WIDTH_MAX = 12
+CODE_MAX = (1 << WIDTH_MAX) - 1
 PAUSE_EVERY_BYTES = 2048
 """Bytes of input between two pauses."""
 CODES_AT_ONCE = 64
+_NO_BYTE = 256
+"""Follows the last byte. No string goes on with it, so the last code is written."""
+_LOW_256_BITS = (1 << 256) - 1
 _LITERALS = [bytes((value,)) for value in range(256)]
 
 
@@ -28,56 +32,36 @@ def no_pause() -> None:
 
 def compress(data: bytes, pause: Pause = no_pause) -> bytes:
     output = bytearray()
-    bits = 0
-    count = 0
+    bits, count = CLEAR, 9  # what is not in the output yet
     width = 9
     high = END
     table: dict[int, int] = {}
-
-    def emit(code: int) -> None:
-        nonlocal bits, count
-        bits |= code << count
-        count += width
-        while count >= 8:
-            output.append(bits & 0xFF)
-            bits >>= 8
-            count -= 8
-
-    def advance() -> bool:
-        """Counts the code just emitted; True when the table was full and is empty again."""
-        nonlocal high, width
-        high += 1
-        if high == 1 << width:
-            width += 1
-        if high == (1 << WIDTH_MAX) - 1:
-            emit(CLEAR)
-            width = 9
-            high = END
-            table.clear()
-            return True
-        return False
-
-    emit(CLEAR)
-    if data:
-        current = data[0]
-        for begin in range(1, len(data), PAUSE_EVERY_BYTES):
-            for byte in data[begin : begin + PAUSE_EVERY_BYTES]:
-                key = current << 8 | byte
-                known = table.get(key)
-                if known is not None:
-                    current = known
-                    continue
-                emit(current)
-                current = byte
-                if not advance():
-                    table[key] = high
-            pause()
-        emit(current)
-        advance()
-    emit(END)
-    if count:
-        output.append(bits & 0xFF)
-    return bytes(output)
+    current = data[0] if data else 0
+    for begin in range(0, len(data), PAUSE_EVERY_BYTES):
+        end = begin + PAUSE_EVERY_BYTES
+        following = data[begin + 1 : end + 1]
+        for byte in following if end < len(data) else (*following, _NO_BYTE):
+            key = current << 9 | byte
+            if key in table:
+                current = table[key]
+                continue
+            bits |= current << count
+            count += width
+            current = byte
+            high += 1
+            table[key] = high
+            if high == 1 << width:
+                width += 1
+            elif high == CODE_MAX:
+                bits |= CLEAR << count
+                count += width
+                width, high, table = 9, END, {}
+            if count >= 256:
+                output += (bits & _LOW_256_BITS).to_bytes(32, "little")
+                bits >>= 256
+                count -= 256
+        pause()
+    return bytes(output + (bits | END << count).to_bytes((count + width + 7) // 8, "little"))
 
 
 def decompress(data: bytes, size_max: int, pause: Pause = no_pause) -> bytes:
