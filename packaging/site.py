@@ -47,6 +47,7 @@ SECTIONS = {
         "reference/metrics.md",
         "guarantees.md",
         "performance.md",
+        "sizing.md",
         "SECURITY.md",
     ),
     "Reference": (
