@@ -136,7 +136,7 @@ async def test_an_upload_is_not_dropped_when_the_client_ends_its_side(monkeypatc
         assert isinstance(here.server.app, App)
         route, _ = here.server.app._router.find(b"/v1/snapshot") or (None, 0)
         assert route is not None
-        monkeypatch.setattr(route.endpoints[b"PUT"], "answer", lambda call: in_task(counted(call)))
+        monkeypatch.setattr(route.endpoints[b"PUT"], "respond", lambda call: in_task(counted(call)))
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 30000\r\n\r\n" + b"x" * 30_000)
         peer.writer.write_eof()
