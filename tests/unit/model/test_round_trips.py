@@ -135,6 +135,14 @@ def test_an_archive_has_every_field(part: int) -> None:
     assert [msgspec.to_builtins(row) for each, row in restored if each == part] == [msgspec.to_builtins(RECORDS[part])]
 
 
+def test_an_archive_has_the_proxy_of_a_service_without_a_kind() -> None:
+    service = replace(RECORDS[parts.SERVICES], kind="")
+    rows = {each: [] for each in Store().parts} | {parts.NODES: [RECORDS[parts.NODES]], parts.SERVICES: [service]}
+    restored = dict(StateReader().feed(b"".join(write_state(Contents(INDEX, INDEX, rows), INDEX))))
+    assert service.proxy
+    assert restored[parts.SERVICES].proxy == service.proxy
+
+
 @pytest.mark.parametrize(("part", "target", "exempt"), VIEWS)
 async def test_json_has_every_field(datacenters: Datacenters, part: int, target: str, exempt: Collection[str]) -> None:
     datacenters.load(RECORDS)
