@@ -60,7 +60,7 @@ def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: 
         for each in (agent((consul,), server, "-dev"), old):
             stack.callback(each.close)
             each.start()
-        wait_for("a leader", lambda: len(old.request("GET", "/v1/status/leader").json()) > 0)
+        wait_for("a leader", lambda: f'"{server}:'.encode() in old.request("GET", "/v1/status/leader").body)
         for path, body in REGISTERED:
             answer = old.request("PUT", f"/v1/agent/{path}", b"" if body is None else json.dumps(body).encode())
             assert answer.status == 200, answer.body
