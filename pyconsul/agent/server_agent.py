@@ -73,7 +73,7 @@ class ServerAgent(MemberAgent):
             self._random,
             self.metrics,
         )
-        self.others = RemoteSearch(
+        self.remote_datacenters = RemoteSearch(
             self.wan_router, self.datacenters, lambda: self.config.translate_wan_addrs, self._part_logger
         )
         self._gauges: ServerGauges
@@ -131,7 +131,7 @@ class ServerAgent(MemberAgent):
         learn = resolver.prefetch if resolver is not None else None
         return LocalDnsBackend(
             self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
-            self.others,
+            self.remote_datacenters,
         )  # fmt: skip
 
     async def _start_core(self) -> None:
@@ -148,7 +148,7 @@ class ServerAgent(MemberAgent):
         self._port = ServerPort(
             self, server, self.config, resolver, self._directory_for(str), self.wan_router, self._clock, self._random
         )
-        self._port.http.others = self.others
+        self._port.http.remote_datacenters = self.remote_datacenters
         self._port.auto_encrypt.gossip_key = lambda: self.lan.primary_key
         self._started.append(self._port.stop)
         try:
@@ -272,7 +272,8 @@ class ServerAgent(MemberAgent):
 
     async def _start_http(self, config: RuntimeConfig) -> None:
         await super()._start_http(config)
-        self.http.api.forward_dc, self.http.api.remote_datacenters = DatacenterForwarder(self.wan_router), self.others
+        self.http.api.forward_dc = DatacenterForwarder(self.wan_router)
+        self.http.api.remote_datacenters = self.remote_datacenters
 
     def datacenters(self) -> list[str]:
         return [self.datacenter] if self.wan is None else nearest_datacenters(self.wan, self.datacenter)

@@ -27,7 +27,7 @@ from pyconsul.api.chunked_json import (
 from pyconsul.api.endpoint import BlockingRead, Endpoint, Read, Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import by_handler, filtered
-from pyconsul.api.keys.txn import serialize_service
+from pyconsul.api.keys.txn import serialize_stored_service
 from pyconsul.api.params import agent_cache_key, parse_max_age
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, list_of, ref
 from pyconsul.api.state_query import read_head, run_query
@@ -355,7 +355,11 @@ def client_address(call: Call) -> str:
 def _serialize(health: Health) -> dict[str, Any]:
     """An instance as in health reads, but with null instead of an empty list of checks."""
     checks = [serialize_check(check) for check in health.checks]
-    return {"Node": serialize_node(health.node), "Service": serialize_service(health.service), "Checks": checks or None}
+    return {
+        "Node": serialize_node(health.node),
+        "Service": serialize_stored_service(health.service),
+        "Checks": checks or None,
+    }
 
 
 # Endpoints

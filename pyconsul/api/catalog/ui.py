@@ -11,7 +11,7 @@ from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, QueryHandler, Read, Route, require_argument
 from pyconsul.api.guards import ResourceName, argument
-from pyconsul.api.keys.txn import serialize_check, serialize_service
+from pyconsul.api.keys.txn import serialize_stored_check, serialize_stored_service
 from pyconsul.api.mesh.gateways import links_of
 from pyconsul.api.mesh.intention_match import matching_intentions
 from pyconsul.api.mesh.intentions import serialize_intention
@@ -114,8 +114,8 @@ def _serialize_node(health: NodeHealth) -> dict[str, Any]:
         "Address": node.address,
         "TaggedAddresses": node.tagged_addresses,
         "Meta": node.meta,
-        "Services": [serialize_service(each) for each in services],
-        "Checks": [serialize_check(each) for each in checks],
+        "Services": [serialize_stored_service(each) for each in services],
+        "Checks": [serialize_stored_check(each) for each in checks],
     }
 
 

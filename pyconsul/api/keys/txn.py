@@ -79,9 +79,8 @@ OPERATION = (
 
 _read_operation = Reader(OPERATION, go="api.TxnOp")
 
-serialize_node = NODE.serialize
-serialize_service = SERVICE.view(Tags={"empty": None}).serialize
-serialize_check = CHECK.view(ServiceTags={"empty": None}).serialize
+serialize_stored_service = SERVICE.view(Tags={"empty": None}).serialize
+serialize_stored_check = CHECK.view(ServiceTags={"empty": None}).serialize
 """Tags that were not given are null in results, where other responses have an empty list."""
 
 
@@ -201,10 +200,10 @@ def _serialize(result: OpResult) -> dict[str, object]:
     if isinstance(result, KVResult):
         return {"KV": serialize_entry(result.entry)}
     if isinstance(result, NodeResult):
-        return {"Node": serialize_node(result.node)}
+        return {"Node": NODE.serialize(result.node)}
     if isinstance(result, CheckResult):
-        return {"Check": serialize_check(result.check)}
-    return {"Service": serialize_service(result.service)}
+        return {"Check": serialize_stored_check(result.check)}
+    return {"Service": serialize_stored_service(result.service)}
 
 
 def _decode(call: Call) -> list[TxnOp | None]:

@@ -25,7 +25,7 @@ class Body(Protocol):
     def take(self, data: bytes, at: int) -> tuple[bytes, int]:
         """Parses ``data`` from offset ``at``. Returns the decoded bytes, and the offset of the first unused byte.
 
-        Pass unused bytes again, together with the next data. Raises Refused.
+        Pass unused bytes again, together with the next data. Raises InvalidRequest.
         """
 
 

@@ -277,7 +277,10 @@ class Connection:
         return request
 
     def take_piece(self) -> bytes | None:
-        """The next chunk of a streamed body; b"" if more must be received first, None at the end. Raises Refused."""
+        """The next chunk of a streamed body; b"" if more must be received first, None at the end.
+
+        Raises InvalidRequest.
+        """
         if self.state is not UPLOAD:
             return None
         piece, self._at = self._body.take(self._data, self._at)

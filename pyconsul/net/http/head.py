@@ -58,7 +58,7 @@ class HeaderBlock:
     __slots__ = ("_around_length", "expects_continue", "from_page", "headers", "http_1_0", "keep_alive", "length")
 
     def __init__(self, data: bytes) -> None:
-        """Raises Refused."""
+        """Raises InvalidRequest."""
         if data.count(b"\n") > HEADER_LINES_MAX:
             raise InvalidRequest(431)
         found = _tail_of(data)

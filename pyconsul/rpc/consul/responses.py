@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from pyconsul.api.catalog import as_json
-from pyconsul.api.catalog.as_json import serialize_instance, serialize_node
-from pyconsul.api.keys.txn import serialize_check, serialize_service
+from pyconsul.api.catalog.as_json import serialize_check, serialize_instance, serialize_node, serialize_service
+from pyconsul.api.keys.txn import serialize_stored_check, serialize_stored_service
 from pyconsul.api.mesh.config_kinds import serialize_config_entry
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.field_table import msgpack_to_json
@@ -93,20 +92,20 @@ def node(value: Any) -> Any:
 
 
 def service(value: Any) -> Any:
-    return as_json.serialize_service(catalog.SERVICE.from_msgpack(value))
+    return serialize_service(catalog.SERVICE.from_msgpack(value))
 
 
 def check(value: Any) -> Any:
-    return as_json.serialize_check(catalog.CHECK.from_msgpack(value))
+    return serialize_check(catalog.CHECK.from_msgpack(value))
 
 
 def service_as_stored(value: Any) -> Any:
     """A service whose tags are null if they were not given."""
-    return serialize_service(catalog.SERVICE.from_msgpack(value))
+    return serialize_stored_service(catalog.SERVICE.from_msgpack(value))
 
 
 def check_as_stored(value: Any) -> Any:
-    return serialize_check(catalog.CHECK.from_msgpack(value))
+    return serialize_stored_check(catalog.CHECK.from_msgpack(value))
 
 
 def health(value: Any) -> Health:
@@ -125,8 +124,12 @@ def instance(value: Any) -> Any:
 def found_instance(value: Any) -> Any:
     """An instance in the results of prepared queries."""
     found = health(value)
-    checks = [serialize_check(each) for each in found.checks]
-    return {"Node": serialize_node(found.node), "Service": serialize_service(found.service), "Checks": checks or None}
+    checks = [serialize_stored_check(each) for each in found.checks]
+    return {
+        "Node": serialize_node(found.node),
+        "Service": serialize_stored_service(found.service),
+        "Checks": checks or None,
+    }
 
 
 def session(value: Any) -> Any:

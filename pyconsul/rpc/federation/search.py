@@ -27,8 +27,9 @@ SEARCH_SECONDS = 4.0
 
 
 class RemoteSearch:
-    """Implements ``Others``. ``nearest``: all datacenters by distance, the own one first. ``translates``: whether
-    their WAN addresses are wanted."""
+    """Implements ``RemoteDatacenters``. ``nearest``: all datacenters by distance, the own one first.
+
+    ``translates``: whether their WAN addresses are wanted."""
 
     def __init__(
         self,

@@ -124,7 +124,7 @@ class FirstReleaseHandlers:
 
 
 class FirstReleaseAdapter:
-    """Translates calls for a server of the first release. Implements ``Older`` (net/rpc_client.py)."""
+    """Translates calls for a server of the first release. A ``LegacyAdapter`` (net/rpc_client.py)."""
 
     def __init__(self, client: RpcClient) -> None:
         self._client = client

@@ -171,7 +171,7 @@ class ForwardedHttp:
         resolver: Resolver | None = None,
     ) -> None:
         self.forwarder: Callable[[Any, str], Answer] | None = None
-        self.others: RemoteDatacenters | None = None
+        self.remote_datacenters: RemoteDatacenters | None = None
         """Copied to each Api."""
         self._queries = metrics.count(RPC_QUERY)
         api = ForwardedApi(ForwardedBackend(backend), config, EventBuffer(), clock, random, metrics)
@@ -210,7 +210,8 @@ class ForwardedHttp:
     def api(self, time_slices: TimeSlices, node: str = "") -> Api:
         """The context of one request. ``time_slices``: of its connection. ``node``: what ``_agent`` stands for."""
         api = _shallow_copy(self._app.api)
-        api.time_slices, api.forward_dc, api.remote_datacenters = time_slices, self.forwarder, self.others
+        api.time_slices, api.forward_dc = time_slices, self.forwarder
+        api.remote_datacenters = self.remote_datacenters
         if node:
             backend = api.backend = _shallow_copy(cast(ForwardedBackend, api.backend))
             backend.node_name = node

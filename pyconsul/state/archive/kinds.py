@@ -46,7 +46,7 @@ _NAMES_HERE = {theirs: ours for ours, theirs in _NAMES.items()}
 
 
 def index_name(name: str) -> str:
-    """What Consul calls one of our ``Marks``."""
+    """Consul's name for an entry of the ``IndexTable``."""
     if name.startswith(_SERVICE_HERE):
         return _SERVICE + name.removeprefix(_SERVICE_HERE)
     return _NAMES.get(name, name)
