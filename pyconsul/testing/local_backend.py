@@ -304,9 +304,10 @@ class LocalAgent:
 
     def write_coordinates_now(self) -> None:
         gathered, self.gathered = list(self.gathered.values()), {}
-        self.write_coordinates(
-            CoordinateBatch([(one.node, one.vec, one.error, one.adjustment, one.height) for one in gathered])
-        )
+        if gathered:
+            self.write_coordinates(
+                CoordinateBatch([(one.node, one.vec, one.error, one.adjustment, one.height) for one in gathered])
+            )
 
 
 SERVER_META = {
