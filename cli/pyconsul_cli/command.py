@@ -15,7 +15,7 @@ from pyconsul_cli.terminal import fit, one_line, visible, width_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Container, Iterable, Mapping, Sequence
     from types import TracebackType
     from typing import BinaryIO
 
@@ -198,10 +198,11 @@ class Context:
     def _wrapped(self, text: str, stream: BinaryIO) -> str:
         return fit(text, width_of(stream, self.environ))
 
-    def warn(self, response: Answer) -> Answer:
-        """Prints the warnings of a successful response."""
+    def warn(self, response: Answer, printed: Container[str] = ()) -> Answer:
+        """Prints the warnings of a response, except those ``printed`` before."""
         for warning in response.warnings:
-            self.err(f"Warning: {one_line(warning)}")
+            if warning not in printed:
+                self.err(f"Warning: {one_line(warning)}")
         return response
 
     def log(self, level: str, text: str) -> None:

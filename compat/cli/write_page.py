@@ -50,6 +50,15 @@ recordings of it.
 - What Consul drops or misreads silently is read or refused: the second `service` of a JSON file, everything
   after a missing comma, durations without a unit (`ConnectTimeout = 15`).
 
+## What differs on purpose
+
+Agents redirect a path with `//`, `.` or `..` to the cleaned one. Consul's commands follow with a read, so that
+`consul kv delete app//x` reports success and deletes nothing. pyconsul's commands refuse every such write. Reads follow
+the redirect, and `kv import` cleans the names of keys, both as in Consul.
+
+A key with such a name is reached by a [transaction](reference/http-api.md#transactions), or with all keys of a shorter
+prefix: `-recurse app/`. Only the latter reaches its history.
+
 ## How it is tested
 
 The tests in `compat/cli/` run the recorded commands. They compare the exit code, the whole stdout and the first line of

@@ -10,6 +10,7 @@ from yarl import URL
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import RequestError, SettingsError
+from pyconsul.client.http.redirects import require_followable
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.http.tls import context
 from pyconsul.client.http.urls import encode_query, escape_host, escape_path
@@ -42,7 +43,9 @@ class LoopTransport:
                 headers["X-Consul-Token"] = settings.token
             if settings.auth:
                 headers["Authorization"] = settings.authorization
-            self._session = aiohttp.ClientSession(connector=connector, headers=headers)
+            hooks = aiohttp.TraceConfig()
+            hooks.on_request_redirect.append(_before_redirect)
+            self._session = aiohttp.ClientSession(connector=connector, headers=headers, trace_configs=[hooks])
             # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
             self._session._retry_connection = False
         return self._session
@@ -85,6 +88,13 @@ class LoopTransport:
         if self._session is not None:
             await self._session.close()
             self._session = None
+
+
+async def _before_redirect(_session: object, _context: object, redirect: aiohttp.TraceRequestRedirectParams) -> None:
+    response = redirect.response
+    if location := response.headers.get("Location"):
+        response.release()
+        require_followable(redirect.method, redirect.url.path, response.status, location)
 
 
 class TaskHelper:

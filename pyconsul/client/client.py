@@ -40,7 +40,7 @@ class AsyncClient:
 
     ``address``: for example ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``. ``timeout_s``: the
     timeout of one request. ``retry_s``: how long requests are retried while the agent is unreachable or there is no
-    leader; the logger ``pyconsul`` warns then.
+    leader; the logger ``pyconsul`` warns then, and when a part of the history of keys is missing from a result.
 
     ``ca_file``: the CA certificates that verify the agent's certificate. ``client_cert``: the client certificate, with
     its key in the same file or in ``client_key``.

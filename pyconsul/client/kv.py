@@ -7,10 +7,16 @@ from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
 from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import StatusError
 from pyconsul.client.requests import MISSING, Requests, objects, status_error
 from pyconsul.client.transport import Query
 
 Value = bytes | str
+
+CANNOT_ERASE = (
+    b"this agent, Consul or an older pyconsul, cannot delete and forget in one step. Nothing was deleted. Delete "
+    b"without forget=True; at pyconsul, then call kv.forget()"
+)
 
 
 def encoded(value: Value) -> bytes:
@@ -96,7 +102,7 @@ class AsyncKv:
 
     async def get(self, key: str, *, stale: bool = False, at: Moment | None = None) -> bytes | None:
         """The value; None if there is no such key. ``at``: as it was at an index, a duration ago (``"2h"``, ``"3d"``),
-        or at a time (``"2026-12-23T14:02:00Z"``)."""
+        or at a time (``"2026-12-23T14:02:00Z"``); raises StatusError if the value of then was not kept."""
         entry = await self.entry(key, stale=stale, at=at)
         return None if entry is None else entry.value
 
@@ -113,6 +119,7 @@ class AsyncKv:
         response = await self._requests.read(f"/v1/history/{key}", query)
         if response.status == MISSING and response.body:
             raise status_error(response)
+        self._requests.warn(response.warnings)
         return _entries(response)
 
     async def put(self, key: str, value: Value, *, flags: int = 0) -> None:
@@ -129,28 +136,45 @@ class AsyncKv:
             query = (*query, ("flags", str(flags)))
         return _is_true(await self._requests.send("PUT", _path(key), query, encoded(value)))
 
-    async def delete(self, key: str, *, index: int | None = None) -> bool:
-        """With ``index``, only if that is the key's modify index. Returns whether the key is gone."""
-        query = () if index is None else (("cas", str(index)),)
-        return _is_true(await self._requests.send("DELETE", _path(key), query))
+    async def delete(self, key: str, *, index: int | None = None, forget: bool = False) -> bool:
+        """With ``index``, only if that is the key's modify index. Returns whether the key is gone.
 
-    async def delete_all(self, prefix: str) -> None:
-        """All keys that begin with the prefix; an empty one deletes everything."""
-        await self._requests.send("DELETE", f"/v1/kv/{prefix}", (("recurse", ""),))
+        Its values stay readable in the history. ``forget``: drops them there in the same step; an agent that cannot do
+        so deletes nothing, and StatusError is raised.
+        """
+        _path(key)
+        query = () if index is None else (("cas", str(index)),)
+        return await self._delete(key, query, forget)
+
+    async def delete_all(self, prefix: str, *, forget: bool = False) -> None:
+        """All keys that begin with the prefix; an empty one deletes everything. ``forget``: as for ``delete``."""
+        await self._delete(prefix, (("recurse", ""),), forget)
+
+    async def _delete(self, key: str, query: Query, forget: bool) -> bool:
+        if not forget:
+            return _is_true(await self._requests.send("DELETE", f"/v1/kv/{key}", query))
+        response = await self._requests.send("DELETE", f"/v1/erase/{key}", query, refused=MISSING)
+        if response.status == MISSING:
+            raise StatusError(MISSING, CANNOT_ERASE)
+        return _is_true(response)
 
     async def history(self, key: str, *, recurse: bool = False, limit: int = 100) -> FormerChanges:
         """Who changed a key, and what it was: the newest change first. ``recurse``: of all keys that begin with it."""
         found: FormerChanges = []
+        warnings: Names = []
         following = ""
         while len(found) < limit:
             query = [("limit", str(min(limit - len(found), 1000))), *([("recurse", "")] if recurse else [])]
             if following:
                 query.append(("before", following))
-            response = (await self._requests.send("GET", f"/v1/history/{key}", query)).json_object()
-            found += map(_former_change, response["Changes"])
-            following = response["Next"]
+            response = await self._requests.send("GET", f"/v1/history/{key}", query)
+            warnings += response.warnings
+            page = response.json_object()
+            found += map(_former_change, page["Changes"])
+            following = page["Next"]
             if not following:
                 break
+        self._requests.warn(warnings)
         return found
 
     async def plan_undo(self, key: str, *, to: Moment | None = None, recurse: bool = False) -> UndoPlan:
@@ -173,7 +197,9 @@ class AsyncKv:
         await self._requests.send("DELETE", f"/v1/history/{key}", (("recurse", ""),) if recurse else ())
 
     async def list(self, prefix: str = "", *, stale: bool = False, at: Moment | None = None) -> Entries:
-        """All entries whose keys begin with the prefix, sorted by key. ``at``: as for ``get``."""
+        """All entries whose keys begin with the prefix, sorted by key. ``at``: as for ``get``; keys whose values of
+        then were not kept are left out, and named in warnings of the logger ``pyconsul``.
+        """
         if at is not None:
             return await self._read_history(prefix, (("recurse", ""), ("at", str(at)), *_query(stale)))
         return _entries(await self._requests.read(f"/v1/kv/{prefix}", (("recurse", ""), *_query(stale))))

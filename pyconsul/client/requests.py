@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Any
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
+from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes
 from pyconsul.client.transport import Call, Query, Transport
 
@@ -43,7 +44,7 @@ class Requests:
     """``retry_s``: how long to retry while the agent is unreachable or there is no leader.
 
     Reads are always retried, writes only if they were not executed. ``tell``: gets the reason once, if the outage
-    lasts.
+    lasts, and what is passed to ``warn``.
     """
 
     def __init__(
@@ -61,6 +62,12 @@ class Requests:
         """Requests for a background task, with its own transport and without retries."""
         return Requests(transport, self._datacenter, timeout_s, retry_s=0.0)
 
+    def warn(self, warnings: Iterable[str]) -> None:
+        """Reports an agent's warnings, each once."""
+        if self._warn is not None:
+            for warning in dict.fromkeys(warnings):
+                self._warn(warning)
+
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
         refused: int = 0, wait_s: float = 0.0, retry_s: float | None = None, again: bool = False,
@@ -70,8 +77,7 @@ class Requests:
         ``wait_s``: the wait time of a blocking query. ``again``: the request is idempotent, and may be retried.
         """
         again = again or method == "GET"
-        if _is_unclean(path):
-            raise ClientError(f"agents take {path} for another path; a transaction can name such a key")
+        require_clean(path)
         timeout_s = self._timeout_s + (wait_s + wait_s / 16 + WAIT_SLACK_S if wait_s else 0.0)
         call = Call(method, path, [*query, *self._query], body, timeout_s)
         began = self.transport.now()
@@ -132,12 +138,6 @@ def encode(value: object) -> bytes:
 def objects(answer: Answer) -> Sequence[dict[str, Any]]:
     """The objects of a list, none when it is missing."""
     return [] if answer.status == MISSING else answer.json_objects()
-
-
-def _is_unclean(path: str) -> bool:
-    """Whether it has parts that agents normalize away: ``//``, ``/./``, ``/../``."""
-    *folders, last = path.split("/")[1:]
-    return "" in folders or any(part in (".", "..") for part in (*folders, last))
 
 
 def _is_retryable(again: bool, error: ClientError) -> bool:

@@ -5,10 +5,16 @@ from __future__ import annotations
 from pyconsul.codec.go_flags import BOOL, UINT, Flag
 from pyconsul_cli.command import Command, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
+from pyconsul_cli.commands.kv_history import STILL_ON_DISK
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
+
+CANNOT_ERASE = (
+    "Error! This agent, Consul or an older pyconsul, cannot delete and forget in one step. Nothing was deleted. Delete "
+    "without -forget; at pyconsul, then run: pyconsul kv history -forget"
+)
 
 
 def run(context: Context) -> int:
@@ -25,13 +31,23 @@ def run(context: Context) -> int:
         raise CommandError("Cannot delete a key that does not exist. Provide a -modify-index greater than than 0.")
     query = [("recurse", "")] if recurse else [("cas", str(index))] if cas else []
     client = context.client()
-    if recurse and not key and context.io.stdin.isatty() and context.io.stdout.isatty():
+    forget = flags.boolean("forget")
+    if forget and not key:  # no undo would bring them back, so scripts are asked, too
+        if not context.confirm("This deletes all keys, and forgets all their values."):
+            raise CommandError("Nothing was deleted.")
+    elif not key and context.io.stdin.isatty() and context.io.stdout.isatty():
         _confirm_delete_all(context, client)
     with failing(f"Error! Did not delete prefix {key}" if recurse else f"Error deleting key {key}"):
-        deleted = client.delete(f"/v1/kv/{key}", query).body.strip() == b"true"
+        response = client.request("DELETE", f"/v1/erase/{key}" if forget else f"/v1/kv/{key}", query)
+        if forget and response.status == 404:
+            raise CommandError(CANNOT_ERASE)
+        deleted = response.expect_ok().body.strip() == b"true"
     if cas and not deleted:
         raise CommandError(f"Error! Did not delete key {key}: CAS failed")
     context.out(f"Success! Deleted keys with prefix: {key}" if recurse else f"Success! Deleted key: {key}")
+    if forget:
+        context.out("Forgotten: all former values")
+        context.hint(STILL_ON_DISK)
     return 0
 
 
@@ -51,10 +67,12 @@ COMMANDS = {
         sets="CSN",
         flags=(
             Flag("cas", BOOL, "Delete only if the key's ModifyIndex is -modify-index."),
+            Flag("forget", BOOL, "Also forget the values in the history, for instance of a secret. There is no undo."),
             Flag("modify-index", UINT, "The index for -cas."),
             Flag("recurse", BOOL, "Delete all keys that begin with PREFIX; an empty PREFIX: every key there is."),
         ),
-        about="Deletes a key, or all keys that begin with a prefix. Deleting what does not exist succeeds.",
-        examples=("kv delete app/limit", "kv delete -recurse app/"),
+        about="Deletes a key, or all keys that begin with a prefix. Deleting what does not exist succeeds. "
+        "Former and deleted values stay readable in the history (kv history), unless -forget is given.",
+        examples=("kv delete app/limit", "kv delete -recurse app/", "kv delete -forget app/password"),
     )
 }

@@ -32,10 +32,10 @@ def read_keys(client: Client, key: str, query: Query = ()) -> Answer | None:
         return None if response.status == 404 else response.expect_ok()
 
 
-def read_keys_at(client: Client, key: str, query: Query, at: str) -> Answer | None:
-    """Like ``read_keys``, at a point in the KV history."""
+def read_keys_at(context: Context, client: Client, key: str, query: Query, at: str) -> Answer | None:
+    """Like ``read_keys``, at a point in the KV history. Prints which values were not kept."""
     with failing("Error querying Consul agent"):
-        response = client.request("GET", f"/v1/history/{key}", [*query, ("at", at)])
+        response = context.warn(client.request("GET", f"/v1/history/{key}", [*query, ("at", at)]))
         return None if response.status == 404 and not response.body else response.expect_ok()
 
 
@@ -58,9 +58,7 @@ def run(context: Context) -> int:
         return _print_keys(context, client, key, as_json)
     with failing("Error querying Consul agent"):
         query = [("recurse", "")] if recurse else []
-        response = read_keys_at(client, key, query, at) if at else read_keys(client, key, query)
-        if at and response is not None:
-            context.warn(response)
+        response = read_keys_at(context, client, key, query, at) if at else read_keys(client, key, query)
         entries = response.json_objects() if response is not None else []
     if not recurse and not entries:
         raise CommandError(f"Error! No key exists at: {key}")

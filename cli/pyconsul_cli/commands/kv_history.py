@@ -6,6 +6,7 @@ from base64 import b64decode
 from contextlib import contextmanager
 
 from pyconsul.client.http.errors import StatusError
+from pyconsul.client.http.redirects import require_clean
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.kv_get import one_key_argument
@@ -86,13 +87,16 @@ def _changes(context: Context, key: str, query: list[tuple[str, str]]) -> list[d
         query = [*query, ("facts", "")]
     client = context.client()
     found: list[dict[str, Any]] = []
+    warnings: set[str] = set()
     following = ""
     while not wanted or len(found) < wanted:
         part = [("limit", str(min(wanted - len(found), 1000) if wanted else 0))]
         if following:
             part.append(("before", following))
         with _failing(FAILED, key):
-            page = client.get(f"/v1/history/{key}", [*query, *part]).json_object()
+            response = context.warn(client.request("GET", f"/v1/history/{key}", [*query, *part]), warnings)
+            page = response.expect_ok().json_object()
+        warnings.update(response.warnings)
         found += page["Changes"]
         following = page["Next"]
         if not following:
@@ -102,10 +106,13 @@ def _changes(context: Context, key: str, query: list[tuple[str, str]]) -> list[d
 
 def _forget(context: Context, key: str, query: list[tuple[str, str]]) -> int:
     what = one_line(f"all keys below {key}" if query and key else "all keys" if query else key)
+    path, failed = f"/v1/history/{key}", f"Error! Did not forget {what}"
+    with failing(failed):
+        require_clean(path)  # before the question
     if not context.flags.boolean("yes") and not context.confirm(f"This forgets all former values of {what}."):
         raise CommandError("Nothing was forgotten.")
-    with _failing(f"Error! Did not forget {what}", key):
-        context.client().delete(f"/v1/history/{key}", query)
+    with _failing(failed, key):
+        context.client().delete(path, query)
     context.out(f"Forgotten: the former values of {what}")
     context.hint(STILL_ON_DISK)
     return 0
@@ -173,6 +180,8 @@ def undo(context: Context) -> int:
     key, query = _key_and_query(context)
     if to := context.flags.string("to"):
         query = [*query, ("to", to)]
+    with failing("Error! Did not undo"):
+        require_clean(f"/v1/undo/{key}")  # the plan is a read, and would be that of another key
     client = context.client()
     with _failing(FAILED, key):
         plan = client.get(f"/v1/undo/{key}", [*query, ("facts", "")]).json_object()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import NamedTuple
 
+from pyconsul.client.http.urls import clean_path
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul.errors import ConfigError
@@ -84,25 +85,6 @@ def import_(context: Context) -> int:
             if not context.io.stdout.isatty():  # on a terminal, the list of keys shows the progress
                 progress(f"{done} of {len(entries)} keys")
     return 0
-
-
-def clean_path(path: str) -> str:
-    """Resolves doubled slashes, ``.`` and ``..``. A trailing slash stays, since it is part of a key."""
-    if not path:
-        return ""
-    rooted = path.startswith("/")
-    parts: list[str] = []
-    for part in path.split("/"):
-        if part in ("", "."):
-            continue
-        if part != "..":
-            parts.append(part)
-        elif parts and parts[-1] != "..":
-            parts.pop()
-        elif not rooted:
-            parts.append(part)
-    cleaned = ("/" if rooted else "") + "/".join(parts) or "."
-    return f"{cleaned}/" if path.endswith("/") and parts else cleaned
 
 
 def _entries(document: str) -> list[Entry]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pyconsul.client.http.errors import AnswerError, Failure, StatusError
 from pyconsul.client.http.http1 import Connection, request_error
+from pyconsul.client.http.redirects import REDIRECTS, SAFE_METHODS, require_clean, require_followable
 from pyconsul.client.http.urls import encode_query, escape_host, escape_path
 
 TYPE_CHECKING = False
@@ -19,9 +20,8 @@ if TYPE_CHECKING:
 
 
 REDIRECTS_MAX = 10
-_REDIRECTS = (301, 302, 303, 307, 308)
-_REDIRECTS_KEEPING_METHOD = (307, 308)
-_SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+WARNINGS_MAX = 20
+"""Agents cut their list of warnings after so many."""
 
 
 class Answer:
@@ -46,7 +46,10 @@ class Answer:
         import json
 
         text = self.headers.get("x-pyconsul-warnings")
-        return [str(warning) for warning in json.loads(text)] if text else []
+        found = [str(warning) for warning in json.loads(text)] if text else []
+        if len(found) == WARNINGS_MAX:
+            found.append(f"there may be more: agents name only the first {WARNINGS_MAX}")
+        return found
 
     def json(self) -> Any:
         """Raises AnswerError for a body that is not JSON."""
@@ -130,11 +133,13 @@ class Client:
 
     def request(self, method: str, path: str, query: Query = (), body: Body | None = None) -> Answer:
         """Returns the response, whatever its status. ``path`` begins with a slash and is not escaped. Raises
-        RequestError.
+        RequestError, and ClientError for a write that is or would be redirected.
 
-        A redirect to another path of the same agent is followed, as Consul's client does: agents redirect paths with
+        A read follows a redirect to another path of the same agent, as in Consul's client: agents redirect paths with
         doubled slashes.
         """
+        if method not in SAFE_METHODS:
+            require_clean(path)
         query = self._whole_query(method, query)
         target = self._target(path, query)
         for _ in range(REDIRECTS_MAX):
@@ -145,11 +150,10 @@ class Client:
                 self.close()
                 raise request_error(method, self.url(path, query), failure) from failure
             location = headers.get("location", "")
-            if status not in _REDIRECTS or not location.startswith("/") or location.startswith("//"):
+            if status not in REDIRECTS or not location.startswith("/") or location.startswith("//"):
                 return Answer(status, headers, content)
+            require_followable(method, path, status, location)
             target = location
-            if status not in _REDIRECTS_KEEPING_METHOD and method != "HEAD":
-                method, body = "GET", None
         raise request_error(
             method, self.url(path, query), Failure(f"stopped after {REDIRECTS_MAX} redirects", sent=True)
         )
@@ -199,7 +203,7 @@ class Client:
                 return self._round_trip(reused, head, body)
             except Failure:
                 # The agent may have closed the idle connection just then: retry if the method is safe.
-                if method not in _SAFE_METHODS or not reused.hung_up:
+                if method not in SAFE_METHODS or not reused.hung_up:
                     raise
         self.close()
         self._connection = Connection(self.settings, self.timeout_s)

@@ -20,6 +20,25 @@ def escape_path(path: str) -> str:
     return _escape(path, _PATH)
 
 
+def clean_path(path: str) -> str:
+    """Resolves doubled slashes, ``.`` and ``..``. A trailing slash stays, since it is part of a key."""
+    if not path:
+        return ""
+    rooted = path.startswith("/")
+    parts: list[str] = []
+    for part in path.split("/"):
+        if part in ("", "."):
+            continue
+        if part != "..":
+            parts.append(part)
+        elif parts and parts[-1] != "..":
+            parts.pop()
+        elif not rooted:
+            parts.append(part)
+    cleaned = ("/" if rooted else "") + "/".join(parts) or "."
+    return f"{cleaned}/" if path.endswith("/") and parts else cleaned
+
+
 def escape_host(host: str) -> str:
     """Percent-encodes a URL's host, which may be the path of a Unix socket."""
     return _escape(host, _HOST)

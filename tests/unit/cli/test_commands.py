@@ -389,3 +389,18 @@ def test_keys_that_no_request_can_name(run: Run, agent: CannedAgent, key: str) -
     code, _, stderr = run("kv", "put", key, "x", environ=agent.environ)
     assert (code, agent.requests) == (1, [])
     assert "a part between slashes that is empty or only dots" in stderr
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "services deregister -id=a//b", "config delete -kind=service-defaults -name=./b", "event -name=a/../b",
+        "maint -enable -service=a//b", "acl auth-method delete -name=a//b", "force-leave ./b", "join a//b",
+        "intention delete ./b",
+    ],
+)  # fmt: skip
+def test_no_write_is_sent_to_a_path_that_agents_redirect(run: Run, agent: CannedAgent, line: str) -> None:
+    agent.says("GET /v1/agent/self", {})
+    code, stdout, stderr = run(*line.split(), environ=agent.environ)
+    assert (code, stdout) == (1, "") and set(agent.requests) <= {"GET /v1/agent/self"}
+    assert "so nothing was sent" in stderr

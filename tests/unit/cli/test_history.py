@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+import pyconsul
 from pyconsul.state.history_pages import VALUE_MAX
 from pyconsul.testing.local_thread import running_local_server
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
@@ -89,3 +90,53 @@ def test_what_is_forgotten(run: Run, environ: dict[str, str]) -> None:
     assert code == 1 and said == "Nothing was forgotten.\n"
     assert run("kv", "history", "-forget", "-yes", "secret", environ=environ)[0] == 0
     assert run("kv", "history", "secret", environ=environ)[1] == "No changes of secret are known\n"
+
+
+@pytest.mark.parametrize("key", ["app//dsn", "./app/dsn", "app/x/../dsn", "app/dsn/.", "//app/dsn"])
+def test_no_write_goes_to_another_key_or_passes_for_done(run: Run, environ: dict[str, str], key: str) -> None:
+    run("kv", "put", "app/dsn", "good", environ=environ)
+    run("kv", "put", "app/dsn", "bad", environ=environ)
+    before = run("kv", "history", "-diff", "app/", environ=environ)
+    for line in ("delete", "delete -recurse", "delete -forget", "undo", "undo -yes", "history -forget"):
+        code, shown, said = run("kv", *line.split(), key, environ=environ)
+        assert (code, shown) == (1, ""), "neither a plan nor a question"
+        assert f"/{key.removeprefix('/')} for /v1/" in said and "/app/dsn, so" in said and "transaction" in said
+    assert run("kv", "history", "-diff", "app/", environ=environ) == before
+
+
+@pytest.mark.parametrize("flags", ["", "-detailed", "-format=json", "-base64"])
+@pytest.mark.parametrize("count", [1, 25])
+def test_values_that_were_not_kept_are_named(run: Run, environ: dict[str, str], flags: str, count: int) -> None:
+    with pyconsul.Client(environ["CONSUL_HTTP_ADDR"]) as client:
+        for number in range(count):
+            client.kv[f"certs/{number:02}"] = bytes(VALUE_MAX + 1)
+        at = f"-at={client.kv.list('certs/')[-1].modify_index}"
+        client.kv.delete_all("certs/")
+    code, _, said = run("kv", "get", "-recurse", at, *flags.split(), "certs/", environ=environ)
+    assert code == 0 and said.startswith('Warning: "certs/00": its value was too large to be kept\n')
+    assert ("more" in said.splitlines()[-1]) == (count == 25)
+    code, _, said = run("kv", "get", at, *flags.split(), "certs/00", environ=environ)
+    assert code == 1 and "too large to be kept" in said
+
+
+def test_a_warning_of_several_pages_is_printed_once(run: Run, agent: CannedAgent) -> None:
+    agent.says("GET /v1/history/a", {"Changes": [{}], "Next": "1+1"})
+    agent.more_headers = {"X-Pyconsul-Warnings": '["a part is missing"]'}
+    code, shown, said = run("kv", "history", "-format=json", "-limit=3", "a", environ=agent.environ)
+    assert (code, json.loads(shown), said) == (0, [{}, {}, {}], "Warning: a part is missing\n")
+    agent.says("GET /v1/history/a", b"", 404)
+    assert run("kv", "history", "a", environ=agent.environ)[2].startswith("Warning: a part is missing\n")
+
+
+def test_an_agent_that_cannot_forget_deletes_nothing(run: Run, agent: CannedAgent) -> None:
+    code, shown, said = run("kv", "delete", "-forget", "a", environ=agent.environ)
+    assert (code, shown, agent.requests) == (1, "", ["DELETE /v1/erase/a"])
+    assert "Nothing was deleted" in said and "kv history -forget" in said
+
+
+def test_an_unset_variable_does_not_erase_everything(run: Run, agent: CannedAgent) -> None:
+    agent.says("DELETE /v1/erase/", True)
+    code, _, said = run("kv", "delete", "-forget", "-recurse", "", environ=agent.environ)
+    assert (code, said, agent.requests) == (1, "Nothing was deleted.\n", [])
+    assert run("kv", "delete", "-forget", "-recurse", "", stdin=b"y\n", environ=agent.environ)[0] == 0
+    assert agent.requests == ["DELETE /v1/erase/?recurse="]

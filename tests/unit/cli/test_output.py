@@ -8,8 +8,8 @@ import socket
 
 import pytest
 
+from pyconsul.client.http.urls import clean_path
 from pyconsul_cli.command import Io
-from pyconsul_cli.commands.kv_transfer import clean_path
 from pyconsul_cli.main import main
 from pyconsul_cli.output import columns, log_line, tabs, to_json
 from tests.unit.cli.canned_agent import CannedAgent

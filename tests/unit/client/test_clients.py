@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import inspect
+import logging
 import os
 import queue
 import socket
@@ -115,11 +116,22 @@ def test_an_undo_is_looked_at_first_and_overrules_nobody(client: pyconsul.Client
     assert kv.plan_undo("app/dsn", to=created.modify_index - 1).values == {"app/dsn": None}
 
 
+def test_values_that_were_not_kept_are_logged(client: pyconsul.Client, caplog: pytest.LogCaptureFixture) -> None:
+    client.kv["certs/bundle"] = bytes(100_000)
+    at = client.kv.list("certs/")[0].modify_index
+    client.kv["certs/bundle"] = "small"
+    assert client.kv.list("certs/", at=at) == []
+    assert ("pyconsul", logging.WARNING, '"certs/bundle": its value was too large to be kept') in caplog.record_tuples
+    with pytest.raises(StatusError, match="too large to be kept"):
+        client.kv.get("certs/bundle", at=at)
+
+
 def test_a_key_that_no_path_can_name_is_not_taken_for_another(client: pyconsul.Client) -> None:
     client.kv["a/b"] = "precious"
     operations: list[Callable[[str], object]] = [
         lambda key: client.kv.put(key, "x"), client.kv.get, client.kv.delete, client.kv.delete_all, client.kv.list,
-        lambda key: client.lock(key).acquire(0), lambda key: next(client.kv.watch(key)),
+        lambda key: client.lock(key).acquire(0), lambda key: next(client.kv.watch(key)), client.kv.undo,
+        client.kv.plan_undo, client.kv.forget,
     ]  # fmt: skip
     for key in ("a//b", "/a/b", "a/./b", "a/c/../b", "a//", "a/b/."):
         for operation in operations:

@@ -1,0 +1,34 @@
+"""Which redirects a request may follow.
+
+Agents redirect a path with ``//``, ``.`` or ``..`` to the cleaned one. A write must not follow: as a GET it would pass
+for done, and as a write it would hit something else, such as all of ``app/`` for ``app/$EMPTY/``.
+"""
+
+from __future__ import annotations
+
+from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.urls import clean_path
+
+REDIRECTS = (301, 302, 303, 307, 308)
+SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+_KEEPING_METHOD = (307, 308)
+_OF_KEYS = ("/v1/kv/", "/v1/erase/", "/v1/history/", "/v1/undo/")
+_OTHER_WAYS = ". A key with such a name is reached by a transaction (PUT /v1/txn), or with all keys of a shorter prefix"
+
+
+def require_clean(path: str) -> None:
+    """Raises ClientError for a path that agents take for another."""
+    cleaned = clean_path(path)
+    if cleaned != path:
+        other_ways = _OTHER_WAYS if path.startswith(_OF_KEYS) else ""
+        raise ClientError(
+            f"agents take {path} for {cleaned}, so nothing was sent. If you mean that, write it so{other_ways}"
+        )
+
+
+def require_followable(method: str, path: str, status: int, location: str) -> None:
+    """Raises ClientError for the redirect of a write, unless its status asks for the same request elsewhere."""
+    if method not in SAFE_METHODS and status not in _KEEPING_METHOD:
+        raise ClientError(
+            f"{method} {path} is redirected to {location}, which a write does not follow. If you mean that, write it so"
+        )
