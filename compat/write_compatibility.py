@@ -37,6 +37,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 
 | situation | difference |
 | --- | --- |
+| an overwritten or deleted value | [stays readable](../SECURITY.md#former-values-of-keys) for 30 days |
 | a blocking query of a missing key | returns only when the key is created. Consul also returns for some other keys |
 | the third server of a cluster with two voters | gets its vote as soon as it has caught up; in Consul, after 10 s |
 | a full disk | writes are refused with 503, reads still work |
