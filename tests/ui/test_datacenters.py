@@ -28,6 +28,7 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             west = second.agents[0]
             put(east, "app/here", b"east")
             put(west, "app/there", b"west")
+            put(west, "app/stays", b"west")
             wait_for(
                 "the servers know each other", lambda: east.request("GET", "/v1/kv/app/there?dc=dc2").status == 200
             )
@@ -45,6 +46,13 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             expect(page.get_by_label("Value as text")).to_have_text("changed")
             assert get(west, "app/there")["Value"] == b"changed"  # type: ignore[index]
             assert get(east, "app/there") is None
+            put(east, "app/there", b"east")
+            page.get_by_role("button", name="Delete", exact=True).click()
+            page.get_by_label("Also forget all former values").check()
+            page.get_by_role("button", name="Delete and forget").click()
+            expect(page.get_by_text("Deleted and forgot app/there")).to_be_visible()
+            assert get(west, "app/there") is None and get(east, "app/there") is not None
+            assert west.request("GET", "/v1/history/app/there").json()["Changes"] == []
 
             page.get_by_role("link", name="Nodes").click()
             expect(page.get_by_role("table", name="Nodes")).to_contain_text(west.address)
@@ -52,7 +60,7 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             expect(page.locator(".card.leader")).to_contain_text(west.address)
             others = page.get_by_role("region", name="Datacenters")
             expect(others.get_by_role("listitem")).to_have_text(["dc1 1 of 1 server alive", "dc2 1 of 1 server alive"])
-            assert site.failed == []
+            assert [each for each in site.failed if "/v1/kv/app/there?" not in each] == []  # the deleted key is 404
 
             # Gossip notices it late, so the test tells it.
             members = east.request("GET", "/v1/agent/members?wan=1").json()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from pyconsul.testing.processes import AgentProcess, Cluster
 from tests.ui.accessibility import violations
 from tests.ui.seeding import call, get, put, put_many
 from tests.ui.site_under_test import Site
@@ -91,3 +93,118 @@ def test_without_a_history_the_page_says_nothing_of_it(site: Site) -> None:
     site.open("dc1/kv/app/motd/edit?view=history")
     expect(page.get_by_label("Value as text")).to_be_visible()
     expect(page.get_by_role("link", name="History")).to_have_count(0)
+
+
+FORGET = "Also forget all former values"
+
+
+def remembered(agent: AgentProcess, prefix: str) -> set[str]:
+    return {change["Key"] for change in call(agent, "GET", f"/v1/history/{prefix}?recurse&consistent")["Changes"]}
+
+
+def ask_to_forget(page: Any) -> Any:
+    """Opens the confirmation of a deletion and ticks the choice; returns the button that carries it out."""
+    page.get_by_role("button", name="Delete", exact=True).click()
+    expect(page.get_by_role("dialog")).to_contain_text("stays readable")
+    expect(page.get_by_label(FORGET)).not_to_be_checked()
+    page.get_by_label(FORGET).check()
+    return page.get_by_role("dialog").get_by_role("button", name="Delete and forget")
+
+
+def test_a_forgotten_key_is_neither_shown_nor_offered_again(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for key in ("erased/key", "erased/key2"):
+        put(agent, key, b"first secret")
+    page = site.open("dc1/kv/erased/key/edit")
+    page.get_by_role("button", name="Edit", exact=True).click()
+    page.get_by_role("textbox", name="Value of erased/key").fill("second secret")
+    page.get_by_role("button", name="Save and close").click()
+    expect(page.get_by_role("button", name="Undo")).to_be_visible()
+    confirm = ask_to_forget(page)
+    assert violations(page) == []
+    confirm.click()
+    expect(page.get_by_text("Deleted and forgot erased/key")).to_be_visible()
+    assert get(agent, "erased/key") is None
+    assert remembered(agent, "erased/") == {"erased/key2"}
+    expect(page.get_by_role("heading", name="erased", level=1)).to_be_visible()
+    page.go_back()
+    expect(page.get_by_text("This key does not exist")).to_be_visible()
+    assert "secret" not in site.main_text()
+    page.get_by_role("link", name="Overview").click()
+    expect(page.locator(".feed")).to_contain_text("Saved erased/key")
+    expect(page.get_by_role("button", name="Undo")).to_have_count(0)
+    call(agent, "DELETE", "/v1/kv/erased/key2")
+
+
+def test_a_folder_is_forgotten_only_as_it_was_confirmed(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for key in ("wiped/earlier", "wiped/a//b", "wiped-not"):
+        put(agent, key, b"secret")
+    call(agent, "DELETE", "/v1/kv/wiped/earlier")
+    page = site.open("dc1/kv/wiped/")
+    confirm = ask_to_forget(page)
+    put(agent, "wiped/new", b"unseen")
+    confirm.click()
+    expect(page.get_by_role("dialog")).to_contain_text("wiped/ was changed meanwhile")
+    assert site.writes == []
+    page.get_by_role("button", name="Cancel").click()
+    ask_to_forget(page).click()
+    expect(page.get_by_text("Deleted and forgot 2 keys")).to_be_visible()
+    assert call(agent, "GET", "/v1/kv/wiped?keys") == ["wiped-not"]
+    assert remembered(agent, "wiped") == {"wiped-not"}
+    page.get_by_role("button", name="Deleted keys").click()
+    expect(page.get_by_text("No deletion is remembered here")).to_be_visible()
+    call(agent, "DELETE", "/v1/kv/wiped-not")
+
+
+def test_what_cannot_be_forgotten_is_not_deleted(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for key in ("stays/a//b", "stays/a/b"):
+        put(agent, key, b"value")
+    for address in (f"key={quote('stays/a//b', safe='')}", f"folder={quote('stays/a//', safe='')}"):
+        page = site.open(f"dc1/kv?{address}")
+        page.get_by_role("button", name="Delete", exact=True).click()
+        expect(page.get_by_label(FORGET)).to_be_disabled()
+        expect(page.get_by_role("dialog")).to_contain_text("a URL cannot contain that name")
+    site.open("dc1/kv/stays/a/b/edit")
+    confirm = ask_to_forget(page)
+    page.route("**/v1/erase/**", lambda route: route.fulfill(status=404), times=1)
+    confirm.click()
+    expect(page.get_by_role("dialog")).to_contain_text("Nothing was deleted")
+    put(agent, "stays/a/b", b"changed")
+    confirm.click()
+    expect(page.get_by_role("dialog")).to_contain_text("stays/a/b was changed meanwhile")
+    assert set(call(agent, "GET", "/v1/kv/stays/?keys")) == remembered(agent, "stays/") == {"stays/a//b", "stays/a/b"}
+    call(agent, "DELETE", "/v1/kv/stays/?recurse")
+
+
+def test_a_write_does_not_follow_a_redirect_to_another_name(site: Site, seeded: Cluster) -> None:
+    page = site.open("dc1/events")
+    page.get_by_role("button", name="Fire").first.click()
+    page.get_by_role("dialog").get_by_label("Name").fill("not//this")
+    page.get_by_role("dialog").get_by_role("button", name="Fire").click()
+    expect(page.get_by_role("dialog")).to_contain_text("Nothing was done")
+    assert call(seeded.agents[0], "GET", "/v1/event/list?name=not/this") == []
+
+
+def test_a_refused_or_busy_history_stays_on_for_the_page(site: Site) -> None:
+    page = site.page
+    refusal = "Permission denied: anonymous token lacks permission 'key:write' on \"app/motd\""
+    page.route("**/v1/history/app/motd?*", lambda route: route.fulfill(status=403, body=refusal))
+    site.open("dc1/kv/app/motd/edit?view=history")
+    expect(page.get_by_text("Seeing this history needs write permission")).to_be_visible()
+    page.route("**/v1/history/app/?*", lambda route: route.fulfill(status=429), times=1)
+    page.get_by_role("navigation", name="Folders").get_by_role("link", name="app").click()
+    expect(page.get_by_role("row").filter(has_text="motd")).to_contain_text("by 127.0.0.1")
+
+
+def test_gaps_of_the_history_are_shown_as_text(site: Site) -> None:
+    page = site.page
+    warning = '"app/<b>": is not recorded'
+    head = {"X-Pyconsul-Warnings": json.dumps([warning])}
+    page.route("**/v1/history/**", lambda route: route.fulfill(body='{"Next":"","Changes":[]}', headers=head))
+    for path in ("app/motd/edit?view=history", "app/?deleted=1"):
+        site.open(f"dc1/kv/{path}")
+        expect(page.get_by_text(warning)).to_be_visible()
+    page.get_by_role("button", name="Delete", exact=True).click()
+    expect(page.get_by_role("dialog")).to_contain_text(f"may not be able to restore what you delete{warning}")

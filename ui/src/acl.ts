@@ -59,7 +59,7 @@ export function linkNames(holder: Grants & { Roles?: Link[] }): string {
 }
 
 const ONE: Record<AclKind, string> = { tokens: "token", policies: "policy", roles: "role" };
-const pathOf = (kind: AclKind, id: string) => (id === NEW ? `acl/${ONE[kind]}` : `acl/${ONE[kind]}/${id}`);
+const pathOf = (kind: AclKind, id: string) => (id === NEW ? `acl/${ONE[kind]}` : `acl/${ONE[kind]}/${encodeURIComponent(id)}`);
 
 export async function read<T>(kind: AclKind, id: string): Promise<T> {
   return (await call<T>("GET", pathOf(kind, id))).data;

@@ -57,6 +57,9 @@ export function parse(text: string): unknown {
 
 export async function call<T>(method: string, path: string, options: CallOptions = {}): Promise<Answer<T>> {
   const { text, response } = await send(method, path, options);
+  if (response.type === "opaqueredirect") {
+    throw new HttpError(301, "Nothing was done: the agent redirects this request to another name. Use a name without // and without . or .. between slashes");
+  }
   if (!response.ok && !options.accept?.includes(response.status)) throw new HttpError(response.status, text);
   if (method !== "GET" && response.ok && !path.startsWith("internal/")) lastWriteAt.value = Date.now();
   let data: unknown;
@@ -93,6 +96,8 @@ async function send(
       body: options.body,
       signal: abort.signal,
       cache: "no-store",
+      // A browser would repeat the write for the cleaned path, which names something else.
+      redirect: method === "GET" ? "follow" : "manual",
       credentials: "same-origin",
     });
     clearTimeout(timer);

@@ -10,6 +10,8 @@ import { statusWord } from "./members";
 export interface Action {
   label: string;
   run: () => void;
+  /** The keys whose former values it holds. */
+  keys: string[];
 }
 
 export interface Change {

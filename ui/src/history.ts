@@ -1,7 +1,7 @@
 // What the servers remember of keys: who changed them when, and what stood there before.
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { call } from "./api";
+import { HttpError, call } from "./api";
 import { formatWhen, shorten } from "./format";
 import { isElsewhere } from "./router";
 import { type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
@@ -32,6 +32,10 @@ export interface Past {
   changes: Change[];
   /** There are older ones. */
   more: boolean;
+  /** The parts that are not recorded, begin later or were lost, as sentences. */
+  warnings: string[];
+  /** Why the agent does not show it to this token. */
+  refusal?: string;
 }
 
 type Query = Record<string, string | number | undefined>;
@@ -41,28 +45,49 @@ const PAUSE_MS = 2000;
 const PAUSE_FACTOR = 20;
 /** A history can begin, once all servers are upgraded. */
 const AGAIN_MS = 60_000;
+/** For so long after forgetting, a server's own copy may still list what was forgotten. */
+const BEHIND_MS = 10_000;
+const BUSY_TRIES = 5;
+const BUSY_PAUSE_MS = 1000;
+const BUSY_PAUSE_MAX_MS = 30_000;
 export const CHANGES_MAX = 1000;
 
 /** False once the servers have said that they keep none; those of other datacenters are not asked. */
 export const historyKept = signal(!isElsewhere);
 let noneUntil = 0;
+/** When this page had something forgotten last: what was read before is not shown. */
+export const forgottenAt = signal(0);
 
-/** Changes of a key, or with `recurse` of all that begin with it; null: no history is kept. */
-async function readPast(prefix: string, query: Query): Promise<Past | null> {
+/** Changes of a key, or with `recurse` of all that begin with it; null: no history is kept. Asks a busy agent `again`. */
+async function readPast(prefix: string, query: Query, again = (tries: number) => tries < BUSY_TRIES): Promise<Past | null> {
   const plain = prefix === "" || isAddressable(prefix);
   const wanted = plain ? query : { ...query, recurse: "", limit: CHANGES_MAX };
-  const { data, status } = await call<{ Changes: Change[]; Next: string }>(
-    "GET", keyUrl(plain ? prefix : addressablePart(prefix)).replace(/^kv/, "history"), { query: { stale: "", ...wanted }, accept: [403, 404] },
-  );
-  if (status !== 200) return null;
-  const changes = data.Changes.filter(({ Key }) => ("recurse" in query ? Key.startsWith(prefix) : Key === prefix));
-  return { changes, more: data.Next !== "" };
+  for (let tries = 1; ; tries++) {
+    const stale = Date.now() < forgottenAt.peek() + BEHIND_MS ? undefined : "";
+    const { data, status, warnings } = await call<{ Changes: Change[]; Next: string }>(
+      "GET", keyUrl(addressablePart(prefix), "history"), { query: { stale, ...wanted }, accept: [404, 429] },
+    );
+    if (status === 404) return warnings.length > 0 ? { changes: [], more: false, warnings } : null;
+    if (status === 200) {
+      const changes = data.Changes.filter(({ Key }) => ("recurse" in query ? Key.startsWith(prefix) : Key === prefix));
+      return { changes, more: data.Next !== "", warnings };
+    }
+    await new Promise((resolve) => setTimeout(resolve, Math.min(BUSY_PAUSE_MS * 2 ** (tries - 1), BUSY_PAUSE_MAX_MS)));
+    if (!again(tries)) throw new HttpError(status, "The agent has too many requests. Try again later");
+  }
+}
+
+/** A refusal concerns one key or folder, and says nothing about the history of others. */
+function refused(error: unknown): Past {
+  if (error instanceof HttpError && error.status === 403) return { changes: [], more: false, warnings: [], refusal: error.message };
+  throw error;
 }
 
 /** Follows the history: it is read anew whenever `version` is another. Undefined while, or because, there is none. */
 export function usePast(prefix: string, query: Query, version: unknown): Past | undefined {
-  const [past, setPast] = useState<Past>();
+  const [read, setRead] = useState<{ past: Past; forgotten: number }>();
   const own = useRef({ gone: false, began: 0, shown: 0, pause: PAUSE_MS }).current;
+  const forgotten = forgottenAt.value;
   useEffect(() => {
     own.gone = false;
     return () => {
@@ -71,24 +96,33 @@ export function usePast(prefix: string, query: Query, version: unknown): Past | 
   }, []);
   useEffect(() => {
     if (version === undefined || isElsewhere || Date.now() < noneUntil) return undefined;
+    let newest = true;
     const timer = setTimeout(() => {
       const began = (own.began = Date.now());
-      readPast(prefix, query).then(
-        (found) => {
-          own.pause = Math.max(PAUSE_MS, PAUSE_FACTOR * (Date.now() - began));
-          historyKept.value = found !== null;
-          if (!found) noneUntil = Date.now() + AGAIN_MS;
-          if (found && !own.gone && began >= own.shown) {
+      let asked = began;
+      const again = () => {
+        asked = Date.now();
+        return newest;
+      };
+      readPast(prefix, query, again).catch(refused).then(
+        (past) => {
+          own.pause = Math.max(PAUSE_MS, PAUSE_FACTOR * (Date.now() - asked));
+          historyKept.value = past !== null;
+          if (!past) noneUntil = Date.now() + AGAIN_MS;
+          if (past && !own.gone && began >= own.shown) {
             own.shown = began;
-            setPast(found);
+            setRead({ past, forgotten });
           }
         },
-        () => undefined, // the page says already that the agent is gone
+        () => undefined, // the page says already that the agent is gone, or a newer read follows
       );
     }, Math.max(0, own.began + own.pause - Date.now()));
-    return () => clearTimeout(timer);
-  }, [prefix, JSON.stringify(query), version]);
-  return historyKept.value ? past : undefined;
+    return () => {
+      newest = false;
+      clearTimeout(timer);
+    };
+  }, [prefix, JSON.stringify(query), version, forgotten]);
+  return historyKept.value && read?.forgotten === forgotten ? read.past : undefined;
 }
 
 /** One change with its values. Of a key that is written all the time, it may have become part of a longer row. */

@@ -31,14 +31,17 @@ export function valueSize(value: string | null): number {
 }
 
 /** The path of a key that a path can name. */
-export function keyUrl(key: string): string {
-  return `kv/${key.split("/").map(encodeURIComponent).join("/")}`;
+export function keyUrl(key: string, endpoint: "kv" | "history" | "erase" = "kv"): string {
+  return `${endpoint}/${key.split("/").map(encodeURIComponent).join("/")}`;
 }
 
 /** Whether a path can name the key: agents clean paths, and refuse what cannot be printed. Else a transaction can. */
 export function isAddressable(key: string): boolean {
   return key !== "" && !/^\/|\/\/|(^|\/)\.\.?(\/|$)|[\p{C}\p{Zl}\p{Zp}]|[^\S ]/u.test(key);
 }
+
+/** The agent shows bytes that are not UTF-8 as U+FFFD, so a request with such a name may miss its key. */
+export const isInexact = (key: string): boolean => key.includes("\uFFFD");
 
 export async function readKey(key: string): Promise<RawEntry | null> {
   if (!isAddressable(key)) {
@@ -70,7 +73,7 @@ export function addressablePart(prefix: string): string {
 }
 
 export interface Write {
-  verb: "set" | "cas" | "delete" | "delete-cas" | "check-not-exists";
+  verb: "set" | "cas" | "delete" | "delete-cas" | "check-index" | "check-not-exists";
   key: string;
   value?: Uint8Array;
   flags?: string;
@@ -203,7 +206,11 @@ export async function writeAll(groups: Write[][], report: (progress: Progress) =
   return progress;
 }
 
-export const deletion = (entry: RawEntry): Write[] => [{ verb: "delete-cas", key: entry.Key, index: entry.ModifyIndex }];
+/** Deleting a key that does not exist succeeds, so a name that may miss its key is checked first. */
+export function deletion({ Key: key, ModifyIndex: index }: RawEntry): Write[] {
+  const write: Write = { verb: "delete-cas", key, index };
+  return isInexact(key) ? [{ ...write, verb: "check-index" }, write] : [write];
+}
 
 export function copying(entry: RawEntry, to: string): Write[] {
   return [{ verb: "cas", key: to, value: fromBase64(entry.Value), flags: entry.Flags, index: 0 }];

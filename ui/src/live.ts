@@ -96,7 +96,7 @@ class Watch<T> implements Live<T> {
   };
 
   /** What one token may see is not shown to the next. */
-  private forget(): void {
+  forget(): void {
     this.secret = token.value;
     batch(() => {
       this.data.value = undefined;
@@ -212,6 +212,16 @@ function watchOf<T>(path: string, options: LiveOptions): Watch<T> {
     }
   }
   return watch;
+}
+
+/** Drops what was read and holds the value of one of these keys; what is looked at is read again. */
+export function discardValues(concerns: (key: string) => boolean): void {
+  for (const watch of watches.values()) {
+    const entries = watch.path.startsWith("kv/") ? (watch.data.peek() as { Key?: string }[] | undefined) : undefined;
+    if (!entries?.some(({ Key }) => Key !== undefined && concerns(Key))) continue;
+    watch.forget();
+    watch.refresh();
+  }
 }
 
 const nothing: Live<never> = {

@@ -6,7 +6,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { HttpError, errorText, unreachableSince } from "./api";
 import { loginOpen, token } from "./settings";
 import { Icon, type IconName } from "./icons";
-import { type Action, tell, withdraw } from "./feed";
+import { type Action, feed, tell, withdraw } from "./feed";
 import { href, location_, setQuery } from "./router";
 import { leaderlessSince, readOnlyReason } from "./cluster";
 import { type Right, access, may, mayWrite } from "./permissions";
@@ -223,6 +223,12 @@ export function perform(action: Action): void {
   action.run();
 }
 
+/** Ends every offer to bring back a value of these keys. */
+export function withdrawActions(concerns: (key: string) => boolean): void {
+  toasts.value = toasts.value.filter(({ action }) => !action?.keys.some(concerns));
+  for (const { action } of feed.peek()) if (action?.keys.some(concerns)) withdraw(action);
+}
+
 export function Toasts(): JSX.Element {
   return (
     <div class="toasts" role="status" aria-live="polite">
@@ -246,7 +252,7 @@ export function Toasts(): JSX.Element {
 // Dialogs
 
 /** Where typing goes first; else the button that does nothing, which stands before those that do something. */
-const FIRST = ["input:not(:disabled), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
+const FIRST = ["input:not(:disabled, [type=checkbox]), textarea:not(:disabled), select:not(:disabled)", ".dialog-actions button:not(:disabled)"];
 
 /** The focus is in the first field, also in one that appears later, unless the person has moved it. */
 export function Dialog({ title, onClose, children, wide }: { title: string; onClose: () => void; children: ComponentChildren; wide?: boolean }): JSX.Element {

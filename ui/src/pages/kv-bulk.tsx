@@ -3,11 +3,14 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { errorText } from "../api";
 import { readOnlyReason } from "../cluster";
+import { eraseAll, isErasable } from "../erase";
 import { formatBytes, plural } from "../format";
+import { historyKept, usePast } from "../history";
 import { type Progress, type RawEntry, type Write, commonFolder, copying, deletion, listBelow, moving, readKey, restoring, valueSize, writeAll } from "../kv";
 import { folderPath, keyPath } from "../paths";
-import { go, location_ } from "../router";
+import { go, isElsewhere, location_ } from "../router";
 import { Button, Dialog, Loading, Notice, toast } from "../ui";
+import { Gaps } from "./kv-history";
 
 export interface Job {
   kind: "delete" | "move" | "copy";
@@ -24,7 +27,7 @@ const UNDO_BYTES_MAX = 32 * 1024 * 1024;
 const SAMPLE = 8;
 const ONE_BY_ONE_MAX = 20;
 
-const VERBS = { delete: ["Delete", "Deleted"], move: ["Move", "Moved"], copy: ["Copy", "Copied"] } as const;
+const VERBS = { delete: ["Delete", "Deleted"], erase: ["Delete and forget", "Deleted and forgot"], move: ["Move", "Moved"], copy: ["Copy", "Copied"] } as const;
 
 /** The entries behind keys and folders. Many keys of one folder are read by listing that folder once. */
 export async function collect(paths: string[], alone = false): Promise<RawEntry[]> {
@@ -55,7 +58,10 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
   const [typed, setTyped] = useState("");
   const segment = only.replace(/\/$/, "").split("/").pop() ?? "";
   const mustType = job.kind === "delete" && (entries?.length ?? 0) > TYPED_FROM;
-  const [verb, past] = VERBS[job.kind];
+  const [forget, setForget] = useState(false);
+  const [verb, past] = VERBS[forget ? "erase" : job.kind];
+  // The servers of another datacenter are not asked, and keep a history unless it is switched off.
+  const recorded = historyKept.value || isElsewhere;
 
   useEffect(() => {
     let stopped = false;
@@ -77,10 +83,18 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
 
   const run = async () => {
     if (!entries) return;
+    setError("");
+    setProgress({ done: 0, sent: 0, total: entries.length, failed: [] });
+    if (forget) {
+      const result = await eraseAll(job.paths, job.alone === true, entries, setProgress, stopper.signal);
+      const why = result.broken ?? result.failed[0]?.why;
+      if (result.done > result.failed.length || !why) return finished(entries, result);
+      setError(why);
+      return setProgress(null);
+    }
     const groups: Write[][] = entries.map((entry) =>
       job.kind === "delete" ? deletion(entry) : job.kind === "move" ? moving(entry, renamed(entry.Key)) : copying(entry, renamed(entry.Key)),
     );
-    setProgress({ done: 0, sent: 0, total: groups.length, failed: [] });
     finished(entries, await writeAll(groups, setProgress, stopper.signal));
   };
 
@@ -88,9 +102,9 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
     const refused = new Set(failed.map(({ key }) => key));
     const kept = wanted.slice(0, sent).filter((entry) => !refused.has(entry.Key) && !refused.has(renamed(entry.Key)));
     const bytes = kept.reduce((sum, entry) => sum + valueSize(entry.Value), 0);
-    const what = `${past} ${done < wanted.length ? `${done - failed.length} of ${plural(wanted.length, "key")}` : single ? only : plural(kept.length, "key")}`;
-    const undo = job.kind === "delete" && kept.length > 0 && bytes <= UNDO_BYTES_MAX
-      ? { label: "Undo", run: () => void restore(kept) }
+    const what = `${past} ${done < wanted.length ? `${done - failed.length} of ${plural(wanted.length, "key")}` : single && failed.length === 0 ? only : plural(kept.length, "key")}`;
+    const undo = job.kind === "delete" && !forget && kept.length > 0 && bytes <= UNDO_BYTES_MAX
+      ? { label: "Undo", run: () => void restore(kept), keys: kept.map(({ Key }) => Key) }
       : undefined;
     if (broken) setError(broken);
     if (done < wanted.length) toast(what, "warn", undo);
@@ -106,7 +120,7 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
   const colliding = job.kind !== "delete" && entries?.some((entry) => renamed(entry.Key) === entry.Key);
   const inside = job.kind === "move" && !single && only.endsWith("/") && renamed(only).startsWith(only);
   const ready = !progress && entries !== null && entries.length > 0 && !(mustType && typed !== (segment || "delete")) && !colliding && !inside;
-  const title = only ? `${verb} ${only}` : `${verb} ${plural(job.paths.length, "entry", "entries")}`;
+  const title = only ? `${VERBS[job.kind][0]} ${only}` : `${VERBS[job.kind][0]} ${plural(job.paths.length, "entry", "entries")}`;
   return (
     <Dialog title={title} onClose={onClose}>
       <form class="dialog-body" onSubmit={(event) => { event.preventDefault(); if (ready && readOnlyReason.peek() === "") void run(); }}>
@@ -132,6 +146,8 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
               </label>
             )}
             {job.kind !== "delete" && !single && entries[0] && <p class="hint">For example <code class="break">{entries[0].Key}</code> becomes <code class="break">{renamed(entries[0].Key)}</code>. Keys that exist already stay as they are, and are reported.</p>}
+            {job.kind === "move" && recorded && <p class="hint">Former values stay readable in the history of the old {single ? "name" : "names"}.</p>}
+            {job.kind === "delete" && (recorded || forget) && <Forgetting job={job} forget={forget} disabled={progress !== null} onChange={setForget} />}
             {mustType && (
               <label class="field">
                 <span>Type <code>{segment || "delete"}</code> to confirm</span>
@@ -167,11 +183,34 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
   );
 }
 
+/** What the history keeps of a deletion, and the choice to forget it. */
+function Forgetting({ job, forget, disabled, onChange }: { job: Job; forget: boolean; disabled: boolean; onChange: (forget: boolean) => void }): JSX.Element {
+  const one = job.paths.length === 1;
+  const folders = !job.alone && job.paths.some((path) => path.endsWith("/"));
+  const past = usePast(one ? job.paths[0] : job.base, { ...(one && !folders ? {} : { recurse: "" }), facts: "", limit: 1 }, true);
+  const odd = job.paths.find((path) => !isErasable(path));
+  return (
+    <>
+      <p>Deleting does not remove values from the history of keys: what it has recorded stays readable there.</p>
+      <Gaps past={past} title="The history may not be able to restore what you delete" />
+      <label class="check">
+        <input type="checkbox" checked={forget} disabled={disabled || odd !== undefined} aria-describedby="forgetting" onChange={(event) => onChange(event.currentTarget.checked)} />
+        Also forget all former values
+      </label>
+      <p class="hint" id="forgetting">
+        {odd === undefined
+          ? <>Forgetting cannot be undone.{folders && " In a folder, it includes keys that were deleted earlier."} Backups and the Raft log may still hold the values.</>
+          : <>This is not possible for <code class="break">{odd}</code>, because a URL cannot contain that name. It can be forgotten with a whole folder above it.</>}
+      </p>
+    </>
+  );
+}
+
 export async function restore(entries: RawEntry[]): Promise<void> {
   const { done, failed, broken } = await writeAll(entries.map(restoring), () => undefined);
   const left = entries.length - done + failed.length;
   if (left === 0) toast(`Restored ${entries.length === 1 ? entries[0].Key : plural(entries.length, "key")}`);
-  else toast(`${plural(left, "key")} could not be restored: ${broken ?? failed[0].why}`, "bad", broken ? { label: "Try again", run: () => void restore(entries.slice(done)) } : undefined);
+  else toast(`${plural(left, "key")} could not be restored: ${broken ?? failed[0].why}`, "bad", broken ? { label: "Try again", run: () => void restore(entries.slice(done)), keys: entries.slice(done).map(({ Key }) => Key) } : undefined);
 }
 
 export function parentOf(path: string): string {

@@ -211,7 +211,7 @@ export function Editor({ opened, current, draft: before, onClose }: EditorProps)
       }
       setBase(stored);
       setTheirs(undefined);
-      toast(`Saved ${base.Key}`, "ok", over ? { label: "Undo", run: () => void undo(over, stored) } : undefined);
+      toast(`Saved ${base.Key}`, "ok", over ? { label: "Undo", run: () => void undo(over, stored), keys: [base.Key] } : undefined);
       dropDraft(base.Key);
       if (close) {
         setGuard(null);

@@ -32,6 +32,17 @@ function what({ Before, After }: Change): string {
   return Before.Flags === After.Flags ? sizes : `${sizes}, flags ${Before.Flags} → ${After.Flags}`;
 }
 
+/** What the servers say is missing from a history. */
+export function Gaps({ past, title = "The history is not complete here" }: { past: Past | undefined; title?: string }): JSX.Element | null {
+  if (!past?.warnings.length) return null;
+  return <Notice level="warn" title={title}>{past.warnings.map((warning) => <p key={warning}>{warning}</p>)}</Notice>;
+}
+
+function Refusal({ text }: { text: string }): JSX.Element {
+  const title = /key(_prefix)?:write/.test(text) ? "Seeing this history needs write permission" : "You may not see this history";
+  return <Notice level="warn" title={title}><p>{text}</p></Notice>;
+}
+
 interface HistoryProps {
   dc: string;
   entryKey: string;
@@ -44,7 +55,8 @@ interface HistoryProps {
 export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps): JSX.Element {
   if (!past) return <Loading what="the history" />;
   const { changes, more } = past;
-  if (changes.length === 0) return <Empty title="No change of this key is remembered" />;
+  if (past.refusal) return <Refusal text={past.refusal} />;
+  if (changes.length === 0) return <><Gaps past={past} /><Empty title="No change of this key is remembered" /></>;
   const index = Number(location_.value.query.get("index"));
   const chosen = changes.find((each) => each.Index === index) ?? changes[0];
   const columns: Column<Change>[] = [
@@ -70,6 +82,7 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
   ];
   return (
     <>
+      <Gaps past={past} />
       <ChangeView key={chosen.Index} facts={chosen} current={current} />
       <DataTable label={`Changes of ${entryKey}`} columns={columns} rows={changes} rowKey={({ Index }) => String(Index)} />
       {more && <Button onClick={onMore}>Show older changes</Button>}
@@ -140,7 +153,7 @@ async function bringBack(key: string, { Value, Flags }: Version, current: RawEnt
       return;
     }
     const stored = await readKey(key);
-    toast(`Restored ${key}`, "ok", current && stored ? { label: "Undo", run: () => void undo(current, stored) } : undefined);
+    toast(`Restored ${key}`, "ok", current && stored ? { label: "Undo", run: () => void undo(current, stored), keys: [key] } : undefined);
   } catch (error) {
     toast(`Could not restore ${key}: ${errorText(error)}`, "bad");
   }
@@ -189,6 +202,7 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
   const deletions = past.changes;
   const isPart = deletions.length === CHANGES_MAX;
   if (quiet && deletions.length === 0) return null;
+  if (past.refusal) return <Refusal text={past.refusal} />;
   const columns: Column<Change>[] = [
     {
       id: "key", title: "Key", main: true, width: "minmax(0, 4fr)",
@@ -203,6 +217,7 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
   ];
   return (
     <section aria-label="Deleted keys">
+      <Gaps past={past} />
       {deletions.length === 0 ? <Empty title="No deletion is remembered here" /> : (
         <>
           <h2>

@@ -74,8 +74,8 @@ export function KeyPanel({ dc, entryKey, folderToo = false, latest }: PanelProps
   const [last, setLast] = useState<RawEntry | null>(null);
   const [job, setJob] = useState<Job | null>(null);
   useEffect(() => {
-    if (entry) setLast(entry);
-  }, [entry]);
+    if (entry || !loaded) setLast(entry ?? null);
+  }, [entry, loaded]);
   const [draft, setDraft] = useState(() => draftOf(entryKey));
   // What stood here when the page was opened, or when a change was looked at or made here.
   const [seen, setSeen] = useState<RawEntry | null>(null);
