@@ -105,7 +105,7 @@ def remembered(agent: AgentProcess, prefix: str) -> set[str]:
 def ask_to_forget(page: Any) -> Any:
     """Opens the confirmation of a deletion and ticks the choice; returns the button that carries it out."""
     page.get_by_role("button", name="Delete", exact=True).click()
-    expect(page.get_by_role("dialog")).to_contain_text("stays readable")
+    expect(page.get_by_role("dialog")).to_contain_text("stay readable")
     expect(page.get_by_label(FORGET)).not_to_be_checked()
     page.get_by_label(FORGET).check()
     return page.get_by_role("dialog").get_by_role("button", name="Delete and forget")
@@ -176,6 +176,16 @@ def test_what_cannot_be_forgotten_is_not_deleted(site: Site, seeded: Cluster) ->
     expect(page.get_by_role("dialog")).to_contain_text("stays/a/b was changed meanwhile")
     assert set(call(agent, "GET", "/v1/kv/stays/?keys")) == remembered(agent, "stays/") == {"stays/a//b", "stays/a/b"}
     call(agent, "DELETE", "/v1/kv/stays/?recurse")
+
+
+def test_a_name_that_is_not_utf8_is_not_reported_as_deleted(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    call(agent, "PUT", "/v1/kv/not-utf8/%FF", b"value")
+    page = site.open("dc1/kv/not-utf8/")
+    page.get_by_role("button", name="Delete", exact=True).click()
+    page.get_by_role("button", name="Delete 1 key").click()
+    expect(page.get_by_text("Deleted 0 keys, 1 failure")).to_be_visible()
+    call(agent, "DELETE", "/v1/kv/not-utf8/?recurse")
 
 
 def test_a_write_does_not_follow_a_redirect_to_another_name(site: Site, seeded: Cluster) -> None:

@@ -191,7 +191,7 @@ function Forgetting({ job, forget, disabled, onChange }: { job: Job; forget: boo
   const odd = job.paths.find((path) => !isErasable(path));
   return (
     <>
-      <p>Deleting does not remove values from the history of keys: what it has recorded stays readable there.</p>
+      <p>Former values that the history of keys has recorded stay readable there, unless you forget them too.</p>
       <Gaps past={past} title="The history may not be able to restore what you delete" />
       <label class="check">
         <input type="checkbox" checked={forget} disabled={disabled || odd !== undefined} aria-describedby="forgetting" onChange={(event) => onChange(event.currentTarget.checked)} />
