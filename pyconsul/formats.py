@@ -26,11 +26,14 @@ SECOND = 2
 """0.1.0 as of commit cd6912d."""
 
 THIRD = 3
+"""0.2.0."""
 
-FORMAT = 3
+FOURTH = 4
+
+FORMAT = 4
 """What this version writes, and the newest that it reads."""
 
-RELEASES = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0"}
+RELEASES = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0", FOURTH: "0.3.0"}
 """The first release with each format."""
 
 FORMAT_TAG = "format"

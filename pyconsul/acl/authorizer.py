@@ -180,13 +180,13 @@ class Authorizer:
             self._catalog_scope = (self._default, *limited, rules)
         return self._catalog_scope
 
-    def readable(self, prefix: bytes) -> list[Range]:
-        """The ranges of keys under the prefix that may be read. Takes a few steps for each rule."""
+    def readable(self, prefix: bytes, right: str = "key:read") -> list[Range]:
+        """The ranges of keys under the prefix that may be read, if that needs ``right``. Takes a few steps per rule."""
         rules = self._kinds.get("key")
         boundaries = [prefix] if rules is None else rules.boundaries(prefix)
         found: list[Range] = []
         for first, end in zip_longest(boundaries, boundaries[1:]):
-            if not self._decide("key:read", first):
+            if not self._decide(right, first):
                 continue
             if found and found[-1][1] == first:
                 first, _ = found.pop()

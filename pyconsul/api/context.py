@@ -11,6 +11,7 @@ import msgspec
 from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, ResolvedToken, Resolver
 from pyconsul.api.cached import ResponseCache, SeenRequests
+from pyconsul.api.history_queue import HistoryQueue
 from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.api.timeouts import Timeouts
@@ -104,6 +105,7 @@ class Api:
         """Where tokens are remote: returns the step that fetches one for ``resolver``, or None if it is cached."""
         self.audit_headers: dict[tuple[ResolvedToken, str, str], bytes] = {}
         """Cache of encoded audit headers (keys/audit.py)."""
+        self.history_queue = HistoryQueue()
         self.tokens = AgentTokenStore()
         """The agent's own tokens."""
         self.logs: AgentLog | None = None

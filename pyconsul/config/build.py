@@ -141,7 +141,7 @@ class _Builder:
             autopilot=values.build(AutopilotDefaults),
             session_ttl_min_seconds=values.seconds("session_ttl_min") or SESSION_TTL_MIN_SECONDS,
             limits=self._limits(),
-            key_history=self._values.build(KeyHistory),
+            key_history=self._key_history(),
             http=self._http(),
             unix_sockets=values.build(UnixSockets),
             tls=build_tls(values),
@@ -236,6 +236,21 @@ class _Builder:
     def _limits(self) -> Limits:
         rate = self._values.number("limits.rpc_rate")
         return self._values.build(Limits, rpc_rate=rate if rate >= 0 else math.inf)
+
+    def _key_history(self) -> KeyHistory:
+        name = "key_history.exclude_prefixes"
+        prefixes = self._values.strings(name)
+        for prefix in prefixes:
+            if not prefix.strip("/"):
+                self._values.errors.append(f"{name}: {quote(prefix)} names all keys: set key_history.enabled = false")
+            elif "*" in prefix or prefix != prefix.strip():
+                self._values.errors.append(
+                    f'{name}: {quote(prefix)} must be the plain beginning of keys, such as "secret/": without '
+                    "wildcards, and without blanks around it"
+                )
+        # Commands leave out a leading slash, and transactions do not.
+        both = (form for prefix in prefixes for form in (prefix, prefix.lstrip("/")))
+        return self._values.build(KeyHistory, exclude_prefixes=tuple(dict.fromkeys(both)))
 
     def _http(self) -> HttpConfig:
         values = self._values

@@ -155,15 +155,28 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
-    """Retention of the key history. The leader's settings apply."""
+    """The key history. The leader's settings apply, but for ``require_write``."""
 
     enabled: bool = setting("key_history.enabled", True, "Former values of keys are kept, with who changed them.")
-    max_bytes: int = setting("key_history.max_size", 16777216, "Bytes that they may take on disk; the oldest go first.")
+    max_bytes: int = setting(
+        "key_history.max_size", 16777216, "Bytes that they may take on disk; the oldest of the largest prefix go first."
+    )
     max_age_seconds: float = setting("key_history.max_age", "720h", "How long they are kept.")
     upgrade_delay_seconds: float = setting(
         "key_history.upgrade_delay",
         "24h",
-        "After an upgrade from 0.1.0, they are kept once a server has led for so long. That ends the way back.",
+        "After an upgrade, the history takes the new data format once a server has led for so long. That ends the way "
+        "back.",
+    )
+    exclude_prefixes: tuple[str, ...] = setting(
+        "key_history.exclude_prefixes",
+        None,
+        "Keys that begin with one of these are not recorded. Set it on all servers.",
+    )
+    require_write: bool = setting(
+        "key_history.require_write",
+        False,
+        "Former values and their authors need write permission on the key. Set it on all servers.",
     )
 
 

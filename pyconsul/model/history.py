@@ -46,6 +46,23 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     """It deleted the key."""
 
 
+DROPPED, EXCLUDED, DAMAGED = "dropped", "excluded", "damaged"
+"""Causes of a gap. Only the last one can differ between servers."""
+FOREVER = 2**63 - 1
+
+
+class Gap(msgspec.Struct, array_like=True, frozen=True):
+    """For keys with this prefix, the history is complete only after the index ``up_to``, whose time is ``at``.
+
+    While a prefix is ``EXCLUDED``, both are ``FOREVER``.
+    """
+
+    prefix: bytes
+    up_to: int
+    at: int
+    cause: str
+
+
 class HistoryRow(msgspec.Struct, array_like=True, frozen=True):
     """A piece of the history in snapshots. ``index`` and ``at``: the largest in it."""
 

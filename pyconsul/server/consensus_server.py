@@ -251,7 +251,9 @@ class ConsensusServer:
 
     async def _tick_loop(self) -> None:
         withheld_votes = WithheldVotes(self.raft, self._clock, self._raft_logger)
-        history = HistoryPager(self._storage.history, self._writer, lambda: self.raft.machine.store.history)
+        history = HistoryPager(
+            self._storage.history, self._writer, lambda: self.raft.machine.store.history, self._logger
+        )
         while True:
             await asyncio.sleep(CHECK_SECONDS)
             self._expiry.tick()

@@ -6,16 +6,28 @@ space. A change that is followed by another one is closed, and goes into a page 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import chain, islice
-from typing import NamedTuple
+from collections.abc import Callable, Sequence
+from itertools import islice
 
 import msgspec
 
-from pyconsul.model.history import Change, HistoryRow
+from pyconsul.errors import DiskFullError
+from pyconsul.model.history import DAMAGED, DROPPED, EXCLUDED, FOREVER, Change, Gap, HistoryRow
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.history_pages import PAGE_BYTES, DeletedTree, Page, change_of, estimated_size, pack, unpack
-from pyconsul.state.sorted_map import Slice
+from pyconsul.state import history_rows
+from pyconsul.state.history_pages import (
+    PAGE_BYTES,
+    DeletedTree,
+    Page,
+    Segment,
+    Unpacked,
+    change_of,
+    estimated_size,
+    heaviest_prefix,
+)
+from pyconsul.state.history_purges import Purges
+from pyconsul.state.history_rows import CLOSED, GAP, HEAD, OPEN, PAGE, HistoryView
+from pyconsul.state.sorted_map import Slice, common_prefix
 
 QUICK_MS = 60_000
 """Changes of a key within this interval count as rapid."""
@@ -33,12 +45,10 @@ CLOSED_AT_ONCE = 64
 SMALL_TREE_KEYS = 250
 SMALL_TREE_BYTES = 256 * 1024
 """Recursive deletes up to these limits are recorded key by key."""
-TIDIED_AT_ONCE = 4
-"""Pages per ``tidy`` call, about a millisecond each."""
-ROW_CHANGES = 256
-
-HEAD, PAGE, CLOSED, OPEN = 0, 1, 2, 3
-"""Kinds of rows in snapshots."""
+PAGES_AT_ONCE = 4
+"""Pages that are compressed or purged in one step, one to three milliseconds each."""
+SKIPPED_AT_ONCE = 500
+"""Pages whose summary a sweep looks at in one step."""
 
 
 class TreeDelete:
@@ -55,33 +65,16 @@ Note = tuple[KVEntry | None, KVEntry | None] | TreeDelete
 """One write of a command: a key's entry before and after, or a large recursive delete."""
 
 
-class Purge(NamedTuple):
-    """A pending purge of the changes of a key or prefix, up to an index."""
-
-    key: bytes
-    recurse: bool
-    up_to: int
-
-    def has(self, change: Change) -> bool:
-        if change.index > self.up_to:
-            return False
-        return change.key.startswith(self.key) if self.recurse else change.key == self.key
-
-
-_encode = msgspec.msgpack.Encoder().encode
-_decode_number = msgspec.msgpack.Decoder(int).decode
-_decode_changes = msgspec.msgpack.Decoder(list[Change]).decode
-
-
 class History:
-    """``since``: the history is complete after this index. ``now``: the time in the last audit header.
-
-    ``notes``: the KV writes of the command that is being applied, if ``on``.
+    """``since``: the history is complete after this index, but for the ``gaps``. ``now``: the time in the last audit
+    header. ``notes``: the KV writes of the command that is being applied, if ``on``.
     """
 
     row_type = HistoryRow
 
     def __init__(self) -> None:
+        self.stores_gaps = False
+        """Whether the data format has a place for them."""
         self.clear()
 
     def clear(self) -> None:
@@ -91,31 +84,35 @@ class History:
         self.since_at = 0
         self.now = 0
         self.notes: list[Note] = []
-        self.pages: list[Page | DeletedTree] = []
+        self.pages: list[Segment] = []
+        """Each key's changes are in order. Those of different keys are not."""
         self.closed: list[Change] = []
         self.open: dict[bytes, Change] = {}
         """The changes that may still be coalesced, by key, in the order in which they were opened."""
-        self.in_memory: list[Page] = []
-        """Pages that have not been spilled to disk yet."""
-        self.forgotten: list[Purge] = []
-        """Pending purges: pages may still hold these changes, but reads must not return them."""
-        self._trees: list[DeletedTree] = []
+        self.gaps: list[Gap] = []
+        self.excluded: tuple[bytes, ...] = ()
+        """Prefixes of the keys that are not recorded."""
+        self.purges = Purges()
+        self._sweeping = Purges()
+        """The purges that were pending when the sweep began. It applies them to all pages."""
+        self._swept = 0
+        self._packed = 0
+        """How many of ``pages``, from the start, the sweep has passed, and how many are compressed."""
+        self._is_sealed = False
+        """The current command has added to ``pages``."""
         self._closed_bytes = 0
         self._open_bytes = 0
 
-    # On and off
+    @property
+    def size(self) -> int:
+        """Bytes of all pages."""
+        return sum(page.size for page in self.pages)
 
-    def begin(self, index: int, at: int) -> None:
+    def begin(self, index: int, at: int, excluded: Sequence[bytes] = ()) -> None:
         """``at``: the time, in milliseconds since 1970."""
         self.clear()
         self.on, self.since, self.since_at, self.now = True, index, at, at
-
-    def drop(self, up_to: int, at: int) -> None:
-        """Drops all changes up to this index. ``at``: the time of that index."""
-        if up_to > self.since:
-            self.since, self.since_at = up_to, at
-            self.pages = [page for page in self.pages if page.index > up_to]
-            self.in_memory = [page for page in self.in_memory if page.index > up_to]
+        self.exclude(index, at, excluded)
 
     # Changes
 
@@ -132,13 +129,15 @@ class History:
             self.now = at
         else:
             at = self.now
-        opened = self.open
+        opened, excluded = self.open, self.excluded
         for note in self.notes:
             if type(note) is TreeDelete:
                 self._record_tree(note, index, at, by)
                 continue
             old, new = note  # type: ignore[misc]
             key = new.key if new is not None else old.key  # type: ignore[union-attr]
+            if excluded and key.startswith(excluded):
+                continue
             last = opened.get(key)
             if last is not None:
                 if last.index == index:  # a transaction has changed it twice
@@ -160,6 +159,9 @@ class History:
                     continue
             self._add(key, last, change_of(old, key, index, at, by, _pace(last, at, old, new), new is None))
         self.notes.clear()
+        if self._is_sealed:
+            self._is_sealed = False
+            self._pack()
 
     def _add(self, key: bytes, last: Change | None, change: Change) -> None:
         if last is not None:
@@ -184,7 +186,8 @@ class History:
         self.closed.append(change)
         self._closed_bytes += size
         if self._closed_bytes >= PAGE_BYTES:
-            self._seal()
+            # Churn gets pages of its own, which can be dropped without the changes of other keys.
+            self._seal(heaviest_prefix([(each.key, estimated_size(each)) for each in self.closed]))
 
     def _make_room(self) -> None:
         """Closes some of the oldest open changes. Those of keys that still change rapidly get a second chance."""
@@ -200,97 +203,172 @@ class History:
                 if each.key in self.open:
                     self.open[each.key] = self.open.pop(each.key)
 
-    def _seal(self) -> None:
-        changes, self.closed, self._closed_bytes = self.closed, [], 0
-        if changes:
-            page = Page(pack(changes), max(each.index for each in changes), max(each.at for each in changes))
-            self._put(page)
+    def _take_closed(self, key: bytes, recurse: bool, up_to: int = FOREVER) -> list[Change]:
+        """Removes and returns the closed changes of a key or prefix, up to an index."""
+        taken: list[Change] = []
+        left: list[Change] = []
+        for each in self.closed:
+            matches = each.key.startswith(key) if recurse else each.key == key
+            (taken if matches and each.index <= up_to else left).append(each)
+        self.closed = left
+        self._closed_bytes -= sum(map(estimated_size, taken))
+        return taken
 
-    def _put(self, page: Page) -> None:
-        self.pages.append(page)
-        self.in_memory.append(page)
+    def _seal(self, prefix: bytes) -> None:
+        if changes := self._take_closed(prefix, True):
+            self.pages.append(Unpacked(changes))
+            self._is_sealed = True
 
     def _record_tree(self, removed: TreeDelete, index: int, at: int, by: bytes) -> None:
+        if removed.prefix.startswith(self.excluded):
+            return
         for change in [each for each in self.open.values() if each.key.startswith(removed.prefix)]:
             self._close(change)
-        self._seal()
-        tree = DeletedTree(removed.entries, index, at, by)
-        self.pages.append(tree)
-        self._trees.append(tree)
+        self._seal(removed.prefix)
+        self.pages.append(DeletedTree(removed.entries.blocks, index, at, by))
+        for prefix in self.excluded:
+            if prefix.startswith(removed.prefix):
+                self.purges.add(prefix, True, index)
+
+    # Removing changes
+
+    def forget(self, key: bytes, recurse: bool, up_to: int) -> None:
+        """Hides the changes of a key or prefix, up to an index, at once. ``tidy`` purges them from the pages later."""
+        for name in [name for name in self.open if name.startswith(key)] if recurse else [key]:
+            change = self.open.get(name)
+            if change is not None and change.index <= up_to:
+                self._remove_open(change)
+        self._take_closed(key, recurse, up_to)
+        if self.pages:
+            self.purges.add(key, recurse, up_to)
+
+    def drop(self, up_to: int, at: int) -> None:
+        """Drops all changes up to this index. ``at``: the time of that index."""
+        if up_to > self.since:
+            self.since, self.since_at = up_to, at
+            for change in [each for each in self.open.values() if each.index <= up_to and each.at <= self.now - RUN_MS]:
+                self._remove_open(change)
+            self._drop_before_start()
+
+    def _drop_before_start(self) -> None:
+        """Recent open changes only lose their values: whether later changes are coalesced depends on them."""
+        since = self.since
+        self.gaps = [gap for gap in self.gaps if gap.up_to > since]
+        self._remove_pages(lambda page: page.index <= since)
+        if any(page.oldest <= since for page in self.pages):
+            self.purges.add(b"", True, since)
+        self._take_closed(b"", True, since)
+        for change in [each for each in self.open.values() if each.first_index <= since]:
+            if change.was is not None:
+                self._open_bytes -= len(change.was)
+                self.open[change.key] = msgspec.structs.replace(change, was=None)
+
+    def trim(self, prefix: bytes, up_to: int, at: int) -> None:
+        """Drops the changes of the keys with a prefix, up to this index. ``at``: the time of that index."""
+        if up_to > self.since:
+            self._remove_pages(lambda page: page.index <= up_to and page.prefix.startswith(prefix))
+            self.forget(prefix, True, up_to)
+            self._add_gap(Gap(prefix, up_to, at, DROPPED))
+
+    def exclude(self, index: int, at: int, prefixes: Sequence[bytes]) -> None:
+        """Sets ``excluded``, and forgets these keys. The history of those that are no longer excluded begins now."""
+        before, self.excluded = self.excluded, ()
+        self.gaps = [gap for gap in self.gaps if gap.cause != EXCLUDED]
+        for prefix in before:
+            if prefix not in prefixes:
+                self._add_gap(Gap(prefix, index, at, DROPPED))
+        for prefix in prefixes:
+            self._add_gap(Gap(prefix, FOREVER, FOREVER, EXCLUDED))
+            if prefix not in before:
+                self.forget(prefix, True, index)
+
+    def discard_damaged(self) -> list[Segment]:
+        """Replaces the pages that a read has found damaged by a gap, and returns them."""
+        damaged = [page for page in self.pages if page.damage]
+        if damaged:
+            self._remove_pages(set(damaged).__contains__)
+        for page in damaged:
+            self._add_gap(page.gap())
+        return damaged
+
+    def _add_gap(self, new: Gap) -> None:
+        """It replaces those that it covers. All damage is merged into one."""
+        if new.cause == EXCLUDED:
+            self.excluded += (new.prefix,)
+            self.gaps.append(new)
+            return
+        for gap in self.gaps:
+            if gap.cause == new.cause == DAMAGED:
+                prefix = common_prefix(gap.prefix, new.prefix)
+                new = Gap(prefix, max(gap.up_to, new.up_to), max(gap.at, new.at), DAMAGED)
+        self.gaps = [
+            *(
+                g
+                for g in self.gaps
+                if g.cause != new.cause or g.up_to > new.up_to or not g.prefix.startswith(new.prefix)
+            ),
+            new,
+        ]
+
+    def _remove_pages(self, is_removed: Callable[[Segment], bool]) -> None:
+        left = [not is_removed(page) for page in self.pages]
+        self._swept, self._packed = sum(left[: self._swept]), sum(left[: self._packed])
+        self.pages = [page for page, stays in zip(self.pages, left, strict=True) if stays]
 
     # Deferred work
 
     def tidy(self) -> None:
-        """Does a few milliseconds of the work that large deletes and ``forget`` have deferred. Call it regularly."""
-        for _ in range(TIDIED_AT_ONCE):
-            if not self._tidy_one():
+        """Does a few milliseconds of the work that large changes and purges have deferred. Call it regularly."""
+        self._pack()
+        if self.purges:
+            try:
+                self._sweep()
+            except DiskFullError:  # too many files are open: the next call goes on at the same page
                 return
 
-    def _tidy_one(self) -> bool:
-        if self._trees:
-            tree = self._trees[0]
-            made = tree.make_page()
-            if made is not None:
-                self.in_memory.append(made)
-                return True
-            self._trees.pop(0)
-            if tree in self.pages:  # it may have been dropped
-                at = self.pages.index(tree)
-                self.pages[at : at + 1] = tree.pages
-            return True
-        if not self.forgotten:
-            return False
-        last = self.forgotten[-1].up_to
-        for at, page in enumerate(self.pages):
-            if isinstance(page, Page) and page.cleaned < last:
-                clean = purged(page, self.forgotten)
-                clean.cleaned = last
-                if clean is not page:
-                    self.pages[at] = clean
-                    self.in_memory.append(clean)
-                return True
-        self.forgotten = []
-        return False
+    def _pack(self) -> None:
+        pages = self.pages
+        for _ in range(PAGES_AT_ONCE):
+            if self._packed == len(pages):
+                return
+            segment = pages[self._packed]
+            assert isinstance(segment, Unpacked)
+            changes = next(segment.batches())
+            left, rest = self.purges.filter(changes), segment.rest(len(changes))
+            pages[self._packed : self._packed + 1] = [*([Page(left)] if left else ()), *([rest] if rest else ())]
+            self._packed += bool(left)
 
-    # Purging
-
-    def forget(self, key: bytes, recurse: bool, index: int) -> None:
-        """Hides the history of a key or prefix at once. ``tidy`` purges it from the pages later."""
-        last = Purge(key, recurse, index)
-        for change in [each for each in self.open.values() if last.has(each)]:
-            self._remove_open(change)
-        self.closed = [each for each in self.closed if not last.has(each)]
-        self._closed_bytes = sum(map(estimated_size, self.closed))
-        if self.pages:
-            self.forgotten.append(last)
-
-    # Sizes
-
-    @property
-    def size(self) -> int:
-        """Bytes of all pages."""
-        return sum(page.size for page in self.pages)
-
-    def excess(self, bytes_max: int, oldest_at: int) -> tuple[int, int]:
-        """The index up to which changes must be dropped to meet the limits, and its time; (0, 0) if they are met."""
-        left, up_to = self.size, (0, 0)
-        is_large = left > bytes_max
-        for page in self.pages:
-            if is_large and left > bytes_max * 9 // 10:
-                up_to = max(up_to, (page.index, page.at))
-            left -= page.size
-        changes = chain(self.pages, self.closed, self.open.values())
-        old = [(each.index, each.at) for each in changes if each.index > self.since and each.at < oldest_at]
-        return max(up_to, *old) if old else up_to
+    def _sweep(self) -> None:
+        """Purges that come meanwhile wait for the next sweep, so that each sweep ends."""
+        if not self._sweeping:
+            self._sweeping, self._swept = self.purges.copy(), 0
+        pages, reads = self.pages, 0
+        for _ in range(SKIPPED_AT_ONCE):
+            if self._swept == len(pages):
+                self.purges, self._sweeping = self.purges.since(self._sweeping), Purges()
+                return
+            if self._swept == self._packed or reads == PAGES_AT_ONCE:
+                return
+            page: Segment | None = pages[self._swept]
+            if page is not None and self._sweeping.may_affect(page):
+                reads += 1
+                page = next(self.purges.pages(page), page)  # a damaged one stays for ``discard_damaged``
+            if page is None:
+                del pages[self._swept]
+                self._packed -= 1
+            else:
+                pages[self._swept] = page
+                self._swept += 1
 
     # Snapshots
 
     def freeze(self) -> HistoryView:
-        if not self.on:
-            return HistoryView([], [], [])
-        head = HistoryRow(HEAD, self.since, self.since_at, _encode(self.now))
-        lists = [*_rows(CLOSED, self.closed), *_rows(OPEN, list(self.open.values()))]
-        return HistoryView([head, *lists], list(self.pages), list(self.forgotten))
+        rows = []
+        if self.on:  # encoded now, because open changes are mutable
+            rows.append(history_rows.head_row(self.since, self.since_at, self.now))
+            rows += history_rows.change_rows(CLOSED, self.closed)
+            rows += history_rows.change_rows(OPEN, list(self.open.values()))
+        return HistoryView(rows, list(self.pages), self.purges.copy(), list(self.gaps), self.stores_gaps)
 
     def load(self, rows: Sequence[HistoryRow]) -> None:
         self.clear()
@@ -299,61 +377,29 @@ class History:
     def extend(self, rows: Sequence[HistoryRow]) -> None:
         for row in rows:
             if row.kind == HEAD:
-                self.on, self.since, self.since_at, self.now = True, row.index, row.at, _decode_number(row.data)
+                self.on, self.since, self.since_at = True, row.index, row.at
+                self.now = history_rows.decode_number(row.data)
+            elif row.kind == GAP:
+                self._add_gap(history_rows.decode_gap(row.data))
             elif row.kind == PAGE:
-                self._put(Page(row.data, row.index, row.at))
+                if page := Page.parse(row.data, row.index, row.at):
+                    self.pages.append(page)
             else:
-                changes = _decode_changes(row.data)
+                changes = history_rows.decode_changes(row.data)
                 if row.kind == CLOSED:
                     self.closed += changes
                     self._closed_bytes += sum(map(estimated_size, changes))
                 else:
                     self.open.update((each.key, each) for each in changes)
                     self._open_bytes += sum(map(estimated_size, changes))
-
-
-class HistoryView:
-    """A point-in-time view of the history's rows, for a snapshot. Pages are read lazily."""
-
-    def __init__(self, rows: list[HistoryRow], pages: list[Page | DeletedTree], forgotten: list[Purge]) -> None:
-        self._rows = rows
-        self._pages = pages
-        self._forgotten = forgotten
-
-    def __len__(self) -> int:
-        """Excludes the pages, whose number is not known until all are built."""
-        return len(self._rows)
-
-    def __iter__(self) -> Iterator[HistoryRow]:
-        yield from self._rows
-        for each in self._pages:
-            for page in each.all_pages() if isinstance(each, DeletedTree) else (each,):
-                yield HistoryRow(PAGE, page.index, page.at, purged(page, self._forgotten).read())
+        self._packed = len(self.pages)
+        self._drop_before_start()  # version 0.2.0 kept the values of dropped changes
 
 
 def is_small(entries: Slice[KVEntry]) -> bool:
     return len(entries) <= SMALL_TREE_KEYS and (
         sum(len(entry.value) for block in entries.blocks for entry in block.rows.values()) <= SMALL_TREE_BYTES
     )
-
-
-def purged(page: Page, forgotten: Sequence[Purge]) -> Page:
-    """The page without its purged changes; the same object if it has none."""
-    later = [each for each in forgotten if each.up_to > page.cleaned]
-    if not later:
-        return page
-    data = page.read()
-    if not any(unpack(data, each.key) for each in later):
-        return page
-    changes = unpack(data)
-    left = [change for change in changes if not any(each.has(change) for each in later)]
-    return page if len(left) == len(changes) else Page(pack(left), page.index, page.at)
-
-
-def _rows(kind: int, changes: Sequence[Change]) -> Iterator[HistoryRow]:
-    """Encodes eagerly, because open changes are mutable."""
-    for begin in range(0, len(changes), ROW_CHANGES):
-        yield HistoryRow(kind, 0, 0, _encode(changes[begin : begin + ROW_CHANGES]))
 
 
 def _pace(last: Change | None, at: int, old: KVEntry | None, new: KVEntry | None) -> int:

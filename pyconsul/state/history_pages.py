@@ -1,45 +1,43 @@
-"""Pages of the key history: compressed lists of changes. They can be spilled to disk (``Page.read``)."""
+"""Segments of the key history: compressed pages, which can be spilled to disk, and changes that await compression.
+
+Segments are immutable, so that readers in other threads and snapshots can hold them.
+"""
 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
+from array import array
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import accumulate, islice
+from operator import attrgetter, itemgetter
 
 import msgspec
 
-from pyconsul.model.history import Change
+from pyconsul.errors import DiskFullError, StorageError
+from pyconsul.model.history import DAMAGED, Change, Gap
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.sorted_map import Slice
-from pyconsul.system.invariant import invariant
+from pyconsul.state.sorted_map import Block, common_prefix
 
 VALUE_MAX = 64 * 1024
 """Larger values are not retained."""
 PAGE_BYTES = 128 * 1024
 """The uncompressed size of a page."""
-PAGE_CHANGES = 1000
 OVERHEAD_BYTES = 96
-"""Estimated size of a change without its value: key, author and numbers."""
+"""Estimated size of a change without its key and value: author and numbers."""
+SAMPLES = 32
+"""The resolution of ``heaviest_prefix``."""
 _COMPRESSION_LEVEL = 1
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Change]).decode
+_key, _index, _at = attrgetter("key"), attrgetter("index"), attrgetter("at")
 
 
 def estimated_size(change: Change) -> int:
     """The change's approximate uncompressed size, in bytes."""
-    was = change.was
-    return OVERHEAD_BYTES if was is None else OVERHEAD_BYTES + len(was)
-
-
-def pack(changes: Sequence[Change]) -> bytes:
-    return zlib.compress(_encode(changes), _COMPRESSION_LEVEL)
-
-
-def unpack(data: bytes, name: bytes = b"") -> list[Change]:
-    """Decodes the changes. As a shortcut, returns none if ``name`` does not occur in the data."""
-    plain = zlib.decompress(data)
-    return _decode(plain) if name in plain else []
+    return OVERHEAD_BYTES + len(change.key) + len(change.was or b"")
 
 
 def change_of(old: KVEntry | None, key: bytes, index: int, at: int, by: bytes, pace: int, gone: bool) -> Change:
@@ -53,86 +51,152 @@ def change_of(old: KVEntry | None, key: bytes, index: int, at: int, by: bytes, p
     )  # fmt: skip
 
 
-class Page:
-    """``index`` and ``at``: the largest in the page. ``cleaned``: purges up to this index have been applied.
+def heaviest_prefix(weighted: Iterable[tuple[bytes, int]]) -> bytes:
+    """Descends the trie of these names into its heaviest branch, as long as that has a quarter of the total weight.
 
-    ``data`` is None once the page is on disk; ``load`` reads it then. Another thread may set both, ``load`` first.
+    Digits at the end are cut off: a range of serial numbers is no meaningful prefix.
+    """
+    items = sorted(weighted, key=itemgetter(0))
+    sums = list(accumulate(map(itemgetter(1), items)))
+    names = [items[bisect_left(sums, sums[-1] * (2 * n + 1) // (2 * SAMPLES))][0] for n in range(SAMPLES)]
+    while True:
+        prefix = common_prefix(names[0], names[-1])
+        branches = Counter(name[: len(prefix) + 1] for name in names if name != prefix)
+        branch, count = max(branches.items(), key=itemgetter(1), default=(b"", 0))
+        if count < SAMPLES // 4:
+            return prefix.rstrip(b"0123456789")
+        names = [name for name in names if name.startswith(branch)]
+
+
+class Segment:
+    """Some changes, with a summary by which most searches skip them.
+
+    ``first`` and ``last``: the range of their keys. ``oldest`` and ``index``: that of their indexes. ``oldest_at`` and
+    ``at``: that of their times. ``size``: compressed bytes. ``damage``: why they cannot be read; usually empty.
     """
 
-    __slots__ = ("__weakref__", "at", "cleaned", "data", "index", "load", "size")
+    __slots__ = ("at", "damage", "first", "index", "last", "oldest", "oldest_at", "prefix", "size")
 
-    def __init__(self, data: bytes, index: int, at: int) -> None:
+    def __init__(self, changes: Sequence[Change]) -> None:
+        keys, indexes, times = (list(map(field, changes)) for field in (_key, _index, _at))
+        self.first: bytes = min(keys)
+        self.last: bytes = max(keys)
+        self.prefix = common_prefix(self.first, self.last)
+        self.oldest: int = min(indexes)
+        self.index: int = max(indexes)
+        self.oldest_at: int = min(times)
+        self.at: int = max(times)
+        self.size = 0
+        self.damage = ""
+
+    def may_have(self, key: bytes) -> bool:
+        return self.first <= key <= self.last
+
+    def batches(self) -> Iterator[list[Change]]:
+        """The changes, a page at a time. Those of one key are in the same batch, the oldest first."""
+        raise NotImplementedError
+
+    def gap(self) -> Gap:
+        """What is lost if it is damaged."""
+        return Gap(self.prefix, self.index, self.at, DAMAGED)
+
+
+class Page(Segment):
+    """``data`` is None once the page is on disk, where ``load`` reads it. Another thread sets both, ``load`` first."""
+
+    __slots__ = ("__weakref__", "_checksum", "_hashes", "data", "load")
+
+    def __init__(self, changes: Sequence[Change], data: bytes | None = None) -> None:
+        super().__init__(changes)
+        data = zlib.compress(_encode(changes), _COMPRESSION_LEVEL) if data is None else data
         self.data: bytes | None = data
         self.load: Callable[[], bytes] | None = None
         self.size = len(data)
-        self.index = index
-        self.at = at
-        self.cleaned = 0
+        self._checksum = zlib.crc32(data)
+        self._hashes = array("H", sorted({zlib.crc32(change.key) & 0xFFFF for change in changes}))
 
-    def read(self) -> bytes:
-        """Raises StorageError."""
+    @staticmethod
+    def parse(data: bytes, index: int, at: int) -> Page | None:
+        """A page from a snapshot; None if it is empty. Version 0.2.0 copied damaged pages into snapshots."""
+        try:
+            changes = _decode(zlib.decompress(data))
+        except (zlib.error, msgspec.MsgspecError) as error:
+            page = Page([change_of(None, b"", index, at, b"", 1, False)])
+            page.damage = f"a snapshot had it in an unreadable form: {error}"
+            return page
+        return Page(changes, data) if changes else None
+
+    def may_have(self, key: bytes) -> bool:
+        wanted = zlib.crc32(key) & 0xFFFF
+        at = bisect_left(self._hashes, wanted)
+        return self.first <= key <= self.last and at < len(self._hashes) and self._hashes[at] == wanted
+
+    def read(self) -> bytes | None:
+        """The compressed changes; None if there is ``damage``. Raises DiskFullError if too many files are open."""
         data = self.data
+        if data is None and not self.damage:
+            assert self.load is not None
+            try:
+                data = self.load()
+            except DiskFullError:
+                raise
+            except StorageError as error:
+                self.damage = str(error)
+        if data is not None and zlib.crc32(data) != self._checksum:
+            self.damage = "its checksum is wrong"
+        return None if self.damage else data
+
+    def batches(self) -> Iterator[list[Change]]:
+        """None if there is ``damage``. Raises like ``read``."""
+        data = self.read()
         if data is not None:
-            return data
-        invariant(self.load is not None, "a page is neither in memory nor on disk")
-        assert self.load is not None
-        return self.load()
-
-    def changes(self, name: bytes = b"") -> list[Change]:
-        """Oldest first; none if ``name`` does not occur in the page."""
-        return unpack(self.read(), name)
+            yield _decode(zlib.decompress(data))
 
 
-class DeletedTree:
-    """A large recursive delete. Its ``pages`` are built incrementally; until then, the keys stay in memory."""
+class Unpacked(Segment):
+    """Changes in memory."""
 
-    def __init__(self, entries: Slice[KVEntry], index: int, at: int, by: bytes) -> None:
-        self.index = index
-        self.at = at
-        self.pages: list[Page] = []
-        self.size = 0
-        self._blocks = list(entries.blocks)
-        self._packed = 0
-        """The number of keys that are in ``pages`` already."""
+    __slots__ = ("_changes",)
+
+    def __init__(self, changes: list[Change]) -> None:
+        super().__init__(changes)
+        self._changes = changes
+
+    def batches(self) -> Iterator[list[Change]]:
+        yield self._changes
+
+    def rest(self, count: int) -> Segment | None:
+        """What is left without the first batch, which has ``count`` changes."""
+        return None
+
+
+class DeletedTree(Unpacked):
+    """A large recursive delete: the entries of these blocks, without the first ``skip``."""
+
+    __slots__ = ("_blocks", "_by", "_skip")
+
+    def __init__(self, blocks: Sequence[Block[KVEntry]], index: int, at: int, by: bytes, skip: int = 0) -> None:
+        ends = (blocks[0].names[skip], blocks[-1].names[-1])
+        super().__init__([change_of(None, key, index, at, by, 1, True) for key in ends])
+        self._blocks = blocks
+        self._skip = skip
         self._by = by
 
-    def make_page(self) -> Page | None:
-        """Builds the next page; None if all are built."""
-        page, count = self._next(self._packed)
-        if not count:
-            return None
-        self._packed += count
-        self.size += page.size
-        self.pages.append(page)
-        return page
-
-    def changes(self, name: bytes = b"") -> Iterator[Change]:
-        return self._changes(0)
-
-    def all_pages(self) -> Iterator[Page]:
-        """The pages that are built, then the remaining ones, built on the fly."""
-        begin = self._packed
-        yield from list(self.pages)
-        while True:
-            page, count = self._next(begin)
-            if not count:
-                return
-            begin += count
-            yield page
-
-    def _next(self, begin: int) -> tuple[Page, int]:
+    def batches(self) -> Iterator[list[Change]]:
         changes, size = [], 0
-        for change in self._changes(begin):
-            changes.append(change)
-            size += estimated_size(change)
-            if size >= PAGE_BYTES or len(changes) == PAGE_CHANGES:
-                break
-        return Page(pack(changes), self.index, self.at), len(changes)
+        for entry in islice((entry for block in self._blocks for entry in block.values()), self._skip, None):
+            changes.append(change_of(entry, entry.key, self.index, self.at, self._by, 1, True))
+            size += estimated_size(changes[-1])
+            if size >= PAGE_BYTES:
+                yield changes
+                changes, size = [], 0
+        if changes:
+            yield changes
 
-    def _changes(self, begin: int) -> Iterator[Change]:
-        """All but the first ``begin``."""
-        for block in self._blocks:
-            if begin < len(block):
-                for entry in islice(block.values(), begin, None):
-                    yield change_of(entry, entry.key, self.index, self.at, self._by, 1, True)
-            begin = max(0, begin - len(block))
+    def rest(self, count: int) -> Segment | None:
+        skip = self._skip + count
+        for number, block in enumerate(self._blocks):
+            if skip < len(block):
+                return DeletedTree(self._blocks[number:], self.index, self.at, self._by, skip)
+            skip -= len(block)
+        return None

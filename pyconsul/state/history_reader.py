@@ -1,35 +1,45 @@
 """Reads a point-in-time view of the key history (history.py). Reads are slow, so run them in a worker thread.
 
-Each key's changes are read from newest to oldest: the value after a change is the value before the next one.
+A read holds one page at a time, and only the values that its result has. A change holds the value before it; the value
+after it is the value before the next one.
 """
 
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Iterator
-from itertools import chain
-from typing import NamedTuple
+from bisect import bisect_right
+from collections.abc import Callable, Collection, Iterator, Sequence
+from heapq import merge
+from typing import NamedTuple, TypeVar
+
+import msgspec
 
 from pyconsul.codec.duration import SECOND
+from pyconsul.codec.quote import quote
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError
-from pyconsul.model.history import Change
+from pyconsul.model.history import DAMAGED, DROPPED, EXCLUDED, Change, Gap
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.history import purged
-from pyconsul.state.history_pages import DeletedTree, Page
-from pyconsul.state.sorted_map import Slice
+from pyconsul.state.history import PACE_MAX
+from pyconsul.state.history_pages import Segment, Unpacked
+from pyconsul.state.sorted_map import Slice, prefix_end
 from pyconsul.state.store import Store
-from pyconsul.system.invariant import invariant
 
-KeyFilter = Callable[[bytes], bool]
+Range = tuple[bytes, bytes | None]
+"""A half-open range of keys. None: unbounded."""
+Position = tuple[int, bytes, int]
+"""Orders changes, the newest first: the negated index, the key, and the negated number of the segment."""
+Sortable = TypeVar("Sortable", bytes, Position)
 
 TOO_OFTEN = "it changed too often at that time for its values to be kept"
 TOO_LARGE = "its value was too large to be kept"
 LOCKED = "a session holds it"
+SORTED_AT_ONCE = 10_000
+"""Sorting holds the GIL, and so blocks the event loop."""
 
 
-class KeyVersion(NamedTuple):
-    """A version of a key. ``value`` is None if it was not retained; ``size`` is the value's size."""
+class KeyVersion(msgspec.Struct, frozen=True, gc=False):
+    """A version of a key. ``value`` is None if it was not retained, or not asked for; ``size`` is the value's size."""
 
     value: bytes | None
     size: int
@@ -49,7 +59,7 @@ class Revision(NamedTuple):
         return _before(self.change)
 
 
-class UndoStep(NamedTuple):
+class UndoStep(msgspec.Struct, frozen=True, gc=False):
     """What an undo does to one key. ``now`` None: the key does not exist. ``then`` None: the undo deletes it."""
 
     key: bytes
@@ -58,7 +68,7 @@ class UndoStep(NamedTuple):
 
 
 class UndoPlan(NamedTuple):
-    """``left``: the keys that cannot be restored, and why."""
+    """``left``: the keys or prefixes that cannot be restored, and why."""
 
     to: int
     changes: list[UndoStep]
@@ -76,104 +86,168 @@ class NotRetainedError(ApplyError):
     """The request reaches back before the history, or the history has no such change."""
 
 
-class HistoryReader:
-    """The history of one key, or with ``recurse`` of a prefix, limited to the keys that ``may_see`` allows."""
+class KeyRanges:
+    """Those parts of sorted, disjoint ranges that are within another range."""
 
-    def __init__(self, store: Store, key: bytes, recurse: bool, may_see: KeyFilter) -> None:
+    def __init__(self, ranges: Sequence[Range], within: Range) -> None:
+        self.ranges: list[Range] = []
+        for first, end in ranges:
+            low, high = max(first, within[0]), min(filter(None, (end, within[1])), default=None)
+            if high is None or low < high:
+                self.ranges.append((low, high))
+        self._firsts = [first for first, _ in self.ranges]
+
+    def overlap(self, first: bytes, last: bytes) -> bool:
+        """Whether they have a key from ``first`` to ``last``, inclusive."""
+        at = bisect_right(self._firsts, last)
+        return at > 0 and ((end := self.ranges[at - 1][1]) is None or first < end)
+
+    def cover(self, first: bytes, last: bytes) -> bool:
+        at = bisect_right(self._firsts, first)
+        return at > 0 and ((end := self.ranges[at - 1][1]) is None or last < end)
+
+
+class HistoryReader:
+    """The history of one key, or with ``recurse`` of a prefix, limited to the keys in the ranges ``allowed``."""
+
+    def __init__(self, store: Store, key: bytes, recurse: bool, allowed: Sequence[Range] = ((b"", None),)) -> None:
         history = store.history
         self.index = store.applied_index + store.shift
         self.since, self.since_at = history.since, history.since_at
         self._key = key
         self._recurse = recurse
-        self._may_see = may_see
+        self._keys = keys = KeyRanges(allowed, (key, prefix_end(key) if recurse else key + b"\0"))
+        self._gaps = [gap for gap in history.gaps if self._concerns(gap)]
+        self._now: Slice[KVEntry] | KVEntry | None = None
+        self._segments: list[Segment | None] = []
+        """None: one that turned out to have no matching change."""
+        if not keys.ranges:
+            return
+        self._purges = history.purges.copy()
         if recurse:
-            self._now: Slice[KVEntry] | KVEntry | None = store.kv.under(key)
-            found = [change for change in history.open.values() if change.key.startswith(key)]
+            self._now = store.kv.under(key).within(keys.ranges)
+            found = [change for name, change in history.open.items() if name.startswith(key)]
         else:
             self._now = store.kv.get(key)
-            last = history.open.get(key)
-            found = [last] if last is not None else []
-        self._open = [copy.copy(change) for change in found]  # open changes are mutable
-        self._closed = list(history.closed)
-        self._pages = list(history.pages)
-        self._forgotten = list(history.forgotten)
+            found = [history.open[key]] if key in history.open else []
+        newest = [copy.copy(each) if each.pace >= PACE_MAX else each for each in found]  # those are mutable
+        closed = [change for change in history.closed if change.key.startswith(key)]
+        self._segments = [*history.pages, *map(Unpacked, filter(None, (closed, newest)))]
 
     # Scanning
 
-    def _matches(self, change: Change) -> bool:
-        key = change.key
-        if change.index <= self.since or not (key.startswith(self._key) if self._recurse else key == self._key):
-            return False
-        return self._may_see(key)
+    def _scan(self, is_needed: Callable[[Segment], bool], newest_first: bool = True) -> Iterator[tuple[int, Change]]:
+        """The matching changes, with the number of their segment. Only those of the same key are in order."""
+        keys, since, numbers = self._keys, self.since, range(len(self._segments))
+        for number in reversed(numbers) if newest_first else numbers:
+            segment = self._segments[number]
+            if segment is None or not (is_needed(segment) and (segment.damage or self._may_match(segment))):
+                continue
+            is_purged, is_covered = self._purges.may_affect(segment), keys.cover(segment.first, segment.last)
+            count = 0
+            for batch in segment.batches():
+                changes = [c for c in batch if c.index > since and (is_covered or keys.overlap(c.key, c.key))]
+                changes = self._purges.filter(changes) if is_purged else changes
+                count += len(changes)
+                for change in reversed(changes) if newest_first else changes:
+                    yield number, change
+            if not count:
+                self._segments[number] = None
+            if segment.damage and self._concerns(segment.gap()):
+                self._gaps.append(segment.gap())
 
-    def _changes(self, until: Callable[[int], bool] = lambda page: False) -> Iterator[Change]:
-        """The changes, newest first. Stops when ``until``, given the largest index in the remaining pages, is true."""
-        yield from filter(self._matches, self._open)
-        yield from filter(self._matches, reversed(self._closed))
-        largest = [0]
-        for page in self._pages:
-            largest.append(max(largest[-1], page.index))
-        for number in range(len(self._pages), 0, -1):
-            if until(largest[number]):
-                return
-            yield from filter(self._matches, self._in_page(self._pages[number - 1]))
+    def _largest(self, index_of: Callable[[Change], int]) -> int:
+        """The maximum of a function that is never above a change's index; 0 without changes."""
+        largest = 0
 
-    def _in_page(self, page: Page | DeletedTree) -> Iterator[Change]:
-        if isinstance(page, DeletedTree):
-            return (change for change in page.changes() if not any(each.has(change) for each in self._forgotten))
-        return reversed(purged(page, self._forgotten).changes(self._key))
+        def is_needed(segment: Segment) -> bool:
+            return segment.index > largest
+
+        for _, change in self._scan(is_needed):
+            largest = max(largest, index_of(change))
+        return largest
+
+    def _may_match(self, segment: Segment) -> bool:
+        return self._keys.overlap(segment.first, segment.last) if self._recurse else segment.may_have(self._key)
 
     def now(self, key: bytes) -> KVEntry | None:
         return self._now.get(key) if isinstance(self._now, Slice) else self._now
 
     def _all_now(self) -> Iterator[KVEntry]:
         if isinstance(self._now, Slice):
-            yield from (entry for block in self._now.blocks for entry in block.values() if self._may_see(entry.key))
-        elif self._now is not None and self._may_see(self._now.key):
+            yield from (entry for block in self._now.blocks for entry in block.values())
+        elif self._now is not None:
             yield self._now
+
+    # Gaps
+
+    def _concerns(self, gap: Gap) -> bool:
+        return bool(KeyRanges(self._keys.ranges, (gap.prefix, prefix_end(gap.prefix))).ranges)
+
+    def gaps(self, index: int = 0) -> list[tuple[bytes, str]]:
+        """The prefixes whose changes after this index are not all known, and why. Reads may find more of them."""
+        found = ((max(gap.prefix, self._key), _reason(gap)) for gap in self._gaps if gap.up_to > index)
+        return list(dict.fromkeys(found))
+
+    def _known(self, key: bytes, index: int, version: KeyVersion | None) -> KeyVersion | str | None:
+        """``version`` is the oldest one that is known after this index. In a gap, it may have replaced another."""
+        if version is None or version.modify_index > index:
+            for gap in self._gaps:
+                if gap.up_to > index and key.startswith(gap.prefix):
+                    return _reason(gap)
+        return version
 
     # Lists of changes
 
     def changes(
-        self, limit: int, before: PageCursor | None = None, separator: bytes = b""
+        self, limit: int, before: PageCursor | None = None, separator: bytes = b"", with_values: bool = True
     ) -> tuple[list[Revision], PageCursor | None]:
         """The changes, newest first, and the next cursor. Omits keys that have the separator after the prefix."""
-        size = len(self._key)
-        wanted = limit + (before.shown if before is not None else 0)
-        found: list[Revision] = []
-        after: dict[bytes, KeyVersion | None] = {}
-        last = 0  # older changes cannot make the result
+        at, shown = before or (self.index + 1, 0)
+        same: list[Position] = []
+        older = _Newest(limit + 1)
+        for number, change in self._scan(lambda segment: segment.oldest <= at and segment.index >= older.least):
+            if change.index <= at and self._is_listed(change.key, separator):
+                position = (-change.index, change.key, -number)
+                if change.index == at and shown:
+                    same.append(position)
+                else:
+                    older.add(position, position)
+        found = [*_sorted(same)[shown : shown + limit + 1], *older.result()]
+        result = self._revisions(found[:limit], with_values)
+        return result, next_cursor(result, before) if result and len(found) > limit else None
 
-        def until(largest: int) -> bool:
-            return largest < last
-
-        for change in self._changes(until):
-            key = change.key
-            if separator and separator in key[size:]:
-                continue
-            shown = Revision(change, after[key] if key in after else version_of(self.now(key)))
-            after[key] = shown.before
-            if before is not None and change.index > before.at:
-                continue
-            found.append(shown)
-            if len(found) > 2 * wanted + 1000:
-                found.sort(key=_order)
-                del found[wanted + 1 :]
-                last = found[-1].change.index
-        found.sort(key=_order)
-        result = found[wanted - limit : wanted]
-        return result, next_cursor(result, before) if len(found) > wanted else None
-
-    def latest(self, limit: int, separator: bytes = b"", only_deleted: bool = False) -> list[Revision]:
+    def latest(
+        self, limit: int, separator: bytes = b"", only_deleted: bool = False, with_values: bool = True
+    ) -> list[Revision]:
         """The newest change of each key, the newest first."""
-        size = len(self._key)
-        found: dict[bytes, Revision] = {}
-        for change in self._changes():
+        found = _Newest(limit)
+        for number, change in self._scan(lambda segment: segment.index >= found.least):
             key = change.key
-            if key not in found and not (separator and separator in key[size:]):
-                found[key] = Revision(change, version_of(self.now(key)))
-        wanted = (each for each in found.values() if each.after is None or not only_deleted)
-        return sorted(wanted, key=_order)[:limit]
+            if self._is_listed(key, separator) and not (only_deleted and self.now(key) is not None):
+                found.add(key, (-change.index, key, -number))
+        return self._revisions(found.result(), with_values)
+
+    def _is_listed(self, key: bytes, separator: bytes) -> bool:
+        return not separator or key.find(separator, len(self._key)) < 0
+
+    def _revisions(self, positions: list[Position], with_values: bool) -> list[Revision]:
+        """Reads the changes at these positions again, and the later ones of their keys."""
+        if not positions:
+            return []
+        wanted, oldest = set(positions), -positions[-1][0]
+        after = {key: version_of(self.now(key)) for _, key, _ in positions}
+        first, last = min(after), max(after)
+        found: dict[Position, Revision] = {}
+        for number, change in self._scan(lambda s: s.index >= oldest and s.first <= last and first <= s.last):
+            if change.key in after:
+                shown = change if with_values else msgspec.structs.replace(change, was=None)
+                if (position := (-change.index, change.key, -number)) in wanted:
+                    found[position] = Revision(shown, after[change.key])
+                    if len(found) == len(wanted):
+                        break
+                after[change.key] = _before(shown)
+        return [found[position] for position in positions if position in found]
 
     # Earlier states
 
@@ -184,73 +258,115 @@ class HistoryReader:
         """
         if at < self.since_at:
             raise self._too_early()
-        in_pages = chain.from_iterable(self._in_page(page) for page in self._pages if page.at > at)
-        later = (each for each in chain(self._open, self._closed, in_pages) if each.at > at and self._matches(each))
-        return max(self.since, min((_last_before(each, at) for each in later), default=self.index))
+        index = self.index
+        for _, change in self._scan(lambda segment: segment.at > at):
+            if change.at > at:  # it may have begun earlier
+                index = min(index, (change.first_index if change.first_at > at else change.index) - 1)
+        if missing := [gap.up_to - 1 for gap in self._gaps if gap.at > at]:
+            # The first change may be in a gap, so only the last one before that time is certain.
+            index = min(index, *missing, self._largest(lambda change: _last_until(change, at)))
+        return max(self.since, index)
 
     def _too_early(self) -> NotRetainedError:
-        begun = format_time(self.since_at // 1000 * SECOND)
-        return NotRetainedError(f"the history of keys begins at index {self.since} ({begun})")
+        return NotRetainedError(f"the history of keys begins at {_moment(self.since, self.since_at)}")
 
-    def _first_after(self, index: int) -> dict[bytes, Change]:
-        """Each key's first change after this index. Raises NotRetainedError."""
+    def _changed_since(self, index: int) -> Iterator[tuple[bytes, KeyVersion | str | None]]:
+        """The keys that changed after this index, with their version then; a string says why it is unknown.
+
+        Keys that neither existed then nor exist now are left out. Raises NotRetainedError.
+        """
         if index < self.since:
             raise self._too_early()
-        return {
-            change.key: change for change in self._changes(lambda largest: largest <= index) if change.index > index
-        }
+        seen: set[bytes] = set()
+        for _, change in self._scan(lambda segment: segment.index > index, newest_first=False):
+            key = change.key
+            if change.index <= index or key in seen:
+                continue
+            if change.first_index <= index:
+                yield key, TOO_OFTEN
+            elif (change.size >= 0 and change.create_index <= index) or self.now(key) is not None:
+                yield key, self._known(key, index, _before(change))
+            else:
+                continue
+            seen.add(key)
+        if not self._recurse and not seen and self._gaps:
+            yield self._key, self._known(self._key, index, version_of(self.now(self._key)))
 
     def state(self, index: int) -> Iterator[tuple[bytes, KeyVersion | str]]:
-        """All keys as of this index, sorted; a string says why a value is unknown. Raises NotRetainedError."""
-        changed = self._first_after(index)
-        found: dict[bytes, KeyVersion | str] = {}
+        """All keys as of this index, sorted; a string says why a value is unknown. Raises NotRetainedError.
+
+        Keys that are gone from one of the ``gaps`` are missing.
+        """
+        found = dict(self._changed_since(index))
         for entry in self._all_now():
-            if entry.key not in changed:
-                found[entry.key] = _version(entry)
-        for key, change in changed.items():
-            was = _version_at(change, index)
-            if was is not None:
-                found[key] = was
-        return iter(sorted(found.items()))
+            if entry.key not in found:
+                found[entry.key] = self._known(entry.key, index, version_of(entry))
+        return ((key, was) for key in _sorted(found) if (was := found.pop(key)) is not None)
 
     def last_change(self) -> int:
-        """The index before the newest change, preferring changes that were not coalesced.
+        """The index before the change that began last. Raises NotRetainedError if there is none.
 
-        Raises NotRetainedError if there is none.
+        A run of coalesced changes that began earlier and ended later does not count: undoing it would undo both.
         """
-        alone, index, first_index = False, 0, 0
+        first = self._largest(lambda change: change.first_index)
+        if not first:
+            why = "".join(f"; {quote(prefix)}: {reason}" for prefix, reason in self.gaps()[:1])
+            raise NotRetainedError(f"there is no change in the history that could be undone{why}")
+        return first - 1
 
-        def until(largest: int) -> bool:
-            return alone and largest < index
-
-        for change in self._changes(until):
-            alone, index, first_index = max(
-                (alone, index, first_index), (change.count == 1, change.index, change.first_index)
-            )
-        if not index:
-            raise NotRetainedError("there is no change in the history that could be undone")
-        return first_index - 1
-
-    def undo(self, index: int) -> UndoPlan:
+    def undo(self, index: int, with_values: bool = True) -> UndoPlan:
         """Plans the writes that revert all keys to this index. Raises NotRetainedError."""
-        result = UndoPlan(index, [], [])
-        for key, change in sorted(self._first_after(index).items()):
-            now, then = self.now(key), _version_at(change, index)
+        steps: dict[bytes, UndoStep] = {}
+        left: dict[bytes, str] = {}
+        for key, then in self._changed_since(index):
+            now = self.now(key)
             if isinstance(then, str):
-                result.left.append((key, then))
+                left[key] = then
             elif _content(then) == _content(now):
                 continue
             elif now is not None and now.session:
-                result.left.append((key, LOCKED))
-            elif then is not None and then.value is None:
-                result.left.append((key, TOO_LARGE))
+                left[key] = LOCKED
+            elif then is None:
+                steps[key] = UndoStep(key, now, None)
+            elif then.value is None:
+                left[key] = TOO_LARGE
             else:
-                result.changes.append(UndoStep(key, now, then))
-        return result
+                steps[key] = UndoStep(key, now, then if with_values else msgspec.structs.replace(then, value=None))
+        gaps = self.gaps(index) if self._recurse else []
+        return UndoPlan(
+            index, [steps.pop(key) for key in _sorted(steps)], [*gaps, *((key, left[key]) for key in _sorted(left))]
+        )
 
-    def newest(self, keys: set[bytes]) -> tuple[int, bytes]:
-        """The newest change of any of these keys."""
-        return max(((change.index, change.key) for change in self._changes() if change.key in keys), default=(0, b""))
+    def changed_after(self, index: int, keys: Collection[bytes]) -> Change | None:
+        """The newest change of any of these keys, if it is after this index."""
+        later = (change for _, change in self._scan(lambda segment: segment.index > index) if change.index > index)
+        return max((each for each in later if each.key in keys), key=lambda each: (each.index, each.key), default=None)
+
+
+class _Newest:
+    """Keeps the first ``limit`` positions, one per name. ``least``: changes with a smaller index cannot get in."""
+
+    def __init__(self, limit: int) -> None:
+        self.least = 0
+        self._limit = limit
+        self._found: dict[object, Position] = {}
+
+    def add(self, name: object, position: Position) -> None:
+        """Of the positions with one name, the first must be added first."""
+        if -position[0] >= self.least:
+            self._found.setdefault(name, position)
+            if len(self._found) > 2 * self._limit + 100:
+                first = sorted(self._found.items(), key=lambda item: item[1])[: self._limit]
+                self._found, self.least = dict(first), -first[-1][1][0]
+
+    def result(self) -> list[Position]:
+        return sorted(self._found.values())[: self._limit]
+
+
+def _sorted(items: Collection[Sortable]) -> list[Sortable]:
+    unsorted = list(items)
+    parts = (sorted(unsorted[at : at + SORTED_AT_ONCE]) for at in range(0, len(unsorted), SORTED_AT_ONCE))
+    return list(merge(*parts))
 
 
 def next_cursor(shown: list[Revision], before: PageCursor | None) -> PageCursor:
@@ -260,12 +376,10 @@ def next_cursor(shown: list[Revision], before: PageCursor | None) -> PageCursor:
     return PageCursor(index, count + before.shown if before is not None and before.at == index else count)
 
 
-def _version(entry: KVEntry) -> KeyVersion:
-    return KeyVersion(entry.value, len(entry.value), entry.flags, entry.create_index, entry.modify_index)
-
-
 def version_of(entry: KVEntry | None) -> KeyVersion | None:
-    return None if entry is None else _version(entry)
+    if entry is None:
+        return None
+    return KeyVersion(entry.value, len(entry.value), entry.flags, entry.create_index, entry.modify_index)
 
 
 def _content(what: KeyVersion | KVEntry | None) -> tuple[bytes | None, int] | None:
@@ -278,16 +392,19 @@ def _before(change: Change) -> KeyVersion | None:
     return KeyVersion(change.was, change.size, change.flags, change.create_index, change.modify_index)
 
 
-def _version_at(change: Change, index: int) -> KeyVersion | str | None:
-    """The key's version at an index; ``change`` is its first change after that index."""
-    invariant(change.index > index, "the change is older than the question", change=change.index, index=index)
-    return TOO_OFTEN if change.first_index <= index else _before(change)
+def _last_until(change: Change, at: int) -> int:
+    """The last index of the change that is known not to be after this time; 0 if there is none."""
+    if change.at <= at:
+        return change.index
+    return change.first_index if change.first_at <= at else 0
 
 
-def _last_before(change: Change, at: int) -> int:
-    """The last index that can belong to this time. The change ends later, but may have begun earlier."""
-    return (change.first_index if change.first_at > at else change.index) - 1
+def _moment(index: int, at: int) -> str:
+    return f"index {index} ({format_time(at // 1000 * SECOND)})"
 
 
-def _order(shown: Revision) -> tuple[int, bytes]:
-    return -shown.change.index, shown.change.key
+def _reason(gap: Gap) -> str:
+    if gap.cause == EXCLUDED:
+        return "its changes are not recorded (key_history.exclude_prefixes)"
+    texts = {DROPPED: "its history begins at {}", DAMAGED: "a damaged page has cost this server changes up to {}"}
+    return texts[gap.cause].format(_moment(gap.up_to, gap.at))

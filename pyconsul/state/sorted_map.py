@@ -23,6 +23,12 @@ def prefix_end(prefix: bytes) -> bytes | None:
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else None
 
 
+def common_prefix(one: bytes, other: bytes) -> bytes:
+    length = min(len(one), len(other))
+    differing = int.from_bytes(one[:length]) ^ int.from_bytes(other[:length])
+    return one[: length - (differing.bit_length() + 7) // 8]
+
+
 class Block(Generic[V]):
     """A run of adjacent names, with their values. ``newest``: the largest index of a value.
 

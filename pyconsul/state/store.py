@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.errors import ApplyError
-from pyconsul.formats import FIRST, SECOND
+from pyconsul.formats import FIRST, FOURTH, SECOND
 from pyconsul.model.txn import TxnOp, TxnResult
 from pyconsul.state import txn
 from pyconsul.state.acl import AclTables
@@ -125,6 +125,7 @@ class Store:
     def use_format(self, number: int) -> None:
         """Switches the log and the state to this data format."""
         self.format = number
+        self.history.stores_gaps = number >= FOURTH
         is_first = number == FIRST
         self.registration = (FirstReleaseRegistration if is_first else Registration)(self.catalog, self.sessions)
         self._txn = (FirstReleaseRunner if is_first else txn.Runner)(
@@ -210,8 +211,6 @@ class PendingRestore:
         store.first_index = store.applied_index + store.shift
         store.use_format(before.format)
         store.kv.stored_index = key_index
-        if before.history.on:  # the old history's indexes would be ambiguous
-            store.history.begin(store.first_index, before.history.now)
         store.effects.append(StateReplaced(before))
         return store
 

@@ -193,7 +193,7 @@ class RaftStorage:
         self.snapshots = SnapshotStore(snapshots_path, self._files, self._guard, valid, self._snapshot_installed)
         if meta is not None:
             self._snapshot_installed(meta)
-        self.history = HistoryFiles(self.path / HISTORY, self._files, self._guard)
+        self.history = HistoryFiles(self.path / HISTORY, self._files)
         self.recovered = recovered
         report(total, 0)
 

@@ -116,7 +116,7 @@ def day() -> None:
             do(c.KVSet(b"config/%d" % draw.randrange(EDITED), text), "anna")
             edits += 1
     history = machine.store.history
-    known = partial(HistoryReader, machine.store, recurse=True, may_see=lambda key: True)
+    known = partial(HistoryReader, machine.store, recurse=True)
     found, _ = known(b"config/").changes(100_000)
     others = len(known(b"").changes(100_000)[0]) - len(found)
     print(

@@ -96,6 +96,7 @@ TABLE: dict[str, Asked] = {
     "DELETE /v1/kv/{key}": Asked("/v1/kv/docker/?recurse"),
     "GET /v1/history/{key}": Asked("/v1/history/docker/?recurse", shows="docker/a"),
     "DELETE /v1/history/{key}": Asked("/v1/history/docker/a"),
+    "DELETE /v1/erase/{key}": Asked("/v1/erase/docker/?recurse"),
     "GET /v1/undo/{key}": Asked("/v1/undo/docker/?recurse", shows="docker/a"),
     "PUT /v1/undo/{key}": Asked("/v1/undo/docker/?recurse&to=0"),
     "PUT /v1/txn": Asked("/v1/txn", [{"KV": {"Verb": "delete", "Key": "docker/a"}}]),

@@ -1,11 +1,14 @@
-"""``/v1/history/`` and ``/v1/undo/``: former values of keys, and restoring them. HTTP reference, "History of keys".
+"""``/v1/history/``, ``/v1/undo/`` and ``/v1/erase/``: former values of keys. HTTP reference, "History of keys".
 
 Consul has no such endpoints. The history is read in a thread, because that is slow.
 """
 
 from __future__ import annotations
 
+import asyncio
+import logging
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
@@ -13,35 +16,41 @@ import msgspec
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route, Write
 from pyconsul.api.guards import filtered
-from pyconsul.api.keys.audit import BY_UNDO, audit_header
-from pyconsul.api.keys.kv import may_list
+from pyconsul.api.keys.audit import BY_KEY, BY_UNDO, audit_header
+from pyconsul.api.keys.kv import delete_command, may_change, may_list
 from pyconsul.api.keys.point_in_time import index_of
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.api.state_query import read_head
-from pyconsul.api.warning_head import unlogged_head
+from pyconsul.api.warning_head import WARNINGS_MAX, unlogged_head
 from pyconsul.codec import json
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import format_time
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.history import Author
 from pyconsul.model.kv import KVEntry, encode_entries
-from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
+from pyconsul.net.http.response import FALSE, JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
 from pyconsul.net.http.streaming import in_parts
-from pyconsul.server.backend import ReadMeta
+from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import HistoryForget, KVOp, Txn
+from pyconsul.state.history_pages import VALUE_MAX
 from pyconsul.state.history_reader import (
     TOO_LARGE,
     HistoryReader,
+    KeyRanges,
     KeyVersion,
     NotRetainedError,
     PageCursor,
+    Range,
     Revision,
     UndoPlan,
     UndoStep,
     next_cursor,
+    version_of,
 )
+from pyconsul.state.sorted_map import prefix_end
+from pyconsul.system.log import pairs
 from pyconsul.system.work_thread import WorkThread
 
 T = TypeVar("T")
@@ -58,6 +67,7 @@ UNDO_BATCH_KEYS = 2000
 """Keys per Raft log entry: applying one must not block the event loop for long."""
 UNDO_BATCH_BYTES = 8 << 20
 
+log = logging.getLogger("agent.http")
 reading = WorkThread("history")
 _author_of = msgspec.msgpack.Decoder(Author).decode
 
@@ -70,26 +80,40 @@ async def _require_history(call: Call) -> ReadMeta:
     return meta
 
 
-async def _past(call: Call) -> tuple[HistoryReader, ReadMeta]:
-    """The history of the requested keys, filtered by ACLs. Raises CallerError if the history is disabled."""
-    meta = await _require_history(call)
-    store = call.api.consensus.store
-    recurse, allows = "recurse" in call.query, call.access.allows
-    if recurse:
+def _allowed(call: Call) -> list[Range]:
+    """The keys whose history the token may see. Raises CallerError (403) where an empty result would mislead."""
+    key, access = call.argument, call.access
+    right = "key:write" if call.api.config.key_history.require_write else "key:read"
+    if "recurse" in call.query:
         may_list(call)
-    return HistoryReader(store, call.argument, recurse, lambda key: allows("key:read", key)), meta
+        found = KeyRanges(access.authorizer.readable(key, right), (key, prefix_end(key))).ranges
+    else:
+        found = [(key, None)] if access.allows(right, key) else []
+    if not found and right == "key:write":
+        raise CallerError(access.refusal(right, key), 403)
+    return found
 
 
-async def _read(work: Callable[[], T]) -> T:
-    """Runs ``work`` in the history thread. Raises CallerError (404) for what the history does not retain."""
-    try:
-        return await reading.run(work)
-    except NotRetainedError as error:
-        raise CallerError(str(error), 404) from error
+async def _search(call: Call, work: Callable[[Call, HistoryReader, ReadMeta], T]) -> T:
+    """Runs ``work`` in the history thread, on the requested keys that the token may see.
+
+    Raises CallerError (404) if the history is disabled, and for what it does not retain.
+    """
+    async with call.api.history_queue.turn((call.access.accessor_id, call.peer)):
+        meta = await _require_history(call)
+        call.authorize()  # it may have waited
+        past = HistoryReader(call.api.consensus.store, call.argument, "recurse" in call.query, _allowed(call))
+        try:
+            return await reading.run(partial(work, call, past, meta))
+        except NotRetainedError as error:
+            raise CallerError(str(error), 404) from error
 
 
-def _may_write(call: Call) -> None:
-    call.access.require("key_prefix:write" if "recurse" in call.query else "key:write", call.argument)
+def _warnings_head(unknown: list[tuple[bytes, str]], count: int) -> bytes:
+    """``unknown``: the first of ``count`` keys or prefixes that a response lacks, and why."""
+    named = WARNINGS_MAX if count <= WARNINGS_MAX else WARNINGS_MAX - 1
+    more = [f"and {count - named} more whose values are not kept"] if count > named else []
+    return unlogged_head([*(f"{quote(key)}: {why}" for key, why in unknown[:named]), *more])
 
 
 # Reads
@@ -97,30 +121,41 @@ def _may_write(call: Call) -> None:
 
 async def history(call: Call) -> Response:
     """The changes, or with ``at`` the keys as they were."""
-    past, meta = await _past(call)
-    head = read_head(past.index, meta)
-    if "at" in call.query:
-        return await _read(lambda: _entries_at(call, past, head))
-    return await _read(lambda: Response(200, _changes(call, past), JSON_HEAD + head, True))
+    return await _search(call, _entries_at if "at" in call.query else _changes)
 
 
-def _changes(call: Call, past: HistoryReader) -> bytes:
+def _changes(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
     query = call.query
     separator, with_values = query.raw("separator"), "facts" not in query
     cursor: PageCursor | None = None
     if "latest" in query:
-        found = past.latest(_limit(call, CHANGES_MAX), separator, only_deleted="deleted" in query)
+        found = past.latest(_limit(call, CHANGES_MAX), separator, "deleted" in query, with_values)
     else:
         before = _parse_cursor(query.get("before"))
-        found, cursor = past.changes(_limit(call, CHANGES_DEFAULT), before, separator)
+        limit = _limit(call, CHANGES_DEFAULT)
+        if with_values and limit > CHANGES_DEFAULT:  # do not load values that the page has no room for
+            limit = _page_length(past.changes(limit, before, separator, with_values=False)[0]) or 1
+        found, cursor = past.changes(limit, before, separator, with_values)
         length = _page_length(found) if with_values else len(found)
         if length < len(found):
             found = found[:length]
             cursor = next_cursor(found, before)
     since = {"Index": past.since, "Time": _time(past.since_at)}
     following = "" if cursor is None else f"{cursor.at}+{cursor.shown}"
-    parts = b",".join(json.encode(_serialize_change(each, with_values)) for each in found)
-    return b'{"Since":%b,"Next":%b,"Changes":[%b]}' % (json.encode(since), json.encode(following), parts)
+    changes = _list(_serialize_change(each, with_values) for each in found)
+    body = b"".join((b'{"Since":%b,"Next":%b,"Changes":' % (json.encode(since), json.encode(following)), changes, b"}"))
+    gaps = past.gaps()
+    return Response(200, body, JSON_HEAD + read_head(past.index, meta) + _warnings_head(gaps, len(gaps)), True)
+
+
+def _list(items: Iterable[dict[str, Any]]) -> bytearray:
+    """A JSON list, encoded item by item: the event loop cannot run during a call of the encoder."""
+    encoded = bytearray(b"[")
+    for item in items:
+        encoded += b"," if len(encoded) > 1 else b""
+        encoded += json.encode(item)
+    encoded += b"]"
+    return encoded
 
 
 def _limit(call: Call, default: int) -> int:
@@ -148,7 +183,8 @@ def _parse_cursor(text: str) -> PageCursor | None:
 def _page_length(found: list[Revision]) -> int:
     size = 0
     for number, each in enumerate(found):
-        size += sum(len(known.value or b"") for known in (each.before, each.after) if known is not None)
+        versions = filter(None, (each.before, each.after))
+        size += sum(known.size for known in versions if known.value is not None or known.size <= VALUE_MAX)
         if size > PAGE_BYTES:
             return max(1, number)
     return len(found)
@@ -180,18 +216,20 @@ def _time(at_ms: int) -> str:
     return format_time(at_ms * 1_000_000)
 
 
-def _entries_at(call: Call, past: HistoryReader, head: bytes) -> Response:
+def _entries_at(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
     """The keys as they were at the time ``at``."""
     index = index_of(call.query.get("at"), past, call.api.clock.wall())
-    entries, unknown = [], []
-    for key, was in past.state(index):
+    keys = past.state(index)
+    entries, unknown = [], past.gaps(index) if "recurse" in call.query else []
+    count = len(unknown)
+    for key, was in keys:
         if isinstance(was, KeyVersion) and was.value is not None:
             entries.append(KVEntry(key, was.value, was.flags, was.create_index, was.modify_index))
-        else:
-            unknown.append(f"{quote(key)}: {was if isinstance(was, str) else TOO_LARGE}")
+        elif (count := count + 1) <= WARNINGS_MAX:
+            unknown.append((key, was if isinstance(was, str) else TOO_LARGE))
     if "recurse" not in call.query and unknown:
-        raise NotRetainedError(unknown[0])
-    head += unlogged_head(unknown)
+        raise NotRetainedError(f"{quote(unknown[0][0])}: {unknown[0][1]}")
+    head = read_head(past.index, meta) + _warnings_head(unknown, count)
     if not entries:
         return Response(404, b"", head)
     if "raw" in call.query and "recurse" not in call.query:
@@ -212,50 +250,47 @@ async def _stream(first: list[KVEntry], others: Iterable[list[KVEntry]]) -> Asyn
 # Undo
 
 
-def _undo(call: Call, past: HistoryReader) -> UndoPlan:
+def _plan(call: Call, past: HistoryReader, with_values: bool = True) -> UndoPlan:
     to = call.query.get("to")
-    return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change())
+    return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change(), with_values)
 
 
 def _encode_undo(undo: UndoPlan, index: int, with_values: bool) -> bytes:
-    def encode_change(change: UndoStep) -> bytes:
-        now = change.now
-        before = None if now is None else KeyVersion(now.value, len(now.value), now.flags, 0, 0)
-        return json.encode(
-            {
-                "Key": to_text(change.key),
-                "Before": _serialize_value(before, with_values),
-                "After": _serialize_value(change.then, with_values),
-            }
-        )
+    changes = _list(
+        {
+            "Key": to_text(step.key),
+            "Before": _serialize_value(version_of(step.now), with_values),
+            "After": _serialize_value(step.then, with_values),
+        }
+        for step in undo.changes
+    )
+    left = _list({"Key": to_text(key), "Why": why} for key, why in undo.left)
+    return b"".join((b'{"To":%d,"Index":%d,"Changes":' % (undo.to, index), changes, b',"Left":', left, b"}"))
 
-    left = [{"Key": to_text(key), "Why": why} for key, why in undo.left]
-    changes = b",".join(map(encode_change, undo.changes))
-    return b'{"To":%d,"Index":%d,"Changes":[%b],"Left":%b}' % (undo.to, index, changes, json.encode(left))
+
+def _preview(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
+    with_values = "facts" not in call.query
+    body = _encode_undo(_plan(call, past, with_values), past.index, with_values)
+    return Response(200, body, JSON_HEAD + read_head(past.index, meta), True)
 
 
 async def preview_undo(call: Call) -> Response:
     """A dry run of ``undo``."""
-    past, meta = await _past(call)
-    with_values = "facts" not in call.query
-    body = await _read(lambda: _encode_undo(_undo(call, past), past.index, with_values))
-    return Response(200, body, JSON_HEAD + read_head(past.index, meta), True)
+    return await _search(call, _preview)
+
+
+def _checked_plan(call: Call, past: HistoryReader, meta: ReadMeta) -> tuple[UndoPlan, bytes]:
+    """The plan and the response body. Raises CallerError (409) if one of its keys has changed after ``cas``."""
+    seen = _number(call, "cas") if "cas" in call.query else None
+    found = _plan(call, past)
+    if seen is not None and (later := past.changed_after(seen, {step.key for step in found.changes})):
+        raise CallerError(f"{quote(later.key)} was changed since you looked, at index {later.index}: look again", 409)
+    return found, _encode_undo(found, past.index, "facts" not in call.query)
 
 
 async def undo(call: Call) -> Response:
     """Restores keys to their former values."""
-    past, _ = await _past(call)
-    seen = _number(call, "cas") if "cas" in call.query else None
-
-    def plan() -> UndoPlan:
-        found = _undo(call, past)
-        if seen is not None:
-            index, key = past.newest({change.key for change in found.changes})
-            if index > seen:
-                raise CallerError(f"{quote(key)} was changed since you looked, at index {index}: look again", 409)
-        return found
-
-    found = await _read(plan)
+    found, body = await _search(call, _checked_plan)
     done = 0
     for part in _batches(found.changes):
         result = await call.api.consensus.write(
@@ -265,8 +300,6 @@ async def undo(call: Call) -> Response:
             so_far = f" ({done} keys were brought back before)" if done else ""
             raise CallerError(f"nothing was undone{so_far}, somebody was faster: {result.errors[0].what}", 409)
         done += len(part)
-    with_values = "facts" not in call.query
-    body = await _read(lambda: _encode_undo(found, past.index, with_values))
     return Response(200, body, JSON_HEAD, True)
 
 
@@ -298,8 +331,41 @@ def _operation(change: UndoStep) -> KVOp:
 async def forget(call: Call) -> Response:
     """Purges the history of a key, or of a prefix."""
     await _require_history(call)  # otherwise the command would rule out a downgrade, for nothing
-    await call.api.consensus.write(HistoryForget(call.argument, "recurse" in call.query))
+    await _forget(call)
     return TRUE
+
+
+async def _forget(call: Call) -> None:
+    recurse, access = "recurse" in call.query, call.access
+    await call.api.consensus.write(HistoryForget(call.argument, recurse))
+    log.info(
+        "former values of keys are forgotten",
+        extra=pairs(
+            key=to_text(call.argument), recurse=recurse, accessorID=access.accessor_id, name=access.name,
+            client=call.peer,
+        ),
+    )  # fmt: skip
+
+
+async def erase(call: Call) -> Response:
+    """Deletes a key, or a prefix, and purges its history."""
+    command, consensus = delete_command(call), call.api.consensus
+
+    async def delete_and_forget() -> Response:
+        if not await consensus.write(command, audit_header(call, BY_KEY)):
+            return FALSE
+        try:
+            if not consensus.store.history.on:
+                await consensus.read(ReadMode.CONSISTENT)  # a follower may be behind
+            if consensus.store.history.on:
+                await _forget(call)
+        except PyconsulError as error:
+            text = f"{quote(call.argument)} is deleted, but its former values may not be forgotten: repeat the request"
+            log.warning(text, extra=pairs(error=error))
+            raise CallerError(f"{text} ({error})", 500) from error
+        return TRUE
+
+    return await asyncio.shield(delete_and_forget())  # also if the client goes away between the two
 
 
 ROUTES = (
@@ -321,7 +387,7 @@ ROUTES = (
             "key:write",
             "recurse",
             DONE,
-            guard=_may_write,
+            guard=may_change,
             statuses={404: "There is no history"},
         ),
     ),
@@ -342,8 +408,19 @@ ROUTES = (
             "key:write",
             "recurse to cas facts",
             ANY_OBJECT,
-            guard=_may_write,
+            guard=may_change,
             statuses={404: "The history does not know", 409: "Somebody has changed a key since the look"},
+        ),
+    ),
+    Route(
+        "/v1/erase/{key}",
+        DELETE=Write(
+            erase,
+            "Removes a key, or all with a prefix, and drops their former values",
+            "key:write",
+            "recurse cas",
+            DONE,
+            guard=may_change,
         ),
     ),
 )

@@ -234,7 +234,7 @@ def may_list(call: Call) -> None:
         call.access.require("key:list", call.argument)
 
 
-def _may_delete(call: Call) -> None:
+def may_change(call: Call) -> None:
     call.access.require("key_prefix:write" if "recurse" in call.query else "key:write", call.argument)
 
 
@@ -304,16 +304,15 @@ def check_delete(call: Call) -> None:
 
 def delete(call: Call) -> Answer:
     """Deletes a key, optionally with check-and-set, or all keys with a prefix."""
+    return _write(call, delete_command(call))
+
+
+def delete_command(call: Call) -> Command[bool]:
     query, key = call.query, call.argument
     check_delete(call)
-    command: Command[bool]
     if "recurse" in query:
-        command = KVDeleteTree(key)
-    elif "cas" in query:
-        command = KVDeleteCas(key, parse_number(query.get("cas")))
-    else:
-        command = KVDelete(key)
-    return _write(call, command)
+        return KVDeleteTree(key)
+    return KVDeleteCas(key, parse_number(query.get("cas"))) if "cas" in query else KVDelete(key)
 
 
 class DeferredWrite(Deferred):
@@ -372,7 +371,7 @@ ROUTES = (
         ),
         PUT=KeyWrite(put, "Writes a key", "key:write", "flags cas acquire release", DONE, BYTES, resource=argument),
         DELETE=KeyWrite(
-            delete, "Removes a key, or all with a prefix", "key:write", "recurse cas", DONE, guard=_may_delete
+            delete, "Removes a key, or all with a prefix", "key:write", "recurse cas", DONE, guard=may_change
         ),
     ),
 )

@@ -24,7 +24,7 @@ from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.server.membership import Membership
 from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
-from pyconsul.server.secondary.own_data_duties import examine_own_data, record_secondary
+from pyconsul.server.secondary.own_data_duties import examine_own_data, is_founding, record_secondary
 from pyconsul.server.secondary.replication import SecondaryReplication
 from pyconsul.state.effects import Effect, StateReplaced
 from pyconsul.system.clock import Clock
@@ -134,7 +134,7 @@ class LeaderDuties:
         # The key history raises the format. From then on, only a CA root marks the data as this datacenter's own.
         history = HistoryRetention(
             consensus, self._clock, logger, config.key_history, consensus.format_gate.oldest,
-            self._ca.begin if keeps else None,
+            self._ca.begin if keeps else None, is_founding(consensus.raft.core),
         )  # fmt: skip
         work.append(history.lead())
         self._running = [self._tasks.start(each) for each in work]

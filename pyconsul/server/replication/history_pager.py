@@ -1,67 +1,85 @@
-"""Pages the key history out from memory to disk, and removes the files of unreferenced pages."""
+"""Pages the key history out from memory to disk, discards damaged pages, and removes the files of unreferenced ones.
+
+No error of these files stops the server: a page that cannot be written stays in memory.
+"""
 
 from __future__ import annotations
 
+import logging
 import weakref
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from pyconsul.errors import DiskFullError
+from pyconsul.errors import StorageError
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.state.history import History
 from pyconsul.state.history_pages import Page
 from pyconsul.storage.history_files import HistoryFiles
+from pyconsul.system.log import pairs
 
 PAGES_BATCH = 16
 """Pages written in one job: log writes wait meanwhile."""
 SHARE = 16
 """With a backlog, one page in this many is written per job: else large changes could outpace the paging."""
+NOT_REMOVED = "former values of keys stay on the disk"
 
 
 class HistoryPager:
     """``history``: returns the current history, which a snapshot may replace."""
 
-    def __init__(self, files: HistoryFiles, writer: DiskWriter, history: Callable[[], History]) -> None:
+    def __init__(
+        self, files: HistoryFiles, writer: DiskWriter, history: Callable[[], History], logger: logging.Logger
+    ) -> None:
         self._files = files
         self._writer = writer
         self._history = history
-        self._refused: deque[Page] = deque()
-        """Pages that did not fit on the disk."""
+        self._logger = logger
+        self._is_storing = False
+        self._is_failing = False
         self._unused: deque[Path] = deque()
+        if files.startup_error is not None:
+            logger.error(NOT_REMOVED, extra=pairs(error=files.startup_error))
 
     def tick(self) -> None:
         """Call it periodically."""
         history = self._history()
-        waiting = [*_drain(self._refused), *history.in_memory]
-        if waiting:
-            count = max(PAGES_BATCH, len(waiting) // SHARE)
-            pages, history.in_memory = waiting[:count], waiting[count:]
-            self._writer.run(partial(self._store, pages))
-        if self._unused:
-            self._writer.free(partial(self._remove, _drain(self._unused)))
+        if damaged := history.discard_damaged():
+            self._logger.error(
+                "damaged pages of the history of keys are dropped; the keys themselves are not affected",
+                extra=pairs(pages=len(damaged), up_to=max(page.index for page in damaged), error=damaged[0].damage),
+            )
+        waiting = [page for page in history.pages if isinstance(page, Page) and page.data is not None]
+        if waiting and not self._is_storing:
+            self._is_storing = True
+            self._writer.run(partial(self._store, waiting[: max(PAGES_BATCH, len(waiting) // SHARE)]))
+        if self._unused:  # to which other threads append
+            self._writer.free(partial(self._remove, [self._unused.popleft() for _ in range(len(self._unused))]))
 
     def _store(self, pages: Sequence[Page]) -> None:
         """Writes pages. Runs in the disk writer's thread."""
-        for number, page in enumerate(pages):
-            data = page.data
-            if data is None:
-                continue
-            try:
-                path = self._files.write(data)
-            except DiskFullError:
-                self._refused.extend(pages[number:])
-                return
-            weakref.finalize(page, self._unused.append, path).atexit = False
-            page.load = partial(self._files.read, path, len(data))
-            page.data = None
+        try:
+            for page in pages:
+                assert page.data is not None
+                path = self._files.write(page.data)
+                weakref.finalize(page, self._unused.append, path).atexit = False
+                page.load = partial(self._files.read, path, page.size)
+                page.data = None
+            self._is_failing = False
+        except StorageError as error:
+            if not self._is_failing:
+                self._logger.warning("the history of keys stays in memory", extra=pairs(error=error))
+            self._is_failing = True
+        finally:
+            self._is_storing = False
 
     def _remove(self, paths: Sequence[Path]) -> None:
+        failed = None
         for path in paths:
-            self._files.remove(path)
-
-
-def _drain(items: deque) -> list:  # type: ignore[type-arg]
-    """Drains a deque, to which another thread may append meanwhile."""
-    return [items.popleft() for _ in range(len(items))]
+            try:
+                self._files.remove(path)
+            except StorageError as error:
+                failed = error
+        if failed is not None:
+            self._logger.error(NOT_REMOVED, extra=pairs(error=failed))

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 CHUNK_BYTES = 256 * 1024
 """The size of a chunk on the network: small enough not to delay heartbeats."""
 
+GROUP_PIECES_MAX = 8
+
 REST_SHARE = 3
 REST_SECONDS_MAX = 0.05
 """Throttling in favour of requests: after each step, a snapshot pauses for this many times as long as the step took."""
@@ -309,13 +311,13 @@ def restore_newest(storage: RaftStorage, logger: logging.Logger) -> StateMachine
 
 
 def _grouped(chunks: Iterator[bytes], size: int) -> Iterator[bytes]:
-    """Joins small pieces into fewer, larger ones."""
+    """Joins small pieces into fewer, larger ones. Empty pieces stand for work, so there is a limit on the count."""
     group: list[bytes] = []
     total = 0
     for chunk in chunks:
         group.append(chunk)
         total += len(chunk)
-        if total >= size:
+        if total >= size or len(group) == GROUP_PIECES_MAX:
             yield b"".join(group)
             group, total = [], 0
     if group:

@@ -73,6 +73,9 @@ class StateMachine:
             at, by = self._by
             history.take(index + store.shift, at, by)
         if store.successor is not None:
+            if history.on:  # it begins anew, because its indexes would be ambiguous
+                at = max(history.now, parse_header(data)[0])
+                store.successor.history.begin(store.successor.first_index, at, history.excluded)
             self.store, self._watches = store.successor, store.successor.watches
             store.watches.fire_all()
         if self._watches.pending:

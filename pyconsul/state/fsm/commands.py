@@ -298,6 +298,33 @@ class HistoryForget(Command[bool], frozen=True, tag=69):
         return True
 
 
+class HistoryExclude(Command[bool], frozen=True, tag=70):
+    """Sets the prefixes that the key history does not record, and turns it on. Result: True.
+
+    ``at``: the time, in milliseconds since 1970.
+    """
+
+    prefixes: list[bytes]
+    at: int
+
+    def apply(self, index: int, store: Store) -> bool:
+        (store.history.exclude if store.history.on else store.history.begin)(index, self.at, self.prefixes)
+        return True
+
+
+class HistoryTrim(Command[bool], frozen=True, tag=71):
+    """Drops the oldest changes of the keys with a prefix. ``up_to`` and ``at``: as in HistoryKeep. Result: True."""
+
+    prefix: bytes
+    up_to: int
+    at: int
+
+    def apply(self, index: int, store: Store) -> bool:
+        if store.history.on:
+            store.history.trim(self.prefix, self.up_to, self.at)
+        return True
+
+
 class AuthoritySet(Command[bool], frozen=True, tag=80):
     """Replaces the Connect CA by check-and-set. Result: bool (False: a concurrent write won).
 
@@ -432,6 +459,7 @@ class RestoreEnd(Command[bool], frozen=True, tag=113):
     pieces: int = 0
     index: int = 0
     key_index: int = 0
+    signed = True  # the history begins anew at the time in the header
 
     def apply(self, index: int, store: Store) -> bool:
         new = store.restoring
@@ -450,7 +478,7 @@ AnyCommand = Union[  # noqa: UP007
     KVSet, KVCas, KVLock, KVUnlock, KVDelete, KVDeleteCas, KVDeleteTree, SessionCreate, SessionDestroy, Register,
     Deregister, Txn, TombstoneReap, AutopilotConfigSet, CoordinateBatch, FormatSet, HistoryKeep, HistoryForget,
     AuthoritySet, ConfigEntrySet, ConfigEntryDelete, AclSet, AclDelete, AclBootstrap, PreparedQuerySet,
-    PreparedQueryDelete, RestorePiece, RestoreEnd,
+    PreparedQueryDelete, RestorePiece, RestoreEnd, HistoryExclude, HistoryTrim,
 ]
 # fmt: on
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.formats import FIRST, SECOND, THIRD
+from pyconsul.formats import FIRST, FOURTH, SECOND, THIRD
 from pyconsul.model import acl, autopilot, ca, catalog, config_entry, history, kv, session, txn
 from pyconsul.model import prepared_query as query
 from pyconsul.state import store
@@ -29,6 +29,7 @@ COMMANDS: Mapping[type[c.Command[Any]], int] = {
         SECOND,
     ),
     **dict.fromkeys((c.FormatSet, c.HistoryKeep, c.HistoryForget), THIRD),
+    **dict.fromkeys((c.HistoryExclude, c.HistoryTrim), FOURTH),
 }  # fmt: skip
 
 VERBS: Mapping[str, int] = {

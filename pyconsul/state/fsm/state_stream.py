@@ -54,22 +54,25 @@ _head_decoder = msgspec.msgpack.Decoder(_Head)
 
 
 def write_snapshot(contents: Contents) -> Iterator[bytes]:
-    """Chunks of at most CHUNK_BYTES_MAX. Each step does a bounded amount of work (one frame)."""
+    """Chunks of at most CHUNK_BYTES_MAX. Each step does a bounded amount of work: one frame, or an empty chunk."""
     is_first = contents.format == FIRST
     counts = {kind: len(rows) for kind, rows in contents.rows.items() if len(rows) or (not is_first and kind < HISTORY)}
     version = FIRST_VERSION if contents.format <= SECOND else contents.format
     yield MAGIC + _frame(_HEAD, _encode(_Head(version, contents.index, contents.kv_index, counts)))
     for kind, rows in contents.rows.items():
         for payload in _payloads(rows):
-            yield from _chunks(_frame(kind, payload))
+            yield from _chunks(_frame(kind, payload)) if payload else (b"",)
     yield _frame(_END, _encode([]))
 
 
 def _payloads(rows: Iterable[Any]) -> Iterator[bytes]:
-    """Arrays of rows."""
+    """Arrays of rows. A row that is None ends a step, with an empty result."""
     encoded = bytearray()
     count = 0
     for row in rows:
+        if row is None:
+            yield b""
+            continue
         _encode_into(row, encoded, -1)
         count += 1
         if len(encoded) >= _FRAME_BYTES_TARGET or count == _ROWS_MAX:

@@ -103,7 +103,7 @@ def _check_history(cluster: Cluster) -> None:
     """All servers tell the same of the past of keys, whatever they went through."""
     known = {}
     for each in cluster.nodes.values():
-        past = HistoryReader(each.raft.machine.store, b"", True, lambda key: True)
+        past = HistoryReader(each.raft.machine.store, b"", True)
         changes, _ = past.changes(1000)
         known[each.name] = (past.since, changes)
         cluster.checker.count("changes in histories", len(changes))

@@ -49,6 +49,8 @@ def compare(now: Store, then: Store) -> None:
     assert (now.applied_index, now.kv.stored_index) == (then.applied_index, then.kv.stored_index)
     marks = dict(now.index_table.freeze())
     assert {name: marks.get(name) for name, _ in then.index_table.freeze()} == dict(then.index_table.freeze())
+    # These logs also drop the history up to future indexes, as no leader does. Only loading removes such values.
+    now.history.load([row for row in now.history.freeze() if row is not None])
     for kind in PARTS.keys() - {INDEX_TABLE}:  # later versions have more of those
         assert list(now.parts[kind].freeze()) == list(then.parts[kind].freeze()), f"rows of kind {kind}"
 

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyconsul.formats import FORMAT
 from pyconsul.model.catalog import Check, Node
 from pyconsul.model.history import Author
 from pyconsul.model.kv import KVEntry
@@ -19,6 +20,7 @@ from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import parse_header, with_header, with_header_of, with_timestamp, without_header
 from pyconsul.state.fsm.state_stream import encode_rows
+from pyconsul.state.history_limits import excess, expired
 from pyconsul.state.history_reader import (
     LOCKED,
     TOO_LARGE,
@@ -56,9 +58,9 @@ pauses = st.sampled_from([0, 1000, 100_000, 30 * HOUR])
 class Server:
     """A state machine whose commands tell who wrote them, and when."""
 
-    def __init__(self) -> None:
+    def __init__(self, number: int = FORMAT) -> None:
         self.machine = StateMachine(Store())
-        self.machine.store.use_format(3)
+        self.machine.store.use_format(number)
         self.now = BEGUN
         self.do(c.HistoryKeep(True, 0, BEGUN))
 
@@ -76,7 +78,7 @@ class Server:
         return self.machine.applied_index
 
     def past(self, key: bytes = b"", recurse: bool = True) -> HistoryReader:
-        return HistoryReader(self.store, key, recurse, lambda key: True)
+        return HistoryReader(self.store, key, recurse)
 
     def content(self) -> dict[bytes, tuple[bytes, int]]:
         return {entry.key: (entry.value, entry.flags) for entry in self.store.kv.list(b"")}
@@ -101,7 +103,6 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 def set_small(patch: pytest.MonkeyPatch) -> None:
     for module in (history, history_pages):
         patch.setattr(module, "PAGE_BYTES", 150)
-    patch.setattr(history_pages, "PAGE_CHANGES", 2)
     for name, value in (("OPEN_MAX", 3), ("CLOSED_AT_ONCE", 2), ("SMALL_TREE_KEYS", 2), ("PACE_MAX", 3)):
         patch.setattr(history, name, value)
 
@@ -269,7 +270,7 @@ def test_the_time_of_a_hidden_change_is_hidden(server: Server, small: None) -> N
     for number in range(9):
         server.do(c.KVSet(b"secret" if number % 3 else b"a", b"%d" % number * 100), HOUR)
         was[server.now] = server.content()[b"a"][0]
-    past = HistoryReader(server.store, b"", True, lambda key: key == b"a")
+    past = HistoryReader(server.store, b"", True, [(b"a", b"a\0")])
     indexes = {at: past.index_at(at) for at in was}
     assert len(set(indexes.values())) == len(set(was.values())) == 3
     assert {at: [known.value for _, known in past.state(index)] for at, index in indexes.items()} == {
@@ -279,12 +280,13 @@ def test_the_time_of_a_hidden_change_is_hidden(server: Server, small: None) -> N
 
 def test_old_changes_are_dropped(server: Server, small: None) -> None:
     indexes = [server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR) for n in range(50)]
-    assert server.store.history.excess(1 << 20, BEGUN) == (0, 0)
-    up_to, at = server.store.history.excess(1 << 20, BEGUN + 10 * HOUR + 1)
-    assert indexes[5] < up_to <= indexes[9] and at <= BEGUN + 10 * HOUR  # whole pages
+    assert expired(server.store.history, BEGUN) is excess(server.store.history, 1 << 20, False) is None
+    old = expired(server.store.history, BEGUN + 9 * HOUR + 1)
+    assert (old.up_to, old.at) == (indexes[8], BEGUN + 9 * HOUR)
     size = server.store.history.size
-    up_to, at = server.store.history.excess(size // 2, BEGUN)
-    server.do(c.HistoryKeep(True, up_to, at))
+    found = excess(server.store.history, size // 2, False)
+    up_to = found.up_to
+    server.do(c.HistoryKeep(True, up_to, found.at))
     assert 0 < server.store.history.size <= size // 2
     assert known(server, up_to) != {} and server.past().since == up_to
     with pytest.raises(NotRetainedError):
@@ -304,11 +306,11 @@ def test_what_is_forgotten_is_nowhere(server: Server, small: None) -> None:
     server.do(c.HistoryForget(b"app/secret", recurse=False))
     assert server.past(b"app/secret").changes(10) == ([], None)
     kept = b"".join(server.machine.snapshot())
-    while server.store.history.forgotten:
+    while server.store.history.purges:
         server.machine.tidy()
     assert b"".join(server.machine.snapshot()) == kept
     assert server.past(b"app/other").changes(1000) == others
-    held = [change.was for page in server.store.history.pages for change in page.changes()]
+    held = [change.was for page in server.store.history.pages for change in next(page.batches())]
     assert any(b"other" in was for was in held if was) and not any(b"secret" in was for was in held if was)
 
 

@@ -195,6 +195,8 @@ key_history {
   max_size = 1127
   max_age = "131s"
   upgrade_delay = "1131s"
+  exclude_prefixes = ["every-exclude_prefixes-1", "every-exclude_prefixes-2"]
+  require_write = true
 }
 http_config {
   block_endpoints = ["every-block_endpoints-1", "every-block_endpoints-2"]

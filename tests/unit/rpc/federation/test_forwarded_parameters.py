@@ -96,6 +96,7 @@ REQUESTS = {
     "DELETE /v1/kv/{key}": Request("/v1/kv/docker/a", None, _KEYS),
     "GET /v1/history/{key}": Request("/v1/history/docker/a"),
     "DELETE /v1/history/{key}": Request("/v1/history/docker/", None, "/v1/history/docker/?recurse"),
+    "DELETE /v1/erase/{key}": Request("/v1/erase/docker/a", None, _KEYS),
     "PUT /v1/txn": Request("/v1/txn", [{"KV": {"Verb": "get", "Key": "docker/a"}}]),
     "GET /v1/internal/ui/service-topology/{service}": Request("/v1/internal/ui/service-topology/entry"),
     "GET /v1/catalog/node-services/{node}": Request("/v1/catalog/node-services/n2"),

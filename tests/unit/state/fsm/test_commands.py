@@ -15,7 +15,7 @@ from pyconsul.model.acl import AuthMethod, Token
 from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
-from pyconsul.model.history import Author, Change
+from pyconsul.model.history import Author, Change, Gap
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.model.session import ServiceCheckRef, Session
 from pyconsul.state.fsm import commands as c
@@ -56,6 +56,8 @@ ALL = [
     c.FormatSet(3, "0.2.0"),
     c.HistoryKeep(True, 5, 1_700_000_000_000),
     c.HistoryForget(b"k", True),
+    c.HistoryExclude([b"secret/"], 1_700_000_000_000),
+    c.HistoryTrim(b"tmp/", 5, 1_700_000_000_000),
     c.RestorePiece("i", 3, 2, b"rows"),
     c.RestoreEnd("i", 4, 90, 50),
 ]
@@ -75,7 +77,7 @@ def test_commands_are_stored_as_released_versions_read_and_wrote_them() -> None:
 
 
 def test_the_history_is_stored_as_released_versions_read_and_wrote_it() -> None:
-    layouts.check("history", {kind.__name__: kind for kind in (Author, Change)}, FORMAT)
+    layouts.check("history", {kind.__name__: kind for kind in (Author, Change, Gap)}, FORMAT)
 
 
 def test_a_command_never_gets_other_fields() -> None:

@@ -1,0 +1,69 @@
+"""Which changes a leader drops to keep the key history within its limits of age and size."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from heapq import nsmallest
+from itertools import chain
+from operator import attrgetter
+
+from pyconsul.model.history import DROPPED, Change, Gap
+from pyconsul.state.history import History
+from pyconsul.state.history_pages import Segment, heaviest_prefix
+
+GAPS_MAX = 64
+"""Prefixes whose history begins later than the rest. When there are so many, a shorter one replaces some."""
+PAGES_READ_MAX = 2
+"""Per check, of the pages that hold both expired and newer changes."""
+
+
+def expired(history: History, oldest_at: int) -> Gap | None:
+    """The changes before this time, if there are any."""
+    partly = (each for each in history.pages if each.oldest_at < oldest_at <= each.at and each.oldest > history.since)
+    read = (next(each.batches(), []) for each in nsmallest(PAGES_READ_MAX, partly, key=attrgetter("oldest")))
+    changes: Iterable[Segment | Change] = chain(history.pages, history.closed, history.open.values(), *read)
+    old = [(each.index, each.at) for each in changes if each.at < oldest_at and each.index > history.since]
+    old += [(gap.up_to, gap.at) for gap in history.gaps if gap.at < oldest_at]
+    return Gap(b"", *max(old), DROPPED) if old else None
+
+
+def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
+    """The changes to drop next, if the pages are larger than this.
+
+    ``by_prefix``: the oldest of the prefix that takes the most, and at most half of them. Otherwise the oldest of all.
+    """
+    pages, prefix = [page for page in history.pages if page.size], b""
+    wanted = _size(pages) - bytes_max
+    if wanted <= 0:
+        return None
+    if by_prefix:
+        pages = _without_last_bulk(pages, bytes_max // 2)
+        prefix = heaviest_prefix((page.prefix, page.size) for page in pages)
+    gaps = [gap for gap in history.gaps if gap.cause == DROPPED]
+    is_full = len(gaps) >= GAPS_MAX
+    while is_full and not any(gap.prefix.startswith(prefix) for gap in gaps):
+        prefix = prefix[:-1]
+    if prefix:
+        pages = [page for page in pages if page.prefix.startswith(prefix)]
+        wanted = min(wanted, _size(pages) // 2)
+    for page in sorted(pages, key=attrgetter("index")):
+        wanted -= page.size
+        if wanted <= 0:
+            break
+    replaced = [(gap.up_to, gap.at) for gap in gaps if is_full and gap.prefix.startswith(prefix)]
+    return Gap(prefix, *max([(page.index, page.at), *replaced]), DROPPED)
+
+
+def _without_last_bulk(pages: list[Segment], bytes_max: int) -> list[Segment]:
+    """Spares the newest command that filled several pages, unless they exceed this size: it may be a folder that was
+    deleted by mistake, and that is no churn.
+    """
+    counts = Counter(page.index for page in pages)
+    newest = max((index for index, count in counts.items() if count > 1), default=0)
+    others = [page for page in pages if page.index != newest]
+    return others if _size(pages) - _size(others) <= bytes_max else pages
+
+
+def _size(pages: list[Segment]) -> int:
+    return sum(page.size for page in pages)

@@ -1,0 +1,67 @@
+"""The key history in snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from pyconsul.model.history import Change, Gap, HistoryRow
+from pyconsul.state.history_pages import Segment
+from pyconsul.state.history_purges import Purges
+
+HEAD, PAGE, CLOSED, OPEN, GAP = range(5)
+"""Kinds of rows. ``GAP`` is new in format 4."""
+ROW_CHANGES = 256
+
+_encode = msgspec.msgpack.Encoder().encode
+decode_number = msgspec.msgpack.Decoder(int).decode
+decode_changes = msgspec.msgpack.Decoder(list[Change]).decode
+decode_gap = msgspec.msgpack.Decoder(Gap).decode
+
+
+def head_row(since: int, since_at: int, now: int) -> HistoryRow:
+    return HistoryRow(HEAD, since, since_at, _encode(now))
+
+
+def change_rows(kind: int, changes: Sequence[Change]) -> Iterator[HistoryRow]:
+    for begin in range(0, len(changes), ROW_CHANGES):
+        yield HistoryRow(kind, 0, 0, _encode(changes[begin : begin + ROW_CHANGES]))
+
+
+class HistoryView:
+    """A point-in-time view of the history's rows. ``rows`` begins with the head. Pages are read lazily.
+
+    Pending purges are applied, so the rows do not depend on how far a server has come with them.
+    """
+
+    def __init__(
+        self, rows: list[HistoryRow], pages: list[Segment], purges: Purges, gaps: list[Gap], stores_gaps: bool
+    ) -> None:
+        self._rows = rows
+        self._pages = pages
+        self._purges = purges
+        self._gaps = gaps
+        self._stores_gaps = stores_gaps
+
+    def __len__(self) -> int:
+        """Excludes the pages, whose number is not known until all are built."""
+        return len(self._rows)
+
+    def __iter__(self) -> Iterator[HistoryRow | None]:
+        """None: no row, but work was done, so the caller may want to pause."""
+        yield from self._rows
+        gaps = list(self._gaps)
+        for segment in self._pages:
+            for page in self._purges.pages(segment):
+                if page is not None and (data := page.read()) is not None:
+                    yield HistoryRow(PAGE, page.index, page.at, data)
+                yield None
+            if segment.damage:
+                gaps.append(segment.gap())
+        if self._stores_gaps:
+            yield from (HistoryRow(GAP, 0, 0, _encode(gap)) for gap in gaps)
+        elif gaps:  # format 3 can only say that the whole history begins after the damage
+            head = self._rows[0]
+            since, since_at = max((head.index, head.at), *((gap.up_to, gap.at) for gap in gaps))
+            yield HistoryRow(HEAD, since, since_at, head.data)
