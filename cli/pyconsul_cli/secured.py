@@ -21,6 +21,7 @@ from pyconsul_cli.commands.keygen import new_key
 from pyconsul_cli.secured_files import (
     CA_FILE,
     CERTIFICATE,
+    CONFIG_FOLDER,
     DROP_IN,
     GOSSIP_KEY,
     SETTINGS,
@@ -127,6 +128,20 @@ class SecuredFolder:
     def missing(self) -> list[str]:
         """Names of the hosts whose folders are missing or incomplete."""
         return [name for name in self.cluster.all if not (self.path / name / SETTINGS).exists()]
+
+    def without_require_write(self) -> list[str]:
+        """The servers whose files do not mention ``require_write``, as those of older versions. Raises CommandError."""
+        servers = [name for part in self.cluster.datacenters for name in part.hosts]
+        try:
+            return [
+                name
+                for name in servers
+                if not any(
+                    b"require_write" in file.read_bytes() for file in (self.path / name / CONFIG_FOLDER).glob("*.hcl")
+                )
+            ]
+        except OSError as error:
+            raise CommandError(f"Cannot read {error.filename}: {errno_text(error)}") from error
 
     def write(self, tokens: Mapping[str, str] | None = None) -> None:
         """Generates what is missing. Raises CommandError.

@@ -61,6 +61,13 @@ acl {{
   enabled        = true
   default_policy = "deny"
 {tokens}}}
+{history}"""
+
+REQUIRE_WRITE = "key_history { require_write = true }"
+_HISTORY = f"""
+# Former and deleted values of keys stay readable, but only for tokens that may write the key. pyconsul 0.2.0 and older
+# do not know this setting, and do not start with it.
+{REQUIRE_WRITE}
 """
 
 _EXPECT = """
@@ -157,6 +164,7 @@ def files_of_host(host: Host) -> dict[str, str]:
         follow=_FOLLOW.format(primary=host.primary, servers=_listed(host.primary_servers)) if host.primary else "",
         expect=_EXPECT.format(count=host.founders) if host.founders else "",
         tokens=tokens,
+        history=_HISTORY if host.is_server else "",
     )
     return {DROP_IN: _DROP_IN, SHELL: _SHELL.format(url=https_url(local)), SETTINGS: settings}
 

@@ -234,7 +234,9 @@ def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) ->
             client.start(wait=False)
             wait_for("the client agent is registered", lambda: "web1 " in run("catalog nodes").stdout)
             done = run("doctor")
-            assert (done.returncode, done.stdout) == (0, "Checked node1, node2, web1.\nNothing is open.\n"), done
+            note, _, rest = done.stdout.partition("\n\n")
+            assert (done.returncode, rest) == (0, "Checked node1, node2, web1.\nNothing is open.\n"), done
+            assert "for up to 30 days" in note and "Every token that may write the key" in note
     finally:
         cluster.send_signal(signal.SIGINT)
         cluster.wait(60)

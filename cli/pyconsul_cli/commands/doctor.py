@@ -35,6 +35,7 @@ def run(context: Context) -> int:
     from pyconsul.gossip.member import ALIVE, FAILED
     from pyconsul_cli.diagnostics import find, secured
     from pyconsul_cli.hints import leaderless
+    from pyconsul_cli.history_note import history_note
     from pyconsul_cli.terminal import one_line
 
     context.no_arguments()
@@ -71,6 +72,8 @@ def run(context: Context) -> int:
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
         context.explain(f"{together}\n")
+    if kept := history_note(client, [agent.self_info for agent in agents if agent.self_info is not None]):
+        context.explain(f"{kept}\n")
     context.explain("\n".join(map(one_line, [f"Checked {', '.join(agent.name for agent in agents)}.", *notes])))
     context.explain(
         "See above for what is open." if findings else "Nothing is open." if not notes else "All else is closed."
@@ -218,7 +221,8 @@ COMMANDS = {
         about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "
         "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
         "keys, rights of everybody, different versions, a primary_datacenter that is not in force. If there is no "
-        "leader, it first says why, and what helps. It changes nothing.\n\n"
+        "leader, it first says why, and what helps. A note says for how long, and for whom, former values of keys "
+        "stay readable. It changes nothing.\n\n"
         "It exits with 0 when nothing is open, with 2 when something is or there is no leader, and with 1 when the "
         "agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),

@@ -9,6 +9,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.settings import Settings
 
+NOTE_TIMEOUT_S = 10.0
 REMOTE = tuple(flag for flag in CLIENT_FLAGS if flag.name != "http-addr")
 
 
@@ -33,6 +34,7 @@ def run(context: Context) -> int:
         raise CommandError(f"Source and target are the same agent, {source.authority}: name the other by -http-addr")
     try:
         with failing("Error migrating"):
+            _print_history_note(context, target)
             if flags.boolean("agents"):
                 return cut_over(context, source, target)
             return asyncio.run((move if flags.boolean("snapshot") else copy)(context, source, target))
@@ -44,6 +46,21 @@ def run(context: Context) -> int:
         else:
             context.err("Interrupted. The same command goes on from here.")
         raise
+
+
+def _print_history_note(context: Context, target: Settings) -> None:
+    from pyconsul.client.http.client import Client
+    from pyconsul.client.http.errors import ClientError
+    from pyconsul_cli.history_note import history_note
+
+    with Client(target) as client:
+        client.timeout_s = NOTE_TIMEOUT_S
+        try:
+            agents = [client.get("/v1/agent/self").json_object()]
+        except ClientError:
+            agents = []  # a token for copying keys need not have agent:read
+        if note := history_note(client, agents):
+            context.explain(f"{note}\n")
 
 
 def _remote(context: Context, address: str) -> Settings:

@@ -65,10 +65,12 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
     missing = folder.missing()
     if not missing:
         context.out(f"{folder.path} has all of {', '.join(cluster.all)} already. Nothing was changed.")
+        _print_history(context, folder, ())
         return 0
     folder.write(_tokens(context, folder, missing))
     context.out(f"Made in {folder.path}: {', '.join(missing)}. What was there is as it was.\n")
     _print_copy_steps(context, folder, missing)
+    _print_history(context, folder, missing)
     return 0
 
 
@@ -227,9 +229,27 @@ def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
     hosts = folder.cluster.hosts
     context.out(f"Made {folder.path}, with a folder for each host. It holds the keys of the cluster: keep it secret.\n")
     _print_copy_steps(context, folder, hosts)
+    _print_history(context, folder, hosts)
     context.out(f"\n{token_text(folder)}\n")
     context.out(f"To use the cluster from here:  . {folder.path}/use.sh")
     context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
+
+
+def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str]) -> None:
+    """Who may read former values: at the servers among ``made``, and at those that an older version has set up."""
+    from pyconsul_cli.secured_files import CONFIG_FOLDER, REQUIRE_WRITE
+
+    if any(name in folder.cluster.datacenter_of(name).hosts for name in made):
+        context.out(
+            "\nFormer and deleted values of keys stay readable for 30 days. These servers show them only to tokens that"
+            "\nmay write the key (key_history.require_write). With this setting, pyconsul 0.2.0 and older do not start."
+        )
+    if older := folder.without_require_write():
+        context.out(
+            f"\nThe files of {', '.join(older)} let every token that may read a key read its former and deleted values."
+            f"\nTo require write access, upgrade these servers, write this into /{CONFIG_FOLDER}/zz-own.hcl on each,"
+            f"\nand restart them one by one:\n\n    {REQUIRE_WRITE}"
+        )
 
 
 def token_text(folder: SecuredFolder) -> str:
@@ -276,7 +296,7 @@ COMMANDS = {
         flags_anywhere=True,
         about="Makes a folder for each host with all that its agent needs for a cluster in which everything is "
         "encrypted and nobody may do anything without a token: configuration, certificate, keys, tokens. It prints "
-        "what to copy where, and your token.\n\n"
+        "what to copy where, and your token. Former values of keys are shown only to tokens that may write them.\n\n"
         "To add a host later, run it again with the same DIR. What is there stays as it is. Three to five servers are "
         "enough: name further hosts with -client. With another -datacenter, the new hosts are a cluster of their own, "
         "in which the same tokens and policies hold. Only -client, another datacenter and -rotate ask the running "

@@ -140,3 +140,22 @@ def test_an_unset_variable_does_not_erase_everything(run: Run, agent: CannedAgen
     assert (code, said, agent.requests) == (1, "Nothing was deleted.\n", [])
     assert run("kv", "delete", "-forget", "-recurse", "", stdin=b"y\n", environ=agent.environ)[0] == 0
     assert agent.requests == ["DELETE /v1/erase/?recurse="]
+
+
+def test_deleting_and_forgetting_in_one_step(run: Run, at_terminal: AtTerminal, environ: dict[str, str]) -> None:
+    def known() -> set[str]:
+        return {
+            each["Key"] for each in json.loads(run("kv", "history", "-format=json", "-recurse", environ=environ)[1])
+        }
+
+    for key in ("a", "b", "c/1", "c/2", "d"):
+        run("kv", "put", key, "secret", environ=environ)
+    assert run("kv", "delete", "d", environ=environ) == (0, "Success! Deleted key: d\n", "")
+    index = json.loads(run("kv", "get", "-format=json", "b", environ=environ)[1])["ModifyIndex"]
+    code, _, said = run("kv", "delete", "-forget", "-cas", f"-modify-index={index + 1}", "b", environ=environ)
+    assert code == 1 and "CAS failed" in said and known() == {"a", "b", "c/1", "c/2", "d"}
+    assert run("kv", "delete", "-forget", "-cas", f"-modify-index={index}", "b", environ=environ)[0] == 0
+    assert run("kv", "delete", "-forget", "-recurse", "c/", environ=environ)[0] == 0
+    code, shown = at_terminal("kv", "delete", "-forget", "a", environ=environ)
+    assert code == 0 and "Forgotten" in shown and "snapshots" in shown
+    assert known() == {"d"} and run("kv", "get", "-recurse", environ=environ)[1] == ""

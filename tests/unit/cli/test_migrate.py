@@ -230,6 +230,8 @@ def test_the_page_can_be_followed(two: tuple[TestServer, TestServer], run: Run) 
             *words, stdin=b"y\n\n" if "[y/N]" in expected else b"\n", environ={"CONSUL_HTTP_ADDR": new.url}
         )
         assert (code, err) == (0, "")
+        note, _, out = out.partition("\n\n")
+        assert "stay readable" in note
         shown = out.replace(old.url, "http://old1:8500").replace(new.url, "http://127.0.0.1:8500")
         assert without_times(shown.replace("[y/N] ", "[y/N] y\n")).startswith(without_times(expected))
         # What happens between the steps of the page.
@@ -247,7 +249,7 @@ def test_what_cannot_be_done_is_said(two: tuple[TestServer, TestServer], run: Ru
         f"Error in the settings for {old.url}: both client cert and client key must be provided\n"
     )
     old.client.kv["a"] = b"1"
-    new.fail_next(1, 403, "Permission denied")
+    new.fail_next(100, 403, "Permission denied")
     assert run("migrate", f"-http-addr={new.url}", f"-from={old.url}", "-once")[2] == (
         "Error migrating: Unexpected response code: 403 (Permission denied)\n"
     )

@@ -58,6 +58,23 @@ def test_folders_for_three_hosts(run: Run, tmp_path: Path, monkeypatch: pytest.M
     assert not config.without_effect
 
 
+def test_former_values_need_write_access(run: Run, tmp_path: Path) -> None:
+    def requires_write(name: str) -> bool:
+        return load([f"-config-dir={folder}/{name}/etc/pyconsul.d"]).key_history.require_write
+
+    folder = tmp_path / "secured"
+    said = secured(run, folder, *THREE)
+    assert "key_history.require_write" in said and "upgrade these servers" not in said and requires_write("docker1")
+    for name in ("docker1", "docker3"):  # as an older version has made them
+        file = folder / name / "etc/pyconsul.d/secured.hcl"
+        file.write_text(file.read_text().replace("key_history { require_write = true }", ""))
+    before = contents(folder)
+    assert "The files of docker1, docker3 let every token" in secured(run, folder, *THREE)
+    assert contents(folder) == before
+    assert "The files of docker1, docker3 let every token" in secured(run, folder, "-host=docker4=192.0.2.4")
+    assert requires_write("docker4") and not requires_write("docker1")
+
+
 def test_what_is_there_stays(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)

@@ -116,6 +116,17 @@ def test_an_undo_is_looked_at_first_and_overrules_nobody(client: pyconsul.Client
     assert kv.plan_undo("app/dsn", to=created.modify_index - 1).values == {"app/dsn": None}
 
 
+def test_deleting_and_forgetting_in_one_step(client: pyconsul.Client) -> None:
+    kv = client.kv
+    for key in ("a", "b/1", "c"):
+        kv[key] = "secret"
+    index = kv.list("a")[0].modify_index
+    assert not kv.delete("a", index=index + 1, forget=True) and kv.history("a")
+    assert kv.delete("a", index=index, forget=True) and kv.delete("c")
+    kv.delete_all("b/", forget=True)
+    assert kv.keys() == [] and {each.key for each in kv.history("", recurse=True)} == {"c"}
+
+
 def test_values_that_were_not_kept_are_logged(client: pyconsul.Client, caplog: pytest.LogCaptureFixture) -> None:
     client.kv["certs/bundle"] = bytes(100_000)
     at = client.kv.list("certs/")[0].modify_index

@@ -166,3 +166,10 @@ def test_who_has_waited_longer_than_its_session_lives_begins_another() -> None:
     script = Waits(first, pair("other"), pair(""), TRUE, second, TRUE)
     lock = AsyncLock(Requests(script, "", 10.0, 15.0), "a")
     assert run(lock.acquire()) and lock.held and lock.session == "second"
+
+
+def test_an_agent_that_cannot_forget_is_not_asked_to_delete() -> None:
+    script = Script(Answer(404, {}, b"Invalid URL path"))
+    with pytest.raises(StatusError, match="Nothing was deleted"):
+        run(AsyncKv(Requests(script)).delete("a", forget=True))
+    assert [call.path for call in script.calls] == ["/v1/erase/a"]

@@ -1,0 +1,71 @@
+"""What ``doctor`` and ``migrate`` say about former values of keys."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyconsul.agent.debug_config import debug_config
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.memory_server import server
+from pyconsul_cli.history_note import history_note
+from tests.unit.cli.canned_agent import CannedAgent, Run
+
+
+def told(leader: bool = False, acl: bool = True, **key_history: Any) -> dict[str, Any]:
+    """``/v1/agent/self`` of a server."""
+    config = agent_config(acl={"enabled": acl}, key_history=key_history)
+    return {
+        "Member": {"Name": "a"},
+        "DebugConfig": {**debug_config(config, "id"), "ServerMode": True},
+        "Stats": {"consul": {"leader": str(leader).lower()}, "serf_lan": {"encrypted": "true"}},
+    }
+
+
+def note(agent: CannedAgent, *servers: dict[str, Any]) -> str:
+    with Client(Settings(agent.address)) as client:
+        return history_note(client, servers)
+
+
+def test_how_long_is_the_leaders_setting(agent: CannedAgent) -> None:
+    assert "for up to 30 days" in note(agent, told())
+    said = note(agent, told(enabled=False), told(leader=True, max_age="90m", exclude_prefixes=["a\nb/"]))
+    assert "for up to 1h30m0s" in said and r'keys that begin with "a\nb/"' in said
+    assert note(agent, told(), told(leader=True, enabled=False)) == ""
+
+
+def test_for_whom_is_up_to_the_most_open_server(agent: CannedAgent) -> None:
+    assert "Everybody who reaches" in note(agent, told(acl=False, require_write=True))
+    said = note(agent, told(require_write=True), told(require_write=True))
+    assert "may write the key" in said and "require_write" not in said
+    older = told()
+    del older["DebugConfig"]["KeyHistory"]
+    for other in (told(), older):
+        said = note(agent, told(leader=True, require_write=True), other)
+        assert "may read the key" in said and "require_write = true" in said
+
+
+@pytest.mark.parametrize(("status", "kept"), [(200, True), (403, True), (404, False)])
+def test_without_settings_the_history_itself_is_asked(agent: CannedAgent, status: int, kept: bool) -> None:
+    agent.says("GET /v1/history/", b"", status)
+    assert ("by default for up to 30 days" in note(agent)) == kept
+
+
+def test_for_doctor_it_is_no_finding(run: Run, agent: CannedAgent) -> None:
+    agent.says("GET /v1/agent/self", {**told(), "DebugConfig": {}})
+    agent.says("GET /v1/agent/members", [])
+    agent.says("GET /v1/operator/keyring", [])
+    agent.says("GET /v1/history/", {})
+    code, stdout, _ = run("doctor", environ=agent.environ)
+    assert code == 0 and "stay readable" in stdout and stdout.endswith("Nothing is open.\n")
+
+
+def test_migrate_says_it_once_before_anything_is_changed(run: Run) -> None:
+    with server() as old, server() as new:
+        new.client.kv["own"] = "1"
+        for how in ("-once", "-snapshot"):
+            code, stdout, _ = run("migrate", f"-http-addr={new.url}", f"-from={old.url}", how, stdin=b"n\n")
+            assert code == 1 and stdout.count("In Consul, they are gone for the API") == 1
