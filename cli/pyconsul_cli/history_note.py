@@ -28,7 +28,7 @@ def history_note(client: Client, agents: Iterable[Mapping[str, Any]]) -> str:
     elif settings and all(each.get("RequireWrite") for each in settings):
         whom = "Every token that may write the key can read them, also one made later"
     else:
-        whom = f"{'Every' if servers else 'By default, every'} token that may read the key can read them"
+        whom = f"{'Every' if any(settings) else 'By default, every'} token that may read the key can read them"
         whom += ", also one made later"
         remedies.insert(1, "require_write = true")
     lines = [

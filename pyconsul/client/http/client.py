@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 REDIRECTS_MAX = 10
 WARNINGS_MAX = 20
-"""Agents cut their list of warnings after so many."""
+"""Agents cut their list of warnings after so many. Not all of them end it with "and N more …"."""
 
 
 class Answer:
@@ -47,7 +47,7 @@ class Answer:
 
         text = self.headers.get("x-pyconsul-warnings")
         found = [str(warning) for warning in json.loads(text)] if text else []
-        if len(found) == WARNINGS_MAX:
+        if len(found) == WARNINGS_MAX and not found[-1].startswith("and "):
             found.append(f"there may be more: agents name only the first {WARNINGS_MAX}")
         return found
 

@@ -119,6 +119,13 @@ def test_values_that_were_not_kept_are_named(run: Run, environ: dict[str, str], 
     assert code == 1 and "too large to be kept" in said
 
 
+@pytest.mark.parametrize(("last", "lines"), [("t: not kept", 21), ("and 6 more whose values are not kept", 20)])
+def test_a_list_that_is_cut_without_a_word(run: Run, agent: CannedAgent, last: str, lines: int) -> None:
+    agent.more_headers = {"X-Pyconsul-Warnings": json.dumps([*(f"{n}: not kept" for n in range(19)), last])}
+    said = run("kv", "get", "-recurse", "-at=5", environ=agent.environ)[2].splitlines()
+    assert len(said) == lines and "more" in said[-1]
+
+
 def test_a_warning_of_several_pages_is_printed_once(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/history/a", {"Changes": [{}], "Next": "1+1"})
     agent.more_headers = {"X-Pyconsul-Warnings": '["a part is missing"]'}

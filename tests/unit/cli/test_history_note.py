@@ -6,21 +6,19 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.debug_config import debug_config
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
-from pyconsul.testing.config import agent_config
 from pyconsul.testing.memory_server import server
 from pyconsul_cli.history_note import history_note
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 
-def told(leader: bool = False, acl: bool = True, **key_history: Any) -> dict[str, Any]:
+def told(leader: bool = False, acl: bool = True, **changed: Any) -> dict[str, Any]:
     """``/v1/agent/self`` of a server."""
-    config = agent_config(acl={"enabled": acl}, key_history=key_history)
+    settings = {"Enabled": True, "MaxAge": "720h0m0s", "ExcludePrefixes": [], "RequireWrite": False, **changed}
     return {
         "Member": {"Name": "a"},
-        "DebugConfig": {**debug_config(config, "id"), "ServerMode": True},
+        "DebugConfig": {"ServerMode": True, "ACLsEnabled": acl, "KeyHistory": settings},
         "Stats": {"consul": {"leader": str(leader).lower()}, "serf_lan": {"encrypted": "true"}},
     }
 
@@ -32,19 +30,19 @@ def note(agent: CannedAgent, *servers: dict[str, Any]) -> str:
 
 def test_how_long_is_the_leaders_setting(agent: CannedAgent) -> None:
     assert "for up to 30 days" in note(agent, told())
-    said = note(agent, told(enabled=False), told(leader=True, max_age="90m", exclude_prefixes=["a\nb/"]))
+    said = note(agent, told(Enabled=False), told(leader=True, MaxAge="90m", ExcludePrefixes=["a\nb/"]))
     assert "for up to 1h30m0s" in said and r'keys that begin with "a\nb/"' in said
-    assert note(agent, told(), told(leader=True, enabled=False)) == ""
+    assert note(agent, told(), told(leader=True, Enabled=False)) == ""
 
 
 def test_for_whom_is_up_to_the_most_open_server(agent: CannedAgent) -> None:
-    assert "Everybody who reaches" in note(agent, told(acl=False, require_write=True))
-    said = note(agent, told(require_write=True), told(require_write=True))
+    assert "Everybody who reaches" in note(agent, told(acl=False, RequireWrite=True))
+    said = note(agent, told(RequireWrite=True), told(RequireWrite=True))
     assert "may write the key" in said and "require_write" not in said
     older = told()
     del older["DebugConfig"]["KeyHistory"]
     for other in (told(), older):
-        said = note(agent, told(leader=True, require_write=True), other)
+        said = note(agent, told(leader=True, RequireWrite=True), other)
         assert "may read the key" in said and "require_write = true" in said
 
 
