@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.formats import SECOND
+from pyconsul.formats import SECOND, THIRD
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
 from tests.releases.released import RELEASES
 
@@ -72,4 +72,34 @@ def test_it_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
         assert len(known["Changes"]) == 1 and all(history_of(agent) == known for agent in cluster.agents)
         assert last.request("PUT", "/v1/undo/app/?recurse").status == 200
         assert folder(first) == before
+    cluster.assert_no_tracebacks()
+
+
+def test_the_history_of_the_last_release_opens_whole_and_stays_equal(tmp_path: Path) -> None:
+    older = next(each for each in RELEASES if each.format == THIRD).program(tmp_path / "release")
+    with Cluster(tmp_path, 3, extra=[*SNAPSHOTS_SOON, "-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
+        for agent in cluster.agents:
+            agent.command = [*older, "agent"]
+        cluster.start()
+        first = cluster.agents[0]
+        wait_for("the history has begun", lambda: history_of(first) is not None)
+        for number in range(2 * KEYS):
+            first.kv_put(f"app/{number % KEYS:03}", b"%d " % number * 500)
+        before = folder(first)
+        assert first.request("DELETE", "/v1/kv/app/?recurse").status == 200
+        assert first.request("DELETE", "/v1/history/app/007").status == 200
+        known = history_of(first)
+        assert len(known["Changes"]) == 3 * (KEYS - 1)
+        for agent in cluster.agents:
+            agent.command = [*PYCONSUL, "agent"]
+            agent.arguments = [*agent.arguments, "-hcl", 'key_history { exclude_prefixes = ["/secret/"] }']
+            agent.restart()
+            cluster.wait_until_whole()
+            wait_for("all know the same", lambda: all(history_of(each) == known for each in cluster.agents))
+        wait_for("it is excluded", lambda: b"not recorded" in first.request("GET", "/v1/undo/secret/a").body)
+        first.kv_put("secret/a", b"hunter2")
+        assert first.request("DELETE", "/v1/kv/secret/a").status == 200
+        assert history_of(first) == known
+        assert first.request("PUT", "/v1/undo/app/?recurse").status == 200
+        assert folder(first) == {key: value for key, value in before.items() if key != "app/007"}
     cluster.assert_no_tracebacks()

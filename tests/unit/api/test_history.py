@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 from base64 import b64encode
 from typing import Any
 
 import pytest
 
+from pyconsul.api import history_queue
+from pyconsul.errors import CallerError
+from pyconsul.state.fsm.commands import HistoryExclude
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
 from tests.unit.api.test_permissions import guarded_site
@@ -168,3 +173,81 @@ async def test_who_may_not_list_keys_does_not_list_them_in_the_past() -> None:
     for target in ("/v1/history/docker/?recurse", "/v1/history/docker/?recurse&at=0s", "/v1/undo/docker/?recurse&to=0"):
         assert "lacks permission 'key:list'" in await site.ask("GET", target, token="reads", status=403)
     assert (await site.ask("GET", "/v1/history/docker/a", token="reads"))["Changes"]
+
+
+async def test_deleting_and_forgetting_in_one_request(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO)
+    site = await edited()
+    assert await site.ask("DELETE", "/v1/erase/app/dsn?cas=1") is False
+    assert len((await site.ask("GET", "/v1/history/app/dsn"))["Changes"]) == 2 and not caplog.records
+    for target, left in (("app/dsn", ["other", "app/sub/x"]), ("app/?recurse", ["other"])):
+        assert await site.ask("DELETE", f"/v1/erase/{target}") is True
+        assert [each["Key"] for each in (await site.ask("GET", "/v1/history/?recurse"))["Changes"]] == left
+        assert await site.ask("GET", "/v1/kv/?keys") == sorted(left)
+    assert await site.ask("DELETE", "/v1/erase/", status=400) == "Missing key name"
+    site.backend.consensus.store.history.clear()
+    assert await site.ask("DELETE", "/v1/erase/other") is True
+    assert await site.ask("GET", "/v1/kv/?keys") == []
+    assert caplog.messages == ["former values of keys are forgotten"] * 2
+
+
+async def test_the_log_says_who_forgot_what(caplog: pytest.LogCaptureFixture) -> None:
+    site, tokens, _ = await guarded_site()
+    caplog.set_level(logging.INFO)
+    await site.ask("DELETE", "/v1/history/docker/?recurse", token="managing")
+    [record] = caplog.records
+    said = dict(record.pairs)
+    assert (said["key"], said["recurse"]) == ("docker/", True)
+    assert said["accessorID"] == tokens.resolve("managing").accessor_id
+
+
+async def test_former_values_can_need_write_permission() -> None:
+    reads = 'key_prefix "" { policy = "read" }'
+    site, _, _ = await guarded_site(reads=reads, some=reads + '\nkey "docker/b" { policy = "write" }')
+    await site.ask("PUT", "/v1/kv/docker/b", 1, token="managing")
+    site.api.config = agent_config(key_history={"require_write": True})
+    for target in ("history/docker/a", "history/docker/a?at=0s", "undo/docker/a", "history/docker/a?recurse"):
+        for token in ("reads", "some"):
+            assert "lacks permission 'key:write'" in await site.ask("GET", f"/v1/{target}", token=token, status=403)
+    for target in ("history/?recurse", "history/?recurse&latest", "undo/?recurse&to=0", "history/docker/b"):
+        found = await site.ask("GET", f"/v1/{target}", token="some")
+        assert [each["Key"] for each in found["Changes"]] == ["docker/b"]
+    assert [each["Key"] for each in await site.ask("GET", "/v1/history/?recurse&at=0s", token="some")] == ["docker/b"]
+
+
+async def test_responses_name_what_is_not_recorded() -> None:
+    site = await edited()
+    index = site.backend.consensus.store.applied_index
+    await site.backend.consensus.write(HistoryExclude([b"app/sub/"], 0))
+    await site.ask("DELETE", "/v1/kv/app/sub/x")
+    for target in ("app/?recurse", "app/sub/x", f"app/sub/?recurse&at={index}"):
+        assert b"key_history.exclude_prefixes" in (await site.respond("GET", f"/v1/history/{target}")).head
+    assert b"Warnings" not in (await site.respond("GET", "/v1/history/other")).head
+    for target in (f"history/app/sub/x?at={index}", "undo/app/sub/x"):
+        assert "not recorded" in await site.ask("GET", f"/v1/{target}", status=404)
+    plan = await site.ask("PUT", f"/v1/undo/app/?recurse&to={index}")
+    assert (plan["Changes"], [each["Key"] for each in plan["Left"]]) == ([], ["app/sub/"])
+
+
+async def test_the_header_counts_the_keys_that_it_cannot_name() -> None:
+    site = LocalApi()
+    for body in (b"x" * 70_000, b""):
+        index = site.backend.consensus.store.applied_index
+        for number in range(25):
+            await site.respond("PUT", f"/v1/kv/certs/{number}", body)
+    response = await site.respond("GET", f"/v1/history/certs/?recurse&at={index}")
+    assert response.status == 404 and response.head.count(b"too large") == 19 and b"and 6 more" in response.head
+
+
+async def test_a_client_with_many_searches_does_not_hold_up_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(history_queue, "WAITING_MAX", 3)
+    queue, served = history_queue.HistoryQueue(), []
+
+    async def search(client: str) -> None:
+        async with queue.turn(client):
+            served.append(client)
+            await asyncio.sleep(0)
+
+    *_, refused, _ = await asyncio.gather(*map(search, "aaaab"), return_exceptions=True)
+    assert served == list("abaa") and isinstance(refused, CallerError) and refused.status == 429
+    await search("a")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -30,6 +31,7 @@ from pyconsul.state.history_reader import (
     NotRetainedError,
     PageCursor,
 )
+from pyconsul.state.history_rows import PAGE
 from pyconsul.state.store import KEYS, Store
 
 SESSION = "a0000000-0000-4000-8000-000000000001"
@@ -152,6 +154,78 @@ def test_what_it_knows_is_true(steps: list[tuple[Any, int, bool]]) -> None:
             assert certain.items() <= content.items()
 
 
+removals = st.one_of(
+    st.builds(c.HistoryTrim, st.sampled_from([b"a", b"a/", b"b"]), st.integers(1, 5), st.just(0)),
+    st.builds(c.HistoryKeep, st.just(True), st.integers(5, 15), st.just(0)),
+    st.builds(c.HistoryExclude, st.lists(st.sampled_from([b"a/", b"a/c", b"b"]), unique=True), st.just(0)),
+    st.just("damage"),
+)
+"""``up_to`` counts back from the newest entry."""
+
+
+@settings(max_examples=150, deadline=None)
+@given(st.lists(st.tuples(edits | edits | removals, st.booleans()), min_size=10, max_size=40), st.data())
+def test_it_names_what_it_lacks_and_never_guesses(steps: list[tuple[Any, bool]], data: st.DataObject) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        set_small(patch)
+        server = Server()
+        states = {1: (server.now, server.content())}
+        for command, is_restarted in steps:
+            if command == "damage":
+                if pages := [page for page in server.store.history.pages if page.size]:
+                    data.draw(st.sampled_from(pages)).data = b"garbage"
+                continue
+            if isinstance(command, c.HistoryExclude):
+                command = msgspec.structs.replace(command, at=server.now + HOUR)
+            elif isinstance(command, c.HistoryTrim | c.HistoryKeep):
+                up_to = max(1, len(states) - command.up_to)
+                command = msgspec.structs.replace(command, up_to=up_to, at=states[up_to][0])
+            index = server.do(command, HOUR)
+            states[index] = server.now, server.content()
+            if is_restarted:
+                server.machine.tidy()
+                server.store.history.discard_damaged()
+                server.restart()
+        for index, (at, content) in states.items():
+            for key, recurse in ((b"", True), *((name, False) for name in NAMES)):
+                if index >= server.store.history.since:
+                    wanted = {name: was for name, was in content.items() if recurse or name == key}
+                    check_state(server.past(key, recurse), index, wanted)
+                    check_state(past := server.past(key, recurse), past.index_at(at), wanted)
+
+
+def check_state(past: HistoryReader, index: int, content: dict[bytes, tuple[bytes, int]]) -> None:
+    """What is told is true, by ``state`` and by ``undo``, and each key that is not told is named."""
+    found = dict(past.state(index))
+    assert {key: content.get(key) for key, was in found.items() if isinstance(was, KeyVersion)} == {
+        key: (was.value, was.flags) for key, was in found.items() if isinstance(was, KeyVersion)
+    }
+    gaps = tuple(prefix for prefix, _ in past.gaps(index))
+    assert all(key in found or key.startswith(gaps) for key in content)
+    assert all(isinstance(was, KeyVersion) or key.startswith(gaps) for key, was in found.items())
+    for step in past.undo(index).changes:
+        assert (step.then and (step.then.value, step.then.flags)) == content.get(step.key)
+
+
+@settings(max_examples=50, deadline=None)
+@given(st.lists(st.tuples(edits | st.builds(c.HistoryForget, names, st.booleans()), st.integers(0, 2)), max_size=40))
+def test_snapshots_do_not_depend_on_the_deferred_work(steps: list[tuple[Any, int]]) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        set_small(patch)
+        patch.setattr(history, "PAGES_AT_ONCE", 1)
+        idle, busy = Server(), Server()
+        for command, rounds in steps:
+            for each in (idle, busy):
+                each.do(command, HOUR)
+            for _ in range(rounds):
+                busy.machine.tidy()
+            assert b"".join(idle.machine.snapshot()) == b"".join(busy.machine.snapshot())
+        whole = idle.past().changes(1000)[0]
+        assert busy.past().changes(1000)[0] == whole
+        newest = {each.change.key: each for each in reversed(whole)}
+        assert busy.past().latest(3) == [each for each in whole if newest[each.change.key] is each][:3]
+
+
 def test_a_change_tells_who_when_and_what(server: Server) -> None:
     server.do(c.KVSet(b"dsn", b"old"), HOUR, "setup")
     made = server.do(c.KVSet(b"dsn", b"new", 7), HOUR, "deploy")
@@ -223,6 +297,33 @@ def test_a_heartbeat_that_is_deleted_comes_back(server: Server, delete: Any) -> 
     past = server.past()
     [change] = past.undo(past.last_change()).changes
     assert change.then is not None and change.then.value == b"29"
+
+
+def undone(server: Server, key: bytes) -> dict[bytes, bytes | None]:
+    past = server.past(key, key.endswith(b"/"))
+    return {step.key: step.then and step.then.value for step in past.undo(past.last_change()).changes}
+
+
+@pytest.mark.parametrize("asked", [b"app/state", b"app/"])
+def test_an_undo_takes_back_a_run_and_nothing_before_it(server: Server, asked: bytes) -> None:
+    server.do(c.Register(NODE))
+    server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
+    server.do(c.KVSet(b"app/state", b"good"))
+    server.do(c.KVSet(b"app/other", b""))
+    server.do(c.KVLock(b"app/state", b"being edited", 0, SESSION))
+    server.do(c.KVUnlock(b"app/state", b"bad", 0, SESSION))
+    assert undone(server, asked) == {b"app/state": b"good"}
+    for number in range(1, 13):
+        server.do(c.KVSet(b"app/quick", b"%d" % number))
+    assert undone(server, asked.replace(b"state", b"quick")) == {b"app/quick": b"9"}
+
+
+def test_a_heartbeat_does_not_hide_the_last_edit_of_its_folder(server: Server) -> None:
+    for number in range(60):
+        server.do(c.KVSet(b"app/beat", b"%d" % number), 1000)
+        if number in (30, 40):
+            server.do(c.KVSet(b"app/dsn", b"%d" % number))
+    assert undone(server, b"app/") == {b"app/dsn": b"30"}
 
 
 def test_large_values_keep_their_fact(server: Server) -> None:
@@ -314,17 +415,62 @@ def test_what_is_forgotten_is_nowhere(server: Server, small: None) -> None:
     assert any(b"other" in was for was in held if was) and not any(b"secret" in was for was in held if was)
 
 
+def holds(server: Server, text: bytes) -> bool:
+    """Whether a snapshot has this text."""
+    rows = filter(None, server.store.history.freeze())
+    return any(text in (zlib.decompress(row.data) if row.kind == PAGE else row.data) for row in rows)
+
+
+@pytest.mark.parametrize("later", [0, 1, 2000], ids=["open", "closed", "in a page"])
+@pytest.mark.parametrize("how", ["keep", "trim", "exclude"])
+def test_a_dropped_value_is_in_no_snapshot(server: Server, later: int, how: str) -> None:
+    server.do(c.KVSet(b"db/password", b"hunter2"))
+    gone = server.do(c.KVDelete(b"db/password"))
+    for number in range(later):
+        server.do(c.KVSet(b"db/password", b"%d" % number), HOUR)
+    assert holds(server, b"hunter2")
+    commands = {"keep": c.HistoryKeep(True, gone, BEGUN), "trim": c.HistoryTrim(b"db/", gone, BEGUN)}
+    server.do(commands.get(how, c.HistoryExclude([b"db/"], server.now)))
+    assert not holds(server, b"hunter2")
+
+
+def test_a_value_that_an_older_version_had_dropped_goes_at_the_start(server: Server) -> None:
+    server.do(c.KVSet(b"db/password", b"hunter2"))
+    server.store.history.since = server.do(c.KVDelete(b"db/password"))
+    assert holds(server, b"hunter2")
+    server.restart()
+    assert not holds(server, b"hunter2")
+
+
+@pytest.mark.parametrize("deleted", [b"", b"app/", b"app/secret/"])
+def test_an_excluded_key_is_not_recorded_with_its_folder(server: Server, small: None, deleted: bytes) -> None:
+    server.do(c.HistoryExclude([b"app/secret/"], BEGUN))
+    for number in range(9):
+        server.do(c.KVSet(b"app/secret/%d" % number, b"hunter2"))
+        server.do(c.KVSet(b"app/%d" % number, b"plain"))
+    server.do(c.KVDeleteTree(deleted))
+    assert not holds(server, b"hunter2") and holds(server, b"plain") == (deleted != b"app/secret/")
+    for _ in range(9):
+        server.machine.tidy()
+        assert not any(b"hunter2" in zlib.decompress(page.data) for page in server.store.history.pages if page.size)
+    assert not server.store.history.purges and not holds(server, b"hunter2")
+
+
 def test_a_failed_transaction_leaves_no_trace(server: Server) -> None:
     server.do(c.Txn([c.KVOp("set", b"a"), c.KVOp("delete-tree", b""), c.KVOp("check-index", b"b", b"", 0, 7)]))
     assert server.past().changes(10) == ([], None)
 
 
 def test_it_begins_anew_with_a_restored_state(server: Server) -> None:
+    server.do(c.HistoryExclude([b"secret/"], BEGUN))
     server.do(c.KVSet(b"a", b"before"), HOUR)
     [rows] = encode_rows([KVEntry(b"a", b"restored", 0, 900, 900)])
     server.do(c.RestorePiece("i", 0, KEYS, rows))
     end = server.do(c.RestoreEnd("i", 1, 900, 900), HOUR) + server.store.shift
     assert server.past().since == end > 900 and server.past().changes(10) == ([], None)
+    assert server.store.history.excluded == (b"secret/",)
+    with pytest.raises(NotRetainedError):
+        server.past().index_at(server.now - 1)
     server.do(c.KVSet(b"a", b"after"), HOUR)
     assert known(server, end) == {b"a": (b"restored", 0)}
 

@@ -1,0 +1,216 @@
+"""The files of the key history under the faults of the log's tests: nothing stops, and nothing wrong is told."""
+
+from __future__ import annotations
+
+import errno
+import logging
+from collections.abc import Callable
+from pathlib import Path
+from typing import cast
+
+import pytest
+
+from pyconsul.errors import DiskFullError
+from pyconsul.formats import FOURTH, THIRD
+from pyconsul.server.replication.disk_writer import DiskWriter
+from pyconsul.server.replication.history_pager import HistoryPager
+from pyconsul.state import history
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.history_reader import KeyVersion, NotRetainedError
+from pyconsul.state.history_rows import PAGE
+from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.memory_files import MemoryFiles
+from tests.unit.state.test_history import HOUR, Server, holds
+from tests.unit.storage.test_crash_points import Stopped, StoppingFiles
+from tests.unit.storage.test_faults import ROOT, FaultyFiles
+
+FOLDER = ROOT / "history"
+WRITES = 60
+
+
+class Writer:
+    """Does at once what the thread would do."""
+
+    def run(self, job: Callable[[], None]) -> None:
+        job()
+
+    free = run
+
+
+class PagedServer(Server):
+    """Has written ``a`` and ``b`` many times; ``values`` are those of ``a``, by index."""
+
+    def __init__(self, files: MemoryFiles, number: int = FOURTH) -> None:
+        super().__init__(number)
+        self.files = files
+        self.storage = RaftStorage.open(ROOT, files=files)
+        self.pager = HistoryPager(
+            self.storage.history, cast(DiskWriter, Writer()), lambda: self.store.history, logging.getLogger("test")
+        )
+        self.values = {self.do(c.KVSet(b"a", b"value %d" % n), HOUR): b"value %d" % n for n in range(WRITES)}
+        for n in range(WRITES):
+            self.do(c.KVSet(b"b", b"other %d" % n), HOUR)
+
+    def tick(self, times: int = 1) -> None:
+        for _ in range(times):
+            self.machine.tidy()
+            self.pager.tick()
+
+    def paths(self) -> list[Path]:
+        return [FOLDER / name for name in MemoryFiles.names(self.files, FOLDER)]
+
+    def known(self) -> int:
+        """For how many indexes the value of ``a`` is told. All that are told are right."""
+        count = 0
+        for index, value in self.values.items():
+            try:
+                [(_, was)] = self.past(b"a", False).state(index)
+            except NotRetainedError:
+                continue
+            if isinstance(was, KeyVersion):
+                assert was.value == value
+                count += 1
+        return count
+
+
+@pytest.fixture(autouse=True)
+def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(history, "PAGE_BYTES", 1000)
+
+
+def test_pages_are_on_the_disk_as_long_as_somebody_needs_them() -> None:
+    server = PagedServer(MemoryFiles())
+    server.tick()
+    pages = server.store.history
+    assert len(server.paths()) == len(pages.pages) > 5 and all(page.data is None for page in pages.pages)
+    assert server.known() == WRITES
+    server.do(c.HistoryKeep(True, pages.pages[-2].index, 0))
+    server.tick()
+    assert len(server.paths()) == len(pages.pages) == 1
+    server.files.kill()
+    RaftStorage.open(ROOT, files=server.files)
+    assert server.paths() == []
+
+
+def test_pages_do_not_gather_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(history, "PAGE_BYTES", 100)
+    server = PagedServer(MemoryFiles())
+    for number in range(2000):
+        server.do(c.KVSet(b"a", b"%d" % number), HOUR)
+        if number % 40 == 0:
+            server.tick()
+    assert sum(page.data is not None for page in server.store.history.pages) < 700
+
+
+@pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS, errno.EACCES, errno.EMFILE])
+@pytest.mark.parametrize("call", ["create", "write", "remove", "make_dir"])
+def test_an_error_of_a_write_loses_nothing(call: str, code: int, caplog: pytest.LogCaptureFixture) -> None:
+    files = FaultyFiles()
+    server = PagedServer(files)
+    files.write_at_most = 50
+    files.fail(call, code, times=10**6, after=3)
+    server.tick(3)
+    server.do(c.HistoryForget(b"b", False))
+    server.tick(5)
+    assert server.known() == WRITES and not holds(server, b"other")
+    assert 1 <= len(caplog.records) <= 2
+    files.fail(call, code, times=0)
+    server.tick()
+    assert all(page.data is None for page in server.store.history.pages) and server.known() == WRITES
+    server.storage.save(None, [])  # the log's disk is still trusted
+
+
+def test_a_file_that_cannot_be_removed_does_not_prevent_a_start(caplog: pytest.LogCaptureFixture) -> None:
+    files = FaultyFiles()
+    PagedServer(files).tick()
+    files.kill()
+    files.fail("remove", errno.EACCES, times=10**6)
+    server = PagedServer(files)
+    server.tick()
+    assert caplog.messages == ["former values of keys stay on the disk"] and server.known() == WRITES
+
+
+def test_a_crash_at_any_point_leaves_an_empty_folder() -> None:
+    for point in range(40):
+        files = StoppingFiles()
+        server = PagedServer(files)
+        files.stop_at = files.count + point
+        server.do(c.HistoryForget(b"c", False))
+        with pytest.raises(Stopped):
+            while True:
+                server.do(c.KVSet(b"b", b"%d" % server.now), HOUR)
+                server.tick()
+        files.stop_at = None
+        files.crash(lambda: True)
+        RaftStorage.open(ROOT, files=files)
+        assert server.paths() == []
+
+
+def flip(server: PagedServer, path: Path) -> None:
+    server.files.damage(path, 20, bytes([server.files.contents(path)[20] ^ 1]))
+
+
+DAMAGE: dict[str, Callable[[PagedServer, Path], None]] = {
+    "a bit flips": flip,
+    "it is cut": lambda server, path: server.files.truncate(server.files.open(path), 30),
+    "it is gone": lambda server, path: server.files.remove(path),
+    "it is another page": lambda server, path: server.files.damage(path, 0, server.files.contents(server.paths()[0])),
+}
+FINDERS: dict[str, Callable[[PagedServer], object]] = {
+    "a search": lambda server: server.past().changes(1000),
+    "a snapshot": lambda server: list(server.machine.snapshot()),
+    "a purge": lambda server: [server.do(c.HistoryForget(b"%d" % n, True)) for n in range(20)],
+}
+
+
+@pytest.mark.parametrize("finder", FINDERS)
+@pytest.mark.parametrize("damage", DAMAGE)
+def test_a_damaged_page_is_dropped_and_reported(damage: str, finder: str, caplog: pytest.LogCaptureFixture) -> None:
+    server = PagedServer(MemoryFiles())
+    server.tick()
+    count = len(server.paths())
+    DAMAGE[damage](server, server.paths()[2])
+    FINDERS[finder](server)
+    server.tick(10)
+    assert [message.startswith("damaged pages") for message in caplog.messages] == [True]
+    assert len(server.paths()) == count - 1
+    for _ in range(2):
+        assert WRITES - 11 <= server.known() < WRITES
+        assert ["damaged page" in why for _, why in server.past().gaps()] == [True]
+        assert len(server.past(b"b").changes(1000)[0]) == WRITES and not server.past(b"b").gaps()
+        server.restart()
+
+
+@pytest.mark.parametrize("number", [THIRD, FOURTH])
+def test_damage_does_not_get_into_a_snapshot(number: int) -> None:
+    server = PagedServer(MemoryFiles(), number)
+    server.tick()
+    flip(server, server.paths()[2])
+    assert holds(server, b"value 50")  # which decompresses the pages before it
+    server.restart()
+    assert WRITES // 2 <= server.known() < WRITES and not server.store.history.discard_damaged()
+    assert bool(server.store.history.gaps) == (number == FOURTH)
+
+
+def test_a_damaged_page_in_a_snapshot_of_the_last_release(caplog: pytest.LogCaptureFixture) -> None:
+    server = PagedServer(MemoryFiles(), THIRD)
+    rows = list(filter(None, server.store.history.freeze()))
+    at, row = next((at, row) for at, row in enumerate(rows) if row.kind == PAGE)
+    rows[at] = type(row)(PAGE, row.index, row.at, row.data[:20] + b"?" + row.data[21:])
+    server.store.history.load(rows)
+    assert WRITES - 11 <= server.known() < WRITES
+    server.tick()
+    assert len(caplog.records) == 1 and WRITES - 11 <= server.known() < WRITES
+
+
+def test_a_lack_of_file_descriptors_is_no_damage() -> None:
+    files = FaultyFiles()
+    server = PagedServer(files)
+    server.tick()
+    server.do(c.HistoryForget(b"b", False))
+    files.fail("read", errno.EMFILE, times=3)
+    server.tick(2)
+    with pytest.raises(DiskFullError):
+        server.known()
+    server.tick(5)
+    assert server.known() == WRITES and not server.store.history.purges

@@ -1,0 +1,245 @@
+"""When the history of keys begins, in which format, and what the leader drops from it."""
+
+from __future__ import annotations
+
+import logging
+from random import Random
+from typing import Any, cast
+
+import pytest
+
+from pyconsul.config.sections import KeyHistory
+from pyconsul.config.setting import default
+from pyconsul.errors import NotYetError
+from pyconsul.formats import FOURTH, SECOND, THIRD
+from pyconsul.model.catalog import Node, Service
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.leadership.history_retention import HistoryRetention
+from pyconsul.state import history_limits
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.audit_header import with_header
+from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVDelete, KVDeleteTree, KVSet, Register, encode
+from pyconsul.state.fsm.required_format import required_format
+from pyconsul.state.history_reader import HistoryReader
+from pyconsul.state.store import Store
+
+LIMIT = 1 << 20
+DAY = 86_400.0
+
+
+class Leader:
+    """Clock and consensus of a cluster of one. ``readers``: the data format that all servers read."""
+
+    def __init__(self) -> None:
+        self.machine = StateMachine(Store())
+        self.now = 1_700_000_000.0
+        self.format_gate = FOURTH
+
+    @property
+    def store(self) -> Store:
+        return self.machine.store
+
+    def wall(self) -> float:
+        return self.now
+
+    monotonic = wall
+
+    async def write(self, command: AnyCommand) -> Any:
+        return self.do(command)
+
+    def do(self, command: AnyCommand) -> Any:
+        needed = required_format(command).format
+        if needed > self.format_gate:
+            raise NotYetError("server old has to be upgraded first")
+        self.store.use_format(max(needed, self.store.format))
+        data = encode(command)
+        if self.store.history.on:
+            data = with_header(data, b"", int(self.now * 1000))
+        return self.machine.apply_bytes(self.machine.applied_index + 1, data)
+
+    def changes(self, key: bytes) -> int:
+        return len(HistoryReader(self.store, key, True).changes(100_000)[0])
+
+    def duty(self, is_founding: bool = False, **settings: Any) -> HistoryRetention:
+        return HistoryRetention(
+            cast(ConsensusApi, self), cast(Any, self), logging.getLogger("test"), default(KeyHistory, **settings),
+            lambda: self.format_gate, is_founding=is_founding,
+        )  # fmt: skip
+
+
+async def test_a_new_cluster_has_a_history_from_the_beginning() -> None:
+    leader = Leader()
+    await leader.duty().check()
+    assert leader.store.history.on and leader.store.history.since_at == int(leader.now * 1000)
+
+
+OF_AN_OLDER_VERSION = (
+    KVSet(b"a", b""),
+    Register(Node("", "n", "10.0.0.1", "dc1"), Service("n", "web", "web")),
+)
+
+
+@pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
+async def test_the_first_leader_begins_it_also_after_writes_that_waited(command: AnyCommand) -> None:
+    leader = Leader()
+    leader.do(command)
+    await leader.duty(is_founding=True).check()
+    assert leader.store.history.on and leader.store.format == FOURTH
+
+
+async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
+    leader = Leader()
+    duty = leader.duty()
+    leader.do(OF_AN_OLDER_VERSION[1])
+    await duty.check()
+    assert leader.store.history.on
+
+
+@pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
+async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyCommand) -> None:
+    leader = Leader()
+    leader.do(command)
+    leader.format_gate = SECOND
+    duty = leader.duty()
+    for wait, readers, begins in ((2 * DAY, SECOND, False), (DAY, THIRD, False), (DAY, THIRD, True)):
+        leader.now += wait
+        leader.format_gate = readers
+        await duty.check()
+        assert leader.store.history.on is begins
+
+
+async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
+    leader = Leader()
+    leader.do(OF_AN_OLDER_VERSION[0])
+    for readers, begins in ((SECOND, False), (THIRD, True)):
+        leader.format_gate = readers
+        await leader.duty(upgrade_delay_seconds=0.0).check()
+        assert leader.store.history.on is begins
+
+
+async def test_one_setting_ends_it() -> None:
+    leader = Leader()
+    await leader.duty().check()
+    leader.do(KVSet(b"a", b""))
+    await leader.duty(enabled=False).check()
+    assert not leader.store.history.on and not leader.store.history.open
+
+
+async def test_it_keeps_to_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 5000)
+    leader = Leader()
+    duty = leader.duty(max_bytes=2000, max_age_seconds=30 * DAY)
+    await duty.check()
+    for number in range(400):
+        leader.now += DAY / 10
+        leader.do(KVSet(b"a", b"%d" % number * 30))
+        await duty.check()
+        assert leader.store.history.size < 2500
+    oldest = min(shown.change.at for shown in HistoryReader(leader.store, b"a", False).changes(1000)[0])
+    assert leader.now - oldest / 1000 <= 30 * DAY + 2 * 3600
+
+
+async def test_a_history_of_the_last_release_keeps_its_format_for_a_day() -> None:
+    leader = Leader()
+    leader.do(HistoryKeep(True, 0, 1))
+    leader.do(KVSet(b"a", b""))
+    duty = leader.duty(max_age_seconds=1e12)
+    for wait, readers, number in ((0, THIRD, THIRD), (2 * DAY, FOURTH, THIRD), (DAY, FOURTH, FOURTH)):
+        leader.now += wait
+        leader.format_gate = readers
+        await duty.check()
+        assert (leader.store.format, leader.changes(b"a")) == (number, 1)
+
+
+async def test_excluded_keys_are_forgotten_while_a_server_is_too_old_to_exclude_them(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    leader = Leader()
+    leader.do(HistoryKeep(True, 0, 1))
+    leader.format_gate = THIRD
+    duty = leader.duty(exclude_prefixes=("secret/",))
+    for readers in (THIRD, THIRD, FOURTH):
+        leader.format_gate = readers
+        leader.do(KVSet(b"secret/a", b"%f" % leader.now))
+        leader.now += 100
+        await duty.check()
+        assert not leader.changes(b"secret/")
+    assert leader.store.history.excluded == (b"secret/",)
+    assert ["forgotten every ten seconds" in line for line in caplog.messages].count(True) == 1
+
+
+async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 1000)
+    leader = Leader()
+    duty = leader.duty(max_age_seconds=30 * DAY)
+    await duty.check()
+    for number in range(12):
+        leader.do(KVSet(b"a", b"value %d" % number))
+        leader.now += 20 * DAY if number == 2 else 100
+    [page] = leader.store.history.pages
+    leader.now += 15 * DAY
+    await duty.check()
+    leader.machine.tidy()
+    [left] = leader.store.history.pages
+    assert [each.was for each in next(left.batches())] == [each.was for each in next(page.batches())][3:]
+
+
+CHURN = {
+    "a folder": (b"prod/x", lambda n, random: b"tmp/%d" % (n % 200)),
+    "a subfolder": (b"app/prod/x", lambda n, random: b"app/tmp/%x" % random.getrandbits(7)),
+    "names without a folder": (b"config", lambda n, random: b"cache%d" % (n % 150)),
+    "two folders": (b"b/x", lambda n, random: b"%c/%d" % (b"ac"[n % 2], n % 200)),
+    "one folder after the other": (b"prod/x", lambda n, random: b"builds/%x/%d" % (n // 400 * 0x9E3779B1, n % 100)),
+}
+
+
+@pytest.mark.parametrize("name", CHURN)
+@pytest.mark.parametrize("size", [1500, 20_000])
+async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:
+    (quiet, key_of), leader, random = CHURN[name], Leader(), Random(1)
+    duty = leader.duty(max_bytes=LIMIT)
+    await duty.check()
+    for edits in range(1, 5):
+        leader.do(KVSet(quiet, b"edit %d" % edits))
+        for number in range(LIMIT // size * (edits - 1), LIMIT // size * edits):
+            leader.now += 1
+            leader.do(KVSet(key := key_of(number, random), random.randbytes(size)))
+            if size > 1500:
+                leader.do(KVDelete(key))
+                leader.do(KVSet(key, b""))
+        await duty.check()
+        assert leader.store.history.size <= LIMIT
+    assert leader.changes(quiet) == 4 and leader.store.history.size > LIMIT // 2
+    assert leader.store.history.gaps
+
+
+async def test_few_prefixes_have_a_beginning_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(history_limits, "GAPS_MAX", 2)
+    leader, random = Leader(), Random(1)
+    duty = leader.duty(max_bytes=LIMIT)
+    await duty.check()
+    leader.do(KVSet(b"prod/x", b""))
+    for folder in b"abcdef":
+        for number in range(30):
+            leader.now += 100
+            leader.do(KVSet(b"tmp/%c/%d" % (folder, number % 2), random.randbytes(50_000)))
+        await duty.check()
+        assert 1 <= len(leader.store.history.gaps) <= 2 and leader.store.history.size <= LIMIT
+    assert leader.changes(b"prod/") == 1
+
+
+async def test_a_folder_deleted_by_mistake_is_not_taken_for_churn() -> None:
+    leader, random = Leader(), Random(1)
+    duty = leader.duty(max_bytes=LIMIT)
+    await duty.check()
+    for number in range(1200):  # ten prefixes share the history evenly
+        leader.now += 100
+        leader.do(KVSet(b"%c/x" % (ord("k") + number // 120), random.randbytes(700)))
+    for number in range(400):
+        leader.do(KVSet(b"app/%d" % number, random.randbytes(1000)))
+    leader.do(KVDeleteTree(b"app/"))
+    leader.machine.tidy()
+    assert leader.store.history.size > LIMIT
+    await duty.check()
+    past = HistoryReader(leader.store, b"app/", True)
+    assert leader.store.history.size <= LIMIT and len(past.undo(past.last_change()).changes) == 400
