@@ -248,6 +248,10 @@ def _servers(config: RuntimeConfig) -> dict[str, Any]:
         "ConnectCAConfig": without_secrets(normalize_names(connect.ca_config)),
         "ConnectCAProvider": connect.ca_provider,
         "ConnectEnabled": connect.enabled,
+        "KeyHistory": {  # Consul has none
+            **_same(config.key_history, "Enabled ExcludePrefixes MaxAge RequireWrite UpgradeDelay"),
+            "MaxSize": config.key_history.max_bytes,
+        },
         "RPCConfig": {"EnableStreaming": config.server},
         "RPCHoldTimeout": format_seconds(config.rpc_hold_seconds),
         "RPCProtocol": config.protocol,

@@ -236,7 +236,7 @@ def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) ->
             done = run("doctor")
             note, _, rest = done.stdout.partition("\n\n")
             assert (done.returncode, rest) == (0, "Checked node1, node2, web1.\nNothing is open.\n"), done
-            assert "for up to 30 days" in note
+            assert "for up to 30 days" in note and "Every token that may write the key" in note
     finally:
         cluster.send_signal(signal.SIGINT)
         cluster.wait(60)
