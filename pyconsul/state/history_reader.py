@@ -224,7 +224,7 @@ class HistoryReader:
         found = _Newest(limit)
         for number, change in self._scan(lambda segment: segment.index >= found.least):
             key = change.key
-            if self._is_listed(key, separator) and not (only_deleted and self.now(key) is not None):
+            if self._is_listed(key, separator) and (not only_deleted or (change.gone and self.now(key) is None)):
                 found.add(key, (-change.index, key, -number))
         return self._revisions(found.result(), with_values)
 

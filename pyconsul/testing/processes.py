@@ -58,7 +58,8 @@ class WaitedTooLong(AssertionError):
 def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADLINE_S) -> T:
     """Calls ``probe`` until it returns something true, and returns that. The pauses grow as the wait goes on.
 
-    A probe may raise OSError, http.client.HTTPException or AssertionError for "not yet". Raises WaitedTooLong.
+    A probe may raise OSError, http.client.HTTPException or AssertionError for "not yet", and JSONDecodeError, as for
+    the body of an error response. Raises WaitedTooLong.
     """
     began = CLOCK.monotonic()
     last: object = None
@@ -67,7 +68,7 @@ def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADL
             last = probe()
             if last:
                 return last
-        except (OSError, http.client.HTTPException, AssertionError) as error:
+        except (OSError, http.client.HTTPException, AssertionError, json.JSONDecodeError) as error:
             last = error
         waited_s = CLOCK.monotonic() - began
         if waited_s >= deadline_s:

@@ -9,11 +9,13 @@ import asyncio
 import logging
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from functools import partial
+from itertools import chain, islice
 from typing import Any, TypeVar
 
 import msgspec
 
 from pyconsul.api.call import Call
+from pyconsul.api.chunked_json import chunked_object_response
 from pyconsul.api.endpoint import Read, Route, Write
 from pyconsul.api.guards import filtered
 from pyconsul.api.keys.audit import BY_KEY, BY_UNDO, audit_header
@@ -142,20 +144,30 @@ def _changes(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
             cursor = next_cursor(found, before)
     since = {"Index": past.since, "Time": _time(past.since_at)}
     following = "" if cursor is None else f"{cursor.at}+{cursor.shown}"
-    changes = _list(_serialize_change(each, with_values) for each in found)
-    body = b"".join((b'{"Since":%b,"Next":%b,"Changes":' % (json.encode(since), json.encode(following)), changes, b"}"))
+    frame = json.encode({"Since": since, "Next": following, "Changes": []})
     gaps = past.gaps()
-    return Response(200, body, JSON_HEAD + read_head(past.index, meta) + _warnings_head(gaps, len(gaps)), True)
+    head = read_head(past.index, meta) + _warnings_head(gaps, len(gaps))
+    return _with_changes(call, frame, found, lambda each: _serialize_change(each, with_values), head)
 
 
-def _list(items: Iterable[dict[str, Any]]) -> bytearray:
-    """A JSON list, encoded item by item: the event loop cannot run during a call of the encoder."""
-    encoded = bytearray(b"[")
-    for item in items:
-        encoded += b"," if len(encoded) > 1 else b""
-        encoded += json.encode(item)
-    encoded += b"]"
-    return encoded
+def _with_changes(
+    call: Call, frame: bytes, items: list[T], serialize: Callable[[T], dict[str, Any]], head: bytes
+) -> Response:
+    """A response that inserts the items into the frame's ``Changes``. It frees them one by one, as it is sent."""
+
+    def value_bytes(change: dict[str, Any]) -> int:
+        return sum(len(change[side]["Value"] or b"") for side in ("Before", "After") if change[side])
+
+    def lists() -> Iterator[bytes]:
+        items.reverse()
+        changes = (serialize(items.pop()) for _ in range(len(items)))
+        parts = iter([list(changes)]) if "pretty" in call.query else in_parts(changes, value_bytes)
+        first = list(islice(parts, 2))
+        if len(first) > 1:
+            yield b""
+        yield from map(json.encode, chain(first or [[]], parts))
+
+    return chunked_object_response(frame, b"Changes", lists(), head)
 
 
 def _limit(call: Call, default: int) -> int:
@@ -255,23 +267,21 @@ def _plan(call: Call, past: HistoryReader, with_values: bool = True) -> UndoPlan
     return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change(), with_values)
 
 
-def _encode_undo(undo: UndoPlan, index: int, with_values: bool) -> bytes:
-    changes = _list(
-        {
-            "Key": to_text(step.key),
-            "Before": _serialize_value(version_of(step.now), with_values),
-            "After": _serialize_value(step.then, with_values),
-        }
-        for step in undo.changes
-    )
-    left = _list({"Key": to_text(key), "Why": why} for key, why in undo.left)
-    return b"".join((b'{"To":%d,"Index":%d,"Changes":' % (undo.to, index), changes, b',"Left":', left, b"}"))
+def _undo_response(call: Call, undo: UndoPlan, index: int, head: bytes = b"") -> Response:
+    """It empties the plan."""
+    with_values = "facts" not in call.query
+
+    def serialize(step: UndoStep) -> dict[str, Any]:
+        before, after = (_serialize_value(each, with_values) for each in (version_of(step.now), step.then))
+        return {"Key": to_text(step.key), "Before": before, "After": after}
+
+    left = b",".join([json.encode({"Key": to_text(key), "Why": why}) for key, why in undo.left])
+    frame = b'{"To":%d,"Index":%d,"Changes":[],"Left":[%b]}' % (undo.to, index, left)
+    return _with_changes(call, frame, undo.changes, serialize, head)
 
 
 def _preview(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
-    with_values = "facts" not in call.query
-    body = _encode_undo(_plan(call, past, with_values), past.index, with_values)
-    return Response(200, body, JSON_HEAD + read_head(past.index, meta), True)
+    return _undo_response(call, _plan(call, past, "facts" not in call.query), past.index, read_head(past.index, meta))
 
 
 async def preview_undo(call: Call) -> Response:
@@ -279,18 +289,18 @@ async def preview_undo(call: Call) -> Response:
     return await _search(call, _preview)
 
 
-def _checked_plan(call: Call, past: HistoryReader, meta: ReadMeta) -> tuple[UndoPlan, bytes]:
-    """The plan and the response body. Raises CallerError (409) if one of its keys has changed after ``cas``."""
+def _checked_plan(call: Call, past: HistoryReader, meta: ReadMeta) -> tuple[UndoPlan, int]:
+    """The plan and its index. Raises CallerError (409) if one of its keys has changed after ``cas``."""
     seen = _number(call, "cas") if "cas" in call.query else None
     found = _plan(call, past)
     if seen is not None and (later := past.changed_after(seen, {step.key for step in found.changes})):
         raise CallerError(f"{quote(later.key)} was changed since you looked, at index {later.index}: look again", 409)
-    return found, _encode_undo(found, past.index, "facts" not in call.query)
+    return found, past.index
 
 
 async def undo(call: Call) -> Response:
     """Restores keys to their former values."""
-    found, body = await _search(call, _checked_plan)
+    found, index = await _search(call, _checked_plan)
     done = 0
     for part in _batches(found.changes):
         result = await call.api.consensus.write(
@@ -300,7 +310,7 @@ async def undo(call: Call) -> Response:
             so_far = f" ({done} keys were brought back before)" if done else ""
             raise CallerError(f"nothing was undone{so_far}, somebody was faster: {result.errors[0].what}", 409)
         done += len(part)
-    return Response(200, body, JSON_HEAD, True)
+    return await reading.run(partial(_undo_response, call, found, index))
 
 
 def _batches(changes: list[UndoStep]) -> Iterator[list[UndoStep]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from base64 import b64encode
 from typing import Any
@@ -251,3 +252,15 @@ async def test_a_client_with_many_searches_does_not_hold_up_another(monkeypatch:
     *_, refused, _ = await asyncio.gather(*map(search, "aaaab"), return_exceptions=True)
     assert served == list("abaa") and isinstance(refused, CallerError) and refused.status == 429
     await search("a")
+
+
+async def test_long_responses_are_streamed_whole() -> None:
+    site = LocalApi()
+    for text in (b"a", b"b"):
+        for number in range(40):
+            await site.respond("PUT", f"/v1/kv/app/{number:02}", text * 60_000)
+    index = (await site.ask("GET", "/v1/history/app/00"))["Changes"][0]["Index"] - 1
+    for method, target in (("GET", "history/?recurse&latest"), ("PUT", f"undo/?recurse&to={index}")):
+        changes = json.loads((await site.respond(method, f"/v1/{target}")).body)["Changes"]
+        assert sorted(each["Key"] for each in changes) == [f"app/{number:02}" for number in range(40)]
+        assert all(len(each[side]["Value"]) == 80_000 for each in changes for side in ("Before", "After"))

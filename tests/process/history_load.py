@@ -1,0 +1,145 @@
+"""What forgetting, searching and undoing cost a server whose history is full: a table for each size.
+
+    python -m tests.process.history_load [MIB …]
+
+The server's address space is capped at 1,400 MiB. Each key has been written four times, with 200 random hexadecimal
+digits. Processor time is that of all threads, until the server is idle again. The longest wait is that of a client that
+reads one key all the time, so it needs a quiet machine.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+import os
+import resource
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from itertools import islice
+from pathlib import Path
+
+from pyconsul.testing.processes import HTTP_PORT, AgentProcess, request, wait_for, whole_cluster
+
+MIB = 1 << 20
+CAP_BYTES = 1400 * MIB
+KEYS_PER_MIB = 2200
+FOLDERS = 10
+IDLE_SECONDS = 0.04
+"""Of processor time in a second, beside the reader."""
+
+
+def ask(agent: AgentProcess, method: str, path: str, body: bytes = b"") -> bytes:
+    response = request(agent.address, method, path, body, timeout_s=600)
+    assert response.status == 200, (path, response.status, response.body[:200])
+    return response.body
+
+
+def key(number: int) -> str:
+    return f"app/{number % FOLDERS}/{number * 0x9E3779B1 % (1 << 32):08x}"
+
+
+def fill(agent: AgentProcess, keys: int) -> None:
+    def write(numbers: Iterable[int]) -> None:
+        values = ((key(number), base64.b64encode(os.urandom(100).hex().encode()).decode()) for number in numbers)
+        ask(
+            agent,
+            "PUT",
+            "/v1/txn",
+            json.dumps([{"KV": {"Verb": "set", "Key": k, "Value": v}} for k, v in values]).encode(),
+        )
+
+    for _ in range(4):
+        numbers = iter(range(keys))
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(write, iter(lambda numbers=numbers: list(islice(numbers, 64)), [])))
+
+
+def processor_seconds(agent: AgentProcess) -> float:
+    fields = Path(f"/proc/{agent.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def mebibytes(agent: AgentProcess, field: str) -> int:
+    lines = Path(f"/proc/{agent.pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith(field)) // 1024
+
+
+def settle(agent: AgentProcess) -> None:
+    while True:
+        before = processor_seconds(agent)
+        threading.Event().wait(1)
+        if processor_seconds(agent) - before <= IDLE_SECONDS:
+            return
+
+
+def measure(agent: AgentProcess, name: str, work: Callable[[], bytes]) -> None:
+    done, longest = threading.Event(), 0.0
+
+    def read() -> None:
+        nonlocal longest
+        with closing(http.client.HTTPConnection(agent.address, HTTP_PORT)) as connection:
+            while not done.wait(0.02):
+                began = time.monotonic()
+                connection.request("GET", "/v1/kv/other")
+                connection.getresponse().read()
+                longest = max(longest, time.monotonic() - began)
+
+    Path(f"/proc/{agent.pid}/clear_refs").write_text("5")  # resets the peak
+    seconds, memory = processor_seconds(agent), mebibytes(agent, "VmRSS")
+    with ThreadPoolExecutor(1) as pool:
+        reader = pool.submit(read)
+        try:
+            size = len(work())
+            settle(agent)
+        finally:
+            done.set()
+        reader.result()
+    seconds, memory = processor_seconds(agent) - seconds, mebibytes(agent, "VmHWM") - memory
+    print(f"| {name} | {size:,} | {seconds:.2f} s | {memory} MiB | {longest * 1000:.0f} ms |", flush=True)
+
+
+def forget(agent: AgentProcess, targets: Iterable[str]) -> bytes:
+    with ThreadPoolExecutor(16) as pool:
+        return b"".join(pool.map(lambda target: ask(agent, "DELETE", f"/v1/history/{target}"), targets))
+
+
+def run(agent: AgentProcess, size_mib: int) -> None:
+    wait_for("the history begins", lambda: agent.request("GET", "/v1/history/a").status == 200)
+    resource.prlimit(agent.pid, resource.RLIMIT_AS, (CAP_BYTES, CAP_BYTES))
+    keys = KEYS_PER_MIB * size_mib
+    fill(agent, keys)
+    settle(agent)
+    pages = sum(page.stat().st_size for page in (agent.data_dir / "raft" / "history").iterdir())
+    print(f"\n{keys:,} keys, {pages / MIB:.0f} MiB of pages, {mebibytes(agent, 'VmRSS')} MiB of memory\n")
+    print("| | bytes returned | processor time | more memory | longest wait |\n| --- | --: | --: | --: | --: |")
+    middle = json.loads(ask(agent, "GET", f"/v1/history/{key(0)}"))["Changes"][1]["Index"] - 1
+    for name, method, path in (
+        ("nothing", "GET", "/v1/status/leader"),
+        ("the changes of one key", "GET", f"/v1/history/{key(7)}"),
+        ("the newest 100 changes of all keys", "GET", "/v1/history/?recurse"),
+        ("the deleted keys, of which there are none", "GET", "/v1/history/app/?recurse&latest&deleted&facts"),
+        ("a tenth of the keys as they were", "GET", f"/v1/history/app/3/?recurse&at={middle}"),
+        ("the plan to undo all keys, without values", "GET", f"/v1/undo/?recurse&facts&to={middle}"),
+        ("undoing a tenth of the keys", "PUT", f"/v1/undo/app/3/?recurse&facts&to={middle}"),
+        ("deleting and forgetting a tenth", "DELETE", "/v1/erase/app/4/?recurse"),
+    ):
+        measure(agent, name, lambda method=method, path=path: ask(agent, method, path))
+    measure(agent, "forgetting 1,000 keys", lambda: forget(agent, map(key, range(1000))))
+    measure(agent, "forgetting 1,000 prefixes", lambda: forget(agent, (f"{key(n)[:10]}?recurse" for n in range(1000))))
+
+
+def main() -> None:
+    for size_mib in map(int, sys.argv[1:] or ["16", "160"]):
+        settings = ["-hcl", f"key_history {{ max_size = {size_mib * MIB} }}"]
+        with tempfile.TemporaryDirectory() as folder, whole_cluster(Path(folder), 1, settings) as cluster:
+            run(cluster.agents[0], size_mib)
+
+
+if __name__ == "__main__":
+    main()
