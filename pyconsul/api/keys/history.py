@@ -65,6 +65,8 @@ CHANGES_DEFAULT = 100
 CHANGES_MAX = 1000
 PAGE_BYTES = 8 << 20
 """A page of changes ends after this many bytes of values."""
+UNSTREAMED_PARTS_MAX = 8
+"""Longer lists of changes, of about 2 MiB or 8,000 keys, are streamed."""
 UNDO_BATCH_KEYS = 2000
 """Keys per Raft log entry: applying one must not block the event loop for long."""
 UNDO_BATCH_BYTES = 8 << 20
@@ -147,12 +149,10 @@ def _changes(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
     frame = json.encode({"Since": since, "Next": following, "Changes": []})
     gaps = past.gaps()
     head = read_head(past.index, meta) + _warnings_head(gaps, len(gaps))
-    return _with_changes(call, frame, found, lambda each: _serialize_change(each, with_values), head)
+    return _with_changes(frame, found, lambda each: _serialize_change(each, with_values), head)
 
 
-def _with_changes(
-    call: Call, frame: bytes, items: list[T], serialize: Callable[[T], dict[str, Any]], head: bytes
-) -> Response:
+def _with_changes(frame: bytes, items: list[T], serialize: Callable[[T], dict[str, Any]], head: bytes) -> Response:
     """A response that inserts the items into the frame's ``Changes``. It frees them one by one, as it is sent."""
 
     def value_bytes(change: dict[str, Any]) -> int:
@@ -160,12 +160,13 @@ def _with_changes(
 
     def lists() -> Iterator[bytes]:
         items.reverse()
-        changes = (serialize(items.pop()) for _ in range(len(items)))
-        parts = iter([list(changes)]) if "pretty" in call.query else in_parts(changes, value_bytes)
-        first = list(islice(parts, 2))
-        if len(first) > 1:
+        parts = in_parts((serialize(items.pop()) for _ in range(len(items))), value_bytes)
+        first = list(islice(parts, UNSTREAMED_PARTS_MAX + 1))
+        if len(first) <= UNSTREAMED_PARTS_MAX:
+            yield json.encode(list(chain(*first)))
+        else:
             yield b""
-        yield from map(json.encode, chain(first or [[]], parts))
+            yield from map(json.encode, chain(first, parts))
 
     return chunked_object_response(frame, b"Changes", lists(), head)
 
@@ -277,7 +278,7 @@ def _undo_response(call: Call, undo: UndoPlan, index: int, head: bytes = b"") ->
 
     left = b",".join([json.encode({"Key": to_text(key), "Why": why}) for key, why in undo.left])
     frame = b'{"To":%d,"Index":%d,"Changes":[],"Left":[%b]}' % (undo.to, index, left)
-    return _with_changes(call, frame, undo.changes, serialize, head)
+    return _with_changes(frame, undo.changes, serialize, head)
 
 
 def _preview(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:

@@ -261,6 +261,7 @@ async def test_long_responses_are_streamed_whole() -> None:
             await site.respond("PUT", f"/v1/kv/app/{number:02}", text * 60_000)
     index = (await site.ask("GET", "/v1/history/app/00"))["Changes"][0]["Index"] - 1
     for method, target in (("GET", "history/?recurse&latest"), ("PUT", f"undo/?recurse&to={index}")):
-        changes = json.loads((await site.respond(method, f"/v1/{target}")).body)["Changes"]
+        response = await site.respond(method, f"/v1/{target}")
+        changes = json.loads(b"".join([piece async for piece in response.pieces]))["Changes"]
         assert sorted(each["Key"] for each in changes) == [f"app/{number:02}" for number in range(40)]
         assert all(len(each[side]["Value"]) == 80_000 for each in changes for side in ("Before", "After"))
