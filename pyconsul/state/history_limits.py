@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from heapq import nsmallest
-from itertools import chain
+from itertools import chain, pairwise, starmap
 from operator import attrgetter
 
 from pyconsul.model.history import DROPPED, Change, Gap
 from pyconsul.state.history import History
 from pyconsul.state.history_pages import Segment, heaviest_prefix
+from pyconsul.state.sorted_map import common_prefix
 
 GAPS_MAX = 64
-"""Prefixes whose history begins later than the rest. When there are so many, a shorter one replaces some."""
+"""Prefixes whose history begins later than the rest. When there are so many, the two most similar ones are merged."""
 PAGES_READ_MAX = 2
 """Per check, of the pages that hold both expired and newer changes."""
 
@@ -38,31 +39,34 @@ def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
     if wanted <= 0:
         return None
     if by_prefix:
-        pages = _without_last_bulk(pages, bytes_max // 2)
+        pages = _without_last_bulk(pages, bytes_max)
         prefix = heaviest_prefix((page.prefix, page.size) for page in pages)
-    gaps = [gap for gap in history.gaps if gap.cause == DROPPED]
-    is_full = len(gaps) >= GAPS_MAX
-    while is_full and not any(gap.prefix.startswith(prefix) for gap in gaps):
-        prefix = prefix[:-1]
     if prefix:
+        gaps = sorted((gap for gap in history.gaps if gap.cause == DROPPED), key=attrgetter("prefix"))
+        if len(gaps) >= GAPS_MAX and all(gap.prefix != prefix for gap in gaps):
+            return max(starmap(_merged, pairwise(gaps)), key=lambda gap: (len(gap.prefix), -gap.up_to))
         pages = [page for page in pages if page.prefix.startswith(prefix)]
         wanted = min(wanted, _size(pages) // 2)
     for page in sorted(pages, key=attrgetter("index")):
         wanted -= page.size
         if wanted <= 0:
             break
-    replaced = [(gap.up_to, gap.at) for gap in gaps if is_full and gap.prefix.startswith(prefix)]
-    return Gap(prefix, *max([(page.index, page.at), *replaced]), DROPPED)
+    return Gap(prefix, page.index, page.at, DROPPED)
+
+
+def _merged(one: Gap, other: Gap) -> Gap:
+    return Gap(common_prefix(one.prefix, other.prefix), max(one.up_to, other.up_to), max(one.at, other.at), DROPPED)
 
 
 def _without_last_bulk(pages: list[Segment], bytes_max: int) -> list[Segment]:
-    """Spares the newest command that filled several pages, unless they exceed this size: it may be a folder that was
-    deleted by mistake, and that is no churn.
+    """Spares the newest command that takes from an eighth to half of the limit: it may have deleted a folder by
+    mistake, and that is no churn.
     """
-    counts = Counter(page.index for page in pages)
-    newest = max((index for index, count in counts.items() if count > 1), default=0)
-    others = [page for page in pages if page.index != newest]
-    return others if _size(pages) - _size(others) <= bytes_max else pages
+    sizes: Counter[int] = Counter()
+    for page in pages:
+        sizes[page.index] += page.size
+    newest = max((index for index, size in sizes.items() if bytes_max // 8 <= size <= bytes_max // 2), default=0)
+    return [page for page in pages if page.index != newest]
 
 
 def _size(pages: list[Segment]) -> int:

@@ -263,7 +263,7 @@ class FormatSet(Command[bool], frozen=True, tag=67):
     def apply(self, index: int, store: Store) -> bool:
         if self.number > FORMAT:
             raise StorageError(f"the log goes on in data format {self.number}: start pyconsul {self.release} or later")
-        store.use_format(self.number)
+        store.use_format(max(self.number, store.format))  # two of these may be in flight, in any order
         return True
 
 

@@ -214,17 +214,17 @@ async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:
 
 
 async def test_few_prefixes_have_a_beginning_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(history_limits, "GAPS_MAX", 2)
+    monkeypatch.setattr(history_limits, "GAPS_MAX", 3)
     leader, random = Leader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)
     await duty.check()
     leader.do(KVSet(b"prod/x", b""))
-    for folder in b"abcdef":
+    for folder in (b"tmp/a", b"tmp/b", b"tmp/c", b"tmp/d", b"cache", b"cache"):
         for number in range(30):
             leader.now += 100
-            leader.do(KVSet(b"tmp/%c/%d" % (folder, number % 2), random.randbytes(50_000)))
+            leader.do(KVSet(b"%b/%d" % (folder, number % 2), random.randbytes(50_000)))
         await duty.check()
-        assert 1 <= len(leader.store.history.gaps) <= 2 and leader.store.history.size <= LIMIT
+        assert 1 <= len(leader.store.history.gaps) <= 3 and leader.store.history.size <= LIMIT
     assert leader.changes(b"prod/") == 1
 
 

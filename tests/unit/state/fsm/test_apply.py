@@ -92,3 +92,10 @@ def test_same_log_same_bytes(machine: StateMachine, log: list[c.AnyCommand]) -> 
         for index, command in enumerate(log[at:], start=10 + at):
             second.apply(index, command)
         assert b"".join(second.snapshot()) == expected, at
+
+
+def test_the_format_is_never_lowered() -> None:
+    machine = StateMachine(Store())
+    for index, number in enumerate((FORMAT, FORMAT - 1), 1):
+        machine.apply(index, c.FormatSet(number, ""))
+    assert machine.store.format == FORMAT
