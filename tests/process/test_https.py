@@ -83,7 +83,8 @@ async def shake_hands(address: str, count: int) -> int:
         )
         writer.write(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n")
         answer = await reader.readline()
-        writer.close()
+        writer.transport.abort()  # close() would wait for the server's close_notify, and outlive the event loop
+        await writer.wait_closed()
         return answer == b"HTTP/1.1 200 OK\r\n"
 
     return sum(await asyncio.gather(*(ask(number) for number in range(count))))

@@ -31,8 +31,9 @@ PATIENT = ("-hcl", "autopilot { cleanup_dead_servers = false }")
 NO_HISTORY = ("-hcl", "key_history { enabled = false }")
 """A new cluster begins to keep the former values of keys at once."""
 
-UNANSWERED = (b"rpc error making call: EOF", b"No known Consul servers")
-"""What a client agent says if the server in use has gone with a write, and until it has joined after its own start."""
+UNANSWERED = (b"call: EOF", b"Connection reset by peer", b"Broken pipe", b"No known Consul servers")
+"""What a client agent says if the server in use has gone with a write, whether it had read it or not, and until it has
+joined after its own start."""
 
 
 class Noted:
@@ -45,7 +46,7 @@ class Noted:
 
     def request(self, method: str, path: str, body: bytes = b"", timeout_s: float = 15.0) -> Response:
         answer = self.agent.request(method, path, body, timeout_s)
-        if answer.status >= 500 and answer.body not in UNANSWERED:
+        if answer.status >= 500 and not answer.body.endswith(UNANSWERED):
             self.errors.append(f"{self.name}: {method} {path}: {answer.status} {answer.body!r}")
         return answer
 
