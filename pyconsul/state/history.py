@@ -7,7 +7,7 @@ space. A change that is followed by another one is closed, and goes into a page 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import islice
+from itertools import filterfalse, islice
 
 import msgspec
 
@@ -24,10 +24,11 @@ from pyconsul.state.history_pages import (
     change_of,
     estimated_size,
     heaviest_prefix,
+    merged_gap,
 )
 from pyconsul.state.history_purges import Purges
 from pyconsul.state.history_rows import CLOSED, GAP, HEAD, OPEN, PAGE, HistoryView
-from pyconsul.state.sorted_map import Slice, common_prefix
+from pyconsul.state.sorted_map import Slice
 
 QUICK_MS = 60_000
 """Changes of a key within this interval count as rapid."""
@@ -271,7 +272,7 @@ class History:
             self._add_gap(Gap(prefix, up_to, at, DROPPED))
 
     def exclude(self, index: int, at: int, prefixes: Sequence[bytes]) -> None:
-        """Sets ``excluded``, and forgets these keys. The history of those that are no longer excluded begins now."""
+        """Sets ``excluded``, and forgets these keys. For a prefix that leaves the list, the history begins here."""
         before, self.excluded = self.excluded, ()
         self.gaps = [gap for gap in self.gaps if gap.cause != EXCLUDED]
         for prefix in before:
@@ -299,16 +300,12 @@ class History:
             return
         for gap in self.gaps:
             if gap.cause == new.cause == DAMAGED:
-                prefix = common_prefix(gap.prefix, new.prefix)
-                new = Gap(prefix, max(gap.up_to, new.up_to), max(gap.at, new.at), DAMAGED)
-        self.gaps = [
-            *(
-                g
-                for g in self.gaps
-                if g.cause != new.cause or g.up_to > new.up_to or not g.prefix.startswith(new.prefix)
-            ),
-            new,
-        ]
+                new = merged_gap(gap, new)
+
+        def is_covered(gap: Gap) -> bool:
+            return gap.cause == new.cause and gap.up_to <= new.up_to and gap.prefix.startswith(new.prefix)
+
+        self.gaps = [*filterfalse(is_covered, self.gaps), new]
 
     def _remove_pages(self, is_removed: Callable[[Segment], bool]) -> None:
         left = [not is_removed(page) for page in self.pages]

@@ -10,8 +10,7 @@ from operator import attrgetter
 
 from pyconsul.model.history import DROPPED, Change, Gap
 from pyconsul.state.history import History
-from pyconsul.state.history_pages import Segment, heaviest_prefix
-from pyconsul.state.sorted_map import common_prefix
+from pyconsul.state.history_pages import Segment, heaviest_prefix, merged_gap
 
 GAPS_MAX = 64
 """Prefixes whose history begins later than the rest. When there are so many, the two most similar ones are merged."""
@@ -44,7 +43,7 @@ def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
     if prefix:
         gaps = sorted((gap for gap in history.gaps if gap.cause == DROPPED), key=attrgetter("prefix"))
         if len(gaps) >= GAPS_MAX and all(gap.prefix != prefix for gap in gaps):
-            return max(starmap(_merged, pairwise(gaps)), key=lambda gap: (len(gap.prefix), -gap.up_to))
+            return max(starmap(merged_gap, pairwise(gaps)), key=lambda gap: (len(gap.prefix), -gap.up_to))
         pages = [page for page in pages if page.prefix.startswith(prefix)]
         wanted = min(wanted, _size(pages) // 2)
     for page in sorted(pages, key=attrgetter("index")):
@@ -52,10 +51,6 @@ def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
         if wanted <= 0:
             break
     return Gap(prefix, page.index, page.at, DROPPED)
-
-
-def _merged(one: Gap, other: Gap) -> Gap:
-    return Gap(common_prefix(one.prefix, other.prefix), max(one.up_to, other.up_to), max(one.at, other.at), DROPPED)
 
 
 def _without_last_bulk(pages: list[Segment], bytes_max: int) -> list[Segment]:

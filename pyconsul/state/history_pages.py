@@ -68,6 +68,11 @@ def heaviest_prefix(weighted: Iterable[tuple[bytes, int]]) -> bytes:
         names = [name for name in names if name.startswith(branch)]
 
 
+def merged_gap(one: Gap, other: Gap) -> Gap:
+    """The smallest gap that covers two with the same cause."""
+    return Gap(common_prefix(one.prefix, other.prefix), max(one.up_to, other.up_to), max(one.at, other.at), one.cause)
+
+
 class Segment:
     """Some changes, with a summary by which most searches skip them.
 
@@ -147,7 +152,7 @@ class Page(Segment):
         return None if self.damage else data
 
     def batches(self) -> Iterator[list[Change]]:
-        """None if there is ``damage``. Raises like ``read``."""
+        """Yields nothing if there is ``damage``. Raises like ``read``."""
         data = self.read()
         if data is not None:
             yield _decode(zlib.decompress(data))

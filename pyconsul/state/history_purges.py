@@ -12,7 +12,7 @@ COMPARED_MAX = 16
 
 
 class Purges:
-    """By key or prefix, the index up to which changes are purged. A lookup costs the same, however many there are."""
+    """By key or prefix, the index up to which changes are purged. A lookup takes a step per length of prefix."""
 
     __slots__ = ("_keys", "_lengths", "_prefixes")
 

@@ -14,6 +14,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from pyconsul.acl.authorizer import Range
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import format_time
@@ -25,8 +26,6 @@ from pyconsul.state.history_pages import Segment, Unpacked
 from pyconsul.state.sorted_map import Slice, prefix_end
 from pyconsul.state.store import Store
 
-Range = tuple[bytes, bytes | None]
-"""A half-open range of keys. None: unbounded."""
 Position = tuple[int, bytes, int]
 """Orders changes, the newest first: the negated index, the key, and the negated number of the segment."""
 Sortable = TypeVar("Sortable", bytes, Position)

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from pyconsul.acl.authorizer import Range
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_object_response
 from pyconsul.api.endpoint import Read, Route, Write
@@ -44,7 +45,6 @@ from pyconsul.state.history_reader import (
     KeyVersion,
     NotRetainedError,
     PageCursor,
-    Range,
     Revision,
     UndoPlan,
     UndoStep,

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
-from pyconsul.errors import NotYetError
+from pyconsul.errors import ConfigError, NotYetError
 from pyconsul.formats import FOURTH, SECOND, THIRD
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
@@ -22,6 +22,7 @@ from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVDelete, KVDel
 from pyconsul.state.fsm.required_format import required_format
 from pyconsul.state.history_reader import HistoryReader
 from pyconsul.state.store import Store
+from pyconsul.testing.config import agent_config
 
 LIMIT = 1 << 20
 DAY = 86_400.0
@@ -166,6 +167,12 @@ async def test_excluded_keys_are_forgotten_while_a_server_is_too_old_to_exclude_
         assert not leader.changes(b"secret/")
     assert leader.store.history.excluded == (b"secret/",)
     assert ["forgotten every ten seconds" in line for line in caplog.messages].count(True) == 1
+
+
+@pytest.mark.parametrize("prefix", ["", "/", "secret/*", "secret/ "])
+def test_a_prefix_that_would_not_exclude_what_it_seems_to_is_refused(prefix: str) -> None:
+    with pytest.raises(ConfigError, match=r"key_history\.exclude_prefixes"):
+        agent_config(key_history={"exclude_prefixes": [prefix]})
 
 
 async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pytest.MonkeyPatch) -> None:
