@@ -179,8 +179,9 @@ class ServerAgent(MemberAgent):
         connections = self._server.connections
         uses_tls = connections.listener.tls is not None and bool(rpc.ca_file or rpc.ca_path)
         tags = server_tags(
-            self.node_id, config.datacenter, connections.port, bootstrapped, config.bootstrap_expect, wan_port, uses_tls
-        )
+            self.node_id, config.datacenter, connections.port, bootstrapped, config.bootstrap_expect, wan_port,
+            uses_tls, config.acl.enabled,
+        )  # fmt: skip
         self._make_lan(tags)
         self._server.membership = Membership(self.lan)
         await self.lan.start()

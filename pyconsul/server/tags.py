@@ -66,9 +66,11 @@ def server_tags(
     expect: int,
     wan_join_port: int | None,
     uses_tls: bool = False,
+    acls: bool = False,
 ) -> dict[str, str]:
     """The tags of a server. ``expect`` 0: not announced. ``uses_tls``: on its server port; without this tag, Consul's
-    client agents subscribe to changes in plaintext.
+    client agents subscribe to changes in plaintext. ``acls``: whether ACLs are enabled; Consul's agents before 1.11
+    stay in legacy ACL mode until all servers announce that.
     """
     tags = {
         **_common_tags(SERVER_ROLE, node_id, datacenter),
@@ -81,6 +83,8 @@ def server_tags(
         tags["wan_join_port"] = str(wan_join_port)
     if uses_tls:
         tags["use_tls"] = "1"
+    if acls:
+        tags["acls"] = "1"
     if bootstrap:
         tags["bootstrap"] = "1"
     if expect > 0:

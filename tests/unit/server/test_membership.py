@@ -56,3 +56,8 @@ def test_raft_goes_on_with_its_server_when_that_is_copied() -> None:
     configuration = Configuration((Server("s2-id", "10.0.0.2:8300", True),))
     for members in ((original, copy), (copy, original)):
         assert by_id(Membership(Gossip(*members)).servers(), configuration)["s2-id"].name == "s2"
+
+
+def test_servers_announce_whether_acls_are_enabled() -> None:
+    announced = [server_tags("id", "dc1", 8300, False, 0, None, acls=enabled)["acls"] for enabled in (False, True)]
+    assert announced == ["0", "1"]
