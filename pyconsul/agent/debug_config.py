@@ -68,8 +68,14 @@ def _agent(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
             "CheckUpdateInterval DataDir Datacenter DisableCoordinates DisableHostNodeID NodeName PidFile",
         ),
         **_same(config, "DisableRemoteExec EnableDebug EnableLocalScriptChecks PrimaryDatacenter TranslateWANAddrs"),
+        **_same(config, "DiscardCheckOutput DiscoveryMaxStale EnableAgentTLSForChecks"),
         "AutoReloadConfig": config.auto_reload,
         "BuildDate": BUILD_DATE.replace("T", " ").replace("Z", " +0000 UTC"),
+        "Cache": {
+            "EntryFetchMaxBurst": config.cache_entry_fetch_max_burst,
+            "EntryFetchRate": config.cache_entry_fetch_rate or UNLIMITED,
+            "Logger": None,
+        },
         "CheckOutputMaxSize": config.check_output_max_bytes,
         "Cloud": {**UNSERVED_CLOUD, **_same(config, "NodeID NodeName")},
         "DevMode": config.dev,
@@ -88,6 +94,7 @@ def _agent(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
         "NodeID": node_id,
         "NodeMeta": without_secrets(config.node_meta),
         "ServerMode": config.server,
+        "ServerName": config.tls.server_name,
         "SkipLeaveOnInt": config.skip_leave_on_interrupt,
         "Version": CONSUL_API_VERSION,
     }
@@ -163,6 +170,7 @@ def _dns(config: RuntimeConfig) -> dict[str, Any]:
     return {
         **_same(dns, "ARecordLimit AllowStale AltDomain DisableCompression EnableTruncate MaxStale NodeTTL", "DNS"),
         **_same(dns, "OnlyPassing RecursorStrategy RecursorTimeout Recursors UDPAnswerLimit", "DNS"),
+        **_same(dns, "CacheMaxAge UseCache", "DNS"),
         "DNSDomain": config.domain,
         "DNSNodeMetaTXT": dns.enable_additional_node_meta_txt,
         "DNSSOA": {
@@ -294,11 +302,11 @@ def _tls(config: RuntimeConfig) -> dict[str, Any]:
     return {
         "AutoTLS": tls.auto_encrypt,
         "Domain": config.domain,
-        "EnableAgentTLSForChecks": False,
+        "EnableAgentTLSForChecks": config.enable_agent_tls_for_checks,
         "GRPC": part(tls.grpc),
         "HTTPS": part(tls.https),
         "InternalRPC": part(tls.internal_rpc),
         "NodeName": config.node_name,
         "ServerMode": config.server,
-        "ServerName": "",
+        "ServerName": tls.server_name,
     }

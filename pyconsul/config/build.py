@@ -151,6 +151,8 @@ class _Builder:
             connect=self._connect(),
             introductions=values.build(AutoConfigAuthorization),
             acl=values.build(AclConfig, tokens=values.build(AclTokens)),
+            cache_entry_fetch_rate=max(values.number("cache.entry_fetch_rate"), 0.0),
+            cache_entry_fetch_max_burst=max(values.integer("cache.entry_fetch_max_burst"), 1),
             telemetry=values.build(TelemetryConfig),
             enable_local_script_checks=values.boolean("enable_local_script_checks")
             or values.boolean("enable_script_checks"),

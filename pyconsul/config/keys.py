@@ -175,8 +175,6 @@ def _circonus(text: str) -> tuple[Key, ...]:
 
 _UNSERVED = (
     # TLS
-    *_all(STRING, "server_name"),
-    Key("enable_agent_tls_for_checks", BOOL, False),
     *_all(STRINGS, "auto_encrypt.dns_san auto_encrypt.ip_san"),
     Key("auto_config.enabled", BOOL, False, "Get configuration and certificate from a server.", effect=REFUSED),
     *_all(STRING, "auto_config.intro_token auto_config.intro_token_file"),
@@ -194,9 +192,6 @@ _UNSERVED = (
     Key("limits.request_limits.read_rate", FLOAT, -1, "Reads per second."),
     Key("limits.request_limits.write_rate", FLOAT, -1, "Writes per second."),
     Key("limits.rpc_client_timeout", DURATION, "60s"),
-    # DNS
-    Key("dns_config.use_cache", BOOL, False),
-    Key("dns_config.cache_max_age", DURATION, "0s"),
     # the service mesh
     *_all(STRING, "addresses.grpc addresses.grpc_tls"),
     Key("ports.sidecar_min_port", INT, 21000),
@@ -237,12 +232,8 @@ _UNSERVED = (
     Key("ui_config.metrics_proxy.path_allowlist", STRINGS),
     Key("ui_config.dashboard_url_templates", MAP),
     # the rest
-    Key("cache.entry_fetch_rate", FLOAT),
-    Key("cache.entry_fetch_max_burst", INT, 2),
     Key("rpc.enable_streaming", BOOL, True),
     Key("use_streaming_backend", BOOL, True),
-    Key("discovery_max_stale", DURATION, "0s"),
-    Key("discard_check_output", BOOL, False),
     Key("log_sublevels", MAP, help="Levels by names of loggers."),
     Key("raft_logstore.backend", STRING, "boltdb"),
     Key("raft_logstore.disable_log_cache", BOOL, False),

@@ -138,6 +138,17 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     max_query_seconds: float = setting(
         "max_query_time", "600s", "How long a blocking query may wait at most.", flag="max-query-time"
     )
+    discovery_max_stale_seconds: float = setting(
+        "discovery_max_stale",
+        "0s",
+        "More than 0: any server that heard from the leader within this time answers reads of catalog and health.",
+    )
+    cache_entry_fetch_rate: float = setting(
+        "cache.entry_fetch_rate", None, "How often a second one cached response may be fetched; 0: no limit.", live=True
+    )
+    cache_entry_fetch_max_burst: int = setting(
+        "cache.entry_fetch_max_burst", 2, "Fetches of one cached response that may come at once.", live=True
+    )
     telemetry: TelemetryConfig
     check_update_interval_seconds: float = setting(
         "check_update_interval", "5m", "Changed output of a check whose status stays is told after this time."
@@ -148,6 +159,15 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         "Bytes of a check's output that are kept.",
         flag="check_output_max_size",
         effect=IGNORED,
+    )
+    discard_check_output: bool = setting(
+        "discard_check_output", False, "The output of checks is dropped, so that it causes no writes.", live=True
+    )
+    enable_agent_tls_for_checks: bool = setting(
+        "enable_agent_tls_for_checks",
+        False,
+        "Checks over TLS use the certificate and the authorities of `tls.internal_rpc`.",
+        live=True,
     )
     enable_script_checks: bool = setting(
         "enable_script_checks", False, "Allow script checks, from HTTP too.", flag="enable-script-checks"

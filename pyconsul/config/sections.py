@@ -233,6 +233,11 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
     https: TlsProtocolConfig
     grpc: TlsProtocolConfig
     verify_server_hostname: bool
+    server_name: str = setting(
+        "server_name",
+        None,
+        "With `enable_agent_tls_for_checks`, the name that checks expect in certificates; by default the node's name.",
+    )
     auto_encrypt_allow: bool = setting(
         "auto_encrypt.allow_tls", False, "Servers sign certificates for client agents, and accept them."
     )
@@ -277,6 +282,10 @@ class DnsConfig(msgspec.Struct, frozen=True, kw_only=True):
         "87600h",
         "The leader answers if the server last heard from it before that.",
         live=True,
+    )
+    use_cache: bool = setting("dns_config.use_cache", False, "Answer from the agent's cache.", live=True)
+    cache_max_age_seconds: float = setting(
+        "dns_config.cache_max_age", "0s", "A cached answer that is older is fetched again; 0: no limit.", live=True
     )
     node_ttl_seconds: float = setting("dns_config.node_ttl", "0s", "How long nodes may be cached.", live=True)
     service_ttl: Mapping[str, float] = setting(

@@ -260,8 +260,8 @@ def test_what_is_configured_and_not_served_is_named() -> None:
     assert agent("-hcl", given).without_effect == (
         "ports.grpc", "telemetry.circonus_api_app"
     )  # fmt: skip
-    assert agent("-hcl", 'discovery_max_stale = "5s" license_path = "x" audit { enabled = true }').without_effect == (
-        "audit.enabled", "discovery_max_stale"
+    assert agent("-hcl", 'experiments = ["a"] license_path = "x" audit { enabled = true }').without_effect == (
+        "audit.enabled", "experiments"
     )  # fmt: skip
 
 
