@@ -18,13 +18,14 @@ from unittest import SkipTest
 
 FETCH_S = 300.0
 RUN_S = 240.0
+FETCH_DEBIAN = Path(__file__).with_name("fetch_debian.sh")
 
 
-def cache_folder(name: str, *pins: Path) -> Path:
-    """Where the client is kept; another folder when a file with its versions changes."""
+def cache_folder(name: str, *pins: Path | str) -> Path:
+    """Where the client is kept; another folder when its versions change, or a file with them."""
     base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "pyconsul-compat"
-    digest = hashlib.sha256(b"".join(pin.read_bytes() for pin in pins)).hexdigest()[:16]
-    return base / f"{name}-{digest}"
+    pinned = b"".join(pin.encode() if isinstance(pin, str) else pin.read_bytes() for pin in pins)
+    return base / f"{name}-{hashlib.sha256(pinned).hexdigest()[:16]}"
 
 
 def fetch(folder: Path, command: Sequence[str], seconds: float = FETCH_S) -> None:
@@ -64,6 +65,23 @@ def npm_client(name: str, package: Path, lock: Path) -> Path:
     copy = f"cp '{package}' '{lock}' . && npm ci --silent --no-audit --no-fund"
     fetch(folder, ["sh", "-c", copy])
     return folder
+
+
+def debian_packages(suite: str, program: str, *packages: str) -> Path:
+    """A folder with the files of packages from a release of Debian. ``program``: one of them, which must run here."""
+    folder = cache_folder(f"debian-{suite}", FETCH_DEBIAN, *packages)
+    fetch(folder, ["sh", str(FETCH_DEBIAN), suite, program, *packages])
+    return folder
+
+
+def conda_package(package: str) -> Path:
+    """A folder with the files of a package from conda-forge, given as NAME=VERSION."""
+    if shutil.which("micromamba") is None:
+        raise SkipTest("micromamba is not on this machine")
+    folder = cache_folder("conda", package)
+    options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge", f"--root-prefix={folder / 'root'}"]
+    fetch(folder, ["micromamba", "create", *options, f"--prefix={folder / 'files'}", package])
+    return folder / "files"
 
 
 def go() -> str:

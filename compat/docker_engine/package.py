@@ -13,7 +13,6 @@ import pytest
 from compat import fetching
 from tests.support import netns
 
-SCRIPT = Path(__file__).with_name("fetch_engine.sh")
 OLD = ("bullseye", "docker.io=20.10.5+dfsg1-1+deb11u2")
 """The last one of Debian with the Consul backend."""
 ORDINARY = ("bookworm", "docker.io")
@@ -52,8 +51,7 @@ def fetched_engine(suite: str, *packages: str) -> str:
     reason = reason_against()
     if reason:
         pytest.skip(f"no Docker Engine here: {reason}")
-    folder = fetching.cache_folder(f"docker-engine-{suite}", SCRIPT, Path(__file__))
-    fetching.fetch(folder, ["sh", str(SCRIPT), suite, *packages])
+    folder = fetching.debian_packages(suite, "usr/sbin/dockerd", *packages)
     return os.pathsep.join([str(folder / "usr/sbin"), str(folder / "usr/bin"), SYSTEM_PATH])
 
 

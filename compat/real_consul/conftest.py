@@ -1,4 +1,4 @@
-"""A real Consul 1.16.1 beside our agents."""
+"""A real Consul beside our agents."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from compat.real_consul import consul_release
+from compat.real_consul.consul_release import Old
 from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
@@ -16,7 +17,8 @@ SYNCED_S = 180.0
 """Consul's leader may overwrite the first sync, and the next one comes after one to two minutes."""
 
 Start = Callable[..., AgentProcess]
-"""Starts a single server: of Consul with ``real=True``, else ours. Further arguments are the agent's."""
+"""Starts a single server: of Consul 1.16.1 with ``real=True``, of an older version with ``real=old_consul``, else ours.
+Further arguments are the agent's."""
 
 
 @pytest.fixture(scope="session")
@@ -27,10 +29,23 @@ def consul() -> Iterator[str]:
         yield consul_release.required(consul_release.program)
 
 
+@pytest.fixture(scope="session", params=consul_release.old_versions())
+def old_consul(request: pytest.FixtureRequest) -> Iterator[Old]:
+    """Each older version in turn."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CHECKPOINT_DISABLE", "1")
+        yield consul_release.required(lambda: consul_release.old(request.param))
+
+
 @pytest.fixture(scope="session")
 def consul_source() -> Path:
     """The folder of its Go module."""
     return consul_release.required(consul_release.source)
+
+
+def has_metadata(agent: AgentProcess) -> bool:
+    """Whether an older version has synced its node. Its leader registers nodes without metadata."""
+    return any(node["Meta"] for node in agent.request("GET", "/v1/catalog/nodes").json())
 
 
 @pytest.fixture
@@ -41,9 +56,11 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
         stack.callback(block.release)
         started: list[AgentProcess] = []
 
-        def server(*arguments: str, real: bool = False) -> AgentProcess:
+        def server(*arguments: str, real: bool | Old = False) -> AgentProcess:
             number = len(started) + 1
             name, address = f"server{number}", block.address(number)
+            program = (real.program,) if isinstance(real, Old) else (consul,) if real else PYCONSUL
+            token = "master" if isinstance(real, Old) else "initial_management"
             agent = AgentProcess(
                 name,
                 address,
@@ -51,12 +68,12 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
                 [
                     "-server", "-bootstrap-expect=1", f"-node={name}", f"-data-dir={tmp_path / name}",
                     f"-bind={address}", f"-client={address}",
-                    f'-hcl=acl {{ enabled = true tokens {{ initial_management = "{MANAGEMENT}" }} }}',
+                    f'-hcl=acl {{ enabled = true tokens {{ {token} = "{MANAGEMENT}" }} }}',
                     "-hcl=disable_update_check = true",
                     "-hcl=performance { raft_multiplier = 1 }",  # Consul's default elects after 5 to 10 s
                     *arguments,
                 ],
-                program=(consul,) if real else PYCONSUL,
+                program=program,
             )  # fmt: skip
             agent.token = MANAGEMENT
             started.append(agent)
@@ -65,7 +82,8 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
             wait_for(f"{name} knows its tokens", lambda: agent.request("GET", "/v1/acl/token/self").status == 200)
             wait_for(f"{name} is registered", agent.healthy_nodes)
             if agent.request("GET", "/v1/catalog/nodes", token="").json():  # else its agent may lack the rights
-                wait_for(f"{name} is synced", agent.synced_nodes, SYNCED_S)
+                synced = (lambda: has_metadata(agent)) if isinstance(real, Old) else agent.synced_nodes
+                wait_for(f"{name} is synced", synced, SYNCED_S)
             return agent
 
         yield server

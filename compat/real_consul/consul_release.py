@@ -1,4 +1,4 @@
-"""Consul 1.16.1 as a program and as source. Run as a module, it builds the program in advance."""
+"""Consul 1.16.1 as a program and as source, and older versions as programs. Run as a module, it builds 1.16.1."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 from unittest import SkipTest
 
-from compat.fetching import FETCH_S, cache_folder, fetch, go
+from compat.fetching import FETCH_S, cache_folder, conda_package, debian_packages, fetch, go
 
 T = TypeVar("T")
 
@@ -21,6 +21,28 @@ VERSION = "v1.16.1"
 BUILD_S = 3600.0
 QUICK_BUILD = ("-gcflags=all=-l -dwarf=false", "-ldflags=-s -w")
 """No inlining and nothing for debuggers: enough for tests, but not for benchmarks."""
+OLD: dict[str, Callable[[], Path]] = {
+    "1.8.7": lambda: debian_packages("bullseye", "usr/bin/consul", "consul") / "usr/bin/consul",
+    "1.7.3": lambda: conda_package("consul=1.7.3") / "bin/consul",
+}
+"""Older versions, and how each is fetched."""
+OLD_IN_CI = ("1.8.7",)
+
+
+class Old(NamedTuple):
+    """An older version of Consul."""
+
+    version: str
+    program: str
+
+
+def old_versions() -> tuple[str, ...]:
+    """Those that the tests run."""
+    return OLD_IN_CI if os.environ.get("CI") else tuple(OLD)
+
+
+def old(version: str) -> Old:
+    return Old(version, str(OLD[version]()))
 
 
 def is_the_release(program: str) -> bool:
@@ -53,12 +75,12 @@ def source() -> Path:
 
 
 def required(find: Callable[[], T]) -> T:
-    """What cannot be had skips a test, but fails it in CI."""
+    """What cannot be had skips a test, but fails it in CI and for a release."""
     try:
         return find()
     except SkipTest as reason:
-        if os.environ.get("CI"):
-            raise RuntimeError(f"CI needs Consul: {reason}") from None
+        if os.environ.get("CI") or os.environ.get("PYCONSUL_TEST_RELEASES"):
+            raise RuntimeError(f"This run needs Consul: {reason}") from None
         raise
 
 

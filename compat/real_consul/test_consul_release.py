@@ -22,6 +22,7 @@ def fake(folder: Path, version: str) -> str:
 def nothing_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """PATH is ``tmp_path``, and every build fails."""
     monkeypatch.delenv("CONSUL", raising=False)
+    monkeypatch.delenv("PYCONSUL_TEST_RELEASES", raising=False)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setattr(consul_release, "go", lambda: "/bin/false")

@@ -1,9 +1,9 @@
 #!/bin/sh
-# fetch_engine.sh SUITE PACKAGE...: unpacks packages of a release of Debian in the current folder, beside the machine's own
-# apt and packages. Signatures and checksums are checked by apt.
+# fetch_debian.sh SUITE PROGRAM PACKAGE...: unpacks packages of a release of Debian in the current folder, beside the machine's
+# own apt and packages, and tries a program of theirs. Signatures and checksums are checked by apt.
 set -eu
-suite=$1
-shift
+suite=$1 program=$2
+shift 2
 
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | grep -m 1 '/debian/$') ||
   { echo 'apt knows no mirror of Debian'; exit 1; }
@@ -20,4 +20,4 @@ for package in *.deb; do
   dpkg-deb -x "$package" .
 done
 rm -r lists cache
-usr/sbin/dockerd --version # fails where a library is missing
+"$program" --version # fails where a library is missing
