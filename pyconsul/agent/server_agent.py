@@ -196,7 +196,7 @@ class ServerAgent(MemberAgent):
             self.wan = self._wan.pool
             await self.wan.start()
             self._started.append(self.wan.stop)
-            self._wan.flood_join(self.lan.members())
+            self._tasks.start(self._wan.keep_flood_joining(self.lan))
             self._tasks.start(self.wan_router.rebalance())
 
     async def _leave_cluster(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Iterable
 
@@ -15,6 +16,8 @@ from pyconsul.server.membership import server_of
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
+
+FLOOD_JOIN_SECONDS = 60.0
 
 
 class Wan:
@@ -41,6 +44,12 @@ class Wan:
             name = f"{member.name}.{self._datacenter}"
             if member.status == ALIVE and port.isdigit() and name not in known:
                 self._tasks.start(self._join(f"{name}/{join_host_port(member.address_text, int(port))}"))
+
+    async def keep_flood_joining(self, lan: GossipPool) -> None:
+        """Flood-joins now and periodically: no event tells that a join which has failed would work now."""
+        while True:
+            self.flood_join(lan.members(SERVER_ROLE))
+            await asyncio.sleep(FLOOD_JOIN_SECONDS)
 
     async def _join(self, address: str) -> None:
         _, errors = await self.pool.join([address])

@@ -21,6 +21,10 @@ REPLY_BYTES_MAX = 64 * 1024 * 1024
 INITIAL_BUFFER_BYTES = 4096
 """The initial buffer of each call, held while it waits, too."""
 
+KEEPALIVE_SECONDS = 10.0
+SILENT_INTERVALS_MAX = 3
+"""A server gets a ping after one such interval without a byte from it, and loses the connection after so many."""
+
 Done = Callable[[Any], None]
 """Takes the result, or a PyconsulError. Called once, never before ``call`` returns."""
 
@@ -51,6 +55,13 @@ class _SizeScanner(ValueReader):
         return complete
 
 
+def _too_large() -> DecodeError:
+    return DecodeError(
+        f"an answer of more than {REPLY_BYTES_MAX} bytes or {_SizeScanner.VALUES_MAX} values: "
+        "ask for less at a time, or ask an agent of that datacenter"
+    )
+
+
 class _PartialReply:
     """A reply that is arriving. It is decoded incrementally, because it may be large."""
 
@@ -69,8 +80,11 @@ class _PartialReply:
         """Whether it is complete. Raises DecodeError."""
         self._received += len(chunk)
         if self._received > REPLY_BYTES_MAX:
-            raise DecodeError(f"an answer of more than {REPLY_BYTES_MAX} bytes")
-        complete = self._sizes.scan(chunk)
+            raise _too_large()
+        try:
+            complete = self._sizes.scan(chunk)
+        except DecodeError as error:
+            raise _too_large() from error
         try:
             self._unpacker.feed(chunk)
             self._values.extend(self._unpacker)
@@ -88,10 +102,14 @@ class _PartialReply:
 class ConsulRpcClient:
     """This agent's calls to one server. Dials when there is no connection, or when that has no stream IDs left.
 
-    ``server_name``: the name that its certificate must have, if hostnames are verified.
+    ``server_name``: the name that its certificate must have, if hostnames are verified. ``on_silence``: called when
+    a connection is given up because the server does not even answer pings.
     """
 
-    def __init__(self, address: str, dialer: Dialer, server_name: str = "") -> None:
+    def __init__(
+        self, address: str, dialer: Dialer, server_name: str = "", on_silence: Callable[[], None] = lambda: None
+    ) -> None:
+        self._on_silence = on_silence
         self.address = address
         self._dialler = dialer
         self._server_name = server_name
@@ -132,7 +150,7 @@ class ConsulRpcClient:
         return self._exhausted if self._connection is None else [*self._exhausted, self._connection]
 
     async def _dial(self) -> None:
-        connection = ClientConnection(self._close_if_finished)
+        connection = ClientConnection(self._close_if_finished, self._on_silence)
         try:
             await self._dialler.reach(self.address, connection, self._server_name)
         except RpcError as error:
@@ -177,11 +195,14 @@ class ConsulRpcClient:
 class ClientConnection(OutboundProtocol):
     """The client side of a connection. ``waiting``: the pending calls, by number."""
 
-    def __init__(self, on_idle: Callable[[], None]) -> None:
+    def __init__(self, on_idle: Callable[[], None], on_silence: Callable[[], None] = lambda: None) -> None:
         self._closed = False
         self.waiting: dict[int, Done] = {}
         self.calls_left = STREAM_IDS
         self._on_idle = on_idle
+        self._on_silence = on_silence
+        self._keepalive: asyncio.TimerHandle | None = None
+        self._silent_intervals = 0
         self._session = ClientSession()
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
@@ -195,6 +216,19 @@ class ClientConnection(OutboundProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = configure_socket(transport)
         self._transport.write(MULTIPLEXED)
+        self._keepalive = self._loop.call_later(KEEPALIVE_SECONDS, self._keep_alive)
+
+    def _keep_alive(self) -> None:
+        """Finds a server that hangs. TCP does not: its kernel goes on acknowledging."""
+        if self._silent_intervals >= SILENT_INTERVALS_MAX:
+            self._on_silence()
+            self.close("keepalive timeout")
+            return
+        if self._silent_intervals == 1:
+            self._session.ping()
+            self._flush_soon()
+        self._silent_intervals += 1
+        self._keepalive = self._loop.call_later(KEEPALIVE_SECONDS, self._keep_alive)
 
     @property
     def closed(self) -> bool:
@@ -226,6 +260,7 @@ class ClientConnection(OutboundProtocol):
     def data_received(self, data: bytes) -> None:
         if self.closed:
             return
+        self._silent_intervals = 0
         try:
             for stream, chunk in self._session.feed(data):
                 self._on_chunk(stream, chunk)
@@ -287,6 +322,8 @@ class ClientConnection(OutboundProtocol):
         if self.closed:
             return
         self._closed = True
+        if self._keepalive is not None:
+            self._keepalive.cancel()
         if self._transport is not None:
             self._transport.abort()
         waiting, self.waiting = self.waiting, {}

@@ -7,11 +7,12 @@ import logging
 import ssl
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing
+from functools import partial
 from typing import Any, TypeVar
 
 from pyconsul.api.context import NO_PATH
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import CallerError, PyconsulError, RpcError
+from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
 from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
@@ -110,13 +111,23 @@ class WanRouter:
         address = server.rpc_address
         caller = self._callers.get(address)
         if caller is None:
-            caller = self._callers[address] = ConsulRpcClient(address, self.dialer, self._name_of(server))
+            on_silence = partial(self.move_on, server)
+            caller = self._callers[address] = ConsulRpcClient(address, self.dialer, self._name_of(server), on_silence)
         return caller
+
+    def move_on(self, server: ServerInfo) -> None:
+        """Gives later calls to the next server of its datacenter, after this one has failed."""
+        if (servers := self._servers.get(server.datacenter)) is not None:
+            servers.failed(server.rpc_address)
 
     async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
         """Dials a connection of another protocol than calls, which handles TLS itself. Raises RpcError."""
         connection = make(self.dialer.context, self._name_of(server))
-        await self.dialer.reach(server.rpc_address, connection, "", own_tls=True)
+        try:
+            await self.dialer.reach(server.rpc_address, connection, "", own_tls=True)
+        except RpcError:
+            self.move_on(server)
+            raise
         return connection
 
     def _name_of(self, server: ServerInfo) -> str:
@@ -185,8 +196,8 @@ class WanRouter:
                 return
         raise RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
 
-    def failed(self, datacenter: str, method: str, server: str, error: RpcError) -> None:
-        """Logs a call that got no reply, at most once a second per datacenter."""
+    def failed(self, datacenter: str, method: str, server: str, error: PyconsulError) -> None:
+        """Logs a call that got no usable reply, at most once a second per datacenter."""
         now = asyncio.get_running_loop().time()
         if now - self._logged_at.get(datacenter, -LOG_SECONDS) >= LOG_SECONDS:
             self._logged_at[datacenter] = now
@@ -213,7 +224,11 @@ class WanRouter:
 
 
 class RemoteCall:
-    """A cross-datacenter call in flight. Each server is tried once."""
+    """A cross-datacenter call in flight. Each server is tried once.
+
+    A server that gives no reply, or an error other than a denial, goes to the end of the list: an error's text does
+    not tell whether the next server would give it, too.
+    """
 
     __slots__ = (
         "_argument",
@@ -258,8 +273,13 @@ class RemoteCall:
     def _on_reply(self, result: Any) -> None:
         if self._done is None:
             return
-        if isinstance(result, RpcError):
-            assert self._caller is not None
+        assert self._caller is not None
+        if isinstance(result, CallerError) and result.status != 403:
+            self._servers.failed(self._caller.address)
+        elif isinstance(result, DecodeError):
+            self._router.failed(self._datacenter, self._method, self._caller.address, result)
+            result = CallerError(self._failure(str(result)), 500)
+        elif isinstance(result, RpcError):
             self._servers.failed(self._caller.address)
             current = self._servers.current
             again = current is not None and current.rpc_address not in self._tried
@@ -267,18 +287,19 @@ class RemoteCall:
                 self._send()
                 return
             self._router.failed(self._datacenter, self._method, self._caller.address, result)
-            result = self._failure(str(result), result.sent)
+            result = RpcError(self._failure(str(result)), result.sent)
         self._finish(result)
 
     def _on_timeout(self, seconds: float) -> None:
         assert self._caller is not None
         self._caller.forget(self._number)
-        error = self._failure(f"no answer in {seconds:g} s", sent=True)
+        self._servers.failed(self._caller.address)
+        error = RpcError(self._failure(f"no answer in {seconds:g} s"), sent=True)
         self._router.failed(self._datacenter, self._method, self._caller.address, error)
         self._finish(error)
 
-    def _failure(self, why: str, sent: bool) -> RpcError:
-        return RpcError(f"rpc error making call: {self._method} in datacenter {self._datacenter}: {why}", sent)
+    def _failure(self, why: str) -> str:
+        return f"rpc error making call: {self._method} in datacenter {self._datacenter}: {why}"
 
     def _finish(self, result: Any) -> None:
         if self._timer is not None:

@@ -201,6 +201,8 @@ class ClientSession(Session):
         super().__init__()
         self._newest = -1
         self._unconfirmed: set[int] = set()
+        self._half_closed: dict[int, int] = {}
+        """The streams that only this side has closed, oldest first, each with what the peer may still send."""
 
     @property
     def may_open(self) -> bool:
@@ -214,16 +216,42 @@ class ClientSession(Session):
         return self._newest
 
     def end(self, number: int) -> None:
-        """Closes a stream in both directions. The peer may have closed it already."""
-        if number in self._streams:
-            self._drop(number)
-            self._out.append(header(WINDOW, FIN, number, 0))
+        """Closes a stream, and discards what else arrives on it. The peer may have closed it already.
+
+        FIN does not stop the peer's writes. So the stream is reset once the peer has used up its window, where it would
+        wait for ever. An earlier reset would make a server of Consul log an error for each abandoned blocking query.
+        """
+        stream = self._streams.get(number)
+        if stream is None:
+            return
+        self._drop(number)
+        self._out.append(header(WINDOW, FIN, number, 0))
+        self._half_closed[number] = stream.recv_window
+        if not stream.recv_window:
+            self._reset_half_closed(number)
+        elif len(self._half_closed) > STREAMS_MAX:
+            self._reset_half_closed(next(iter(self._half_closed)))
+
+    def _reset_half_closed(self, number: int) -> None:
+        del self._half_closed[number]
+        self._out.append(header(WINDOW, RST, number, 0))
+
+    def ping(self) -> None:
+        """Asks the peer for a sign of life."""
+        self._out.append(header(PING, SYN, 0, 0))
 
     def _frame(
         self, events: list[tuple[int, bytes | None]], version: int, kind: int, flags: int, number: int, length: int
     ) -> None:
         self._unconfirmed.discard(number)  # any frame shows that the peer has accepted the stream
         super()._frame(events, version, kind, flags, number, length)
+        if number in self._half_closed:
+            if flags & (FIN | RST):
+                del self._half_closed[number]
+            elif kind == DATA:
+                self._half_closed[number] -= length
+                if self._half_closed[number] <= 0:
+                    self._reset_half_closed(number)
 
     def _accept(self, number: int) -> None:
         raise DecodeError(f"yamux: a server can't begin stream {number}")

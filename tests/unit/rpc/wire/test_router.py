@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
@@ -12,8 +14,9 @@ from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
+from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession
+from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, Session
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend
@@ -125,6 +128,18 @@ async def test_the_next_server_is_asked_when_one_is_gone(
     assert (await wan_router.call("dc1", "Status.Leader", {})).endswith(":8300")
 
 
+async def test_after_a_refused_dial_for_a_snapshot_the_next_server_is_current(
+    wan_router: WanRouter, port: Port
+) -> None:
+    async with served_port() as other:
+        gone = server(other.number)
+    wan_router.update([gone])
+    wan_router.update([gone, server(port.number)])
+    with pytest.raises(RpcError, match="connection refused"):
+        await wan_router.reach(gone, lambda *_: caller.ClientConnection(print))
+    assert wan_router.servers("dc1").current == server(port.number)
+
+
 async def test_a_server_that_failed_is_not_asked(wan_router: WanRouter, port: Port) -> None:
     wan_router.update([server(port.number, status=FAILED)])
     assert wan_router.datacenters() == ["dc1"]
@@ -178,3 +193,96 @@ async def test_a_restarted_server_gets_calls_again(wan_router: WanRouter, monkey
     while wan_router.servers("dc1").current == before:
         await asyncio.sleep(0)
     task.cancel()
+
+
+@asynccontextmanager
+async def first_server(wan_router: WanRouter, port: Port, error: str | None) -> AsyncIterator[None]:
+    """Puts a server before that of ``port`` which answers each call with ``error``. None: it says nothing at all."""
+    transports: list[asyncio.Transport] = []
+
+    class Failing(asyncio.Protocol):
+        def connection_made(self, transport: Any) -> None:
+            self.transport, self.session, self.protocol_bytes = transport, Session(), 1
+            transports.append(transport)
+
+        def data_received(self, data: bytes) -> None:
+            data, self.protocol_bytes = data[self.protocol_bytes :], 0
+            if error is not None:
+                for stream, _ in self.session.feed(data):
+                    self.session.send(stream, pack({"Error": error}) + pack({}))
+                self.transport.write(self.session.to_send())
+
+    async with await asyncio.get_running_loop().create_server(Failing, "127.0.0.1", 0) as listener:
+        failing = server(listener.sockets[0].getsockname()[1])
+        wan_router.update([failing])
+        wan_router.update([failing, server(port.number)])
+        try:
+            yield
+        finally:
+            while not transports:
+                await asyncio.sleep(0)
+            for transport in transports:
+                transport.abort()
+
+
+@pytest.mark.parametrize(
+    "error",
+    ["No cluster leader", "rpc error getting client: failed to get conn", "rate limit exceeded, try again later"],
+)
+async def test_after_an_error_the_next_server_gets_the_calls(wan_router: WanRouter, port: Port, error: str) -> None:
+    async with first_server(wan_router, port, error):
+        with pytest.raises(CallerError, match=error):
+            await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False)
+        assert await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False) is True
+
+
+async def test_a_token_that_may_not_moves_nobody_to_another_server(wan_router: WanRouter, port: Port) -> None:
+    async with first_server(wan_router, port, "Permission denied"):
+        for _ in range(2):
+            with pytest.raises(CallerError, match="Permission denied"):
+                await wan_router.call("dc1", "KVS.Get", {"Key": "a"})
+
+
+async def test_after_a_timeout_the_next_server_gets_the_calls(wan_router: WanRouter, port: Port) -> None:
+    async with first_server(wan_router, port, None):
+        with pytest.raises(RpcError, match="no answer in"):
+            await wan_router.call("dc1", "KVS.Get", {"Key": "a"}, 0.01)
+        assert await wan_router.call("dc1", "KVS.Apply", entry("a")) is True
+
+
+async def test_a_silent_server_is_left_although_its_callers_give_up_first(
+    wan_router: WanRouter, port: Port, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(caller, "KEEPALIVE_SECONDS", 0.001)
+    async with first_server(wan_router, port, None), asyncio.timeout(60):
+        silent = wan_router.servers("dc1").current
+        wan_router.begin("dc1", "KVS.Get", {"Key": "a"}, print).cancel()
+        while wan_router.servers("dc1").current == silent:
+            await asyncio.sleep(0)
+
+
+async def test_a_server_that_answers_pings_keeps_its_connection(wan_router: WanRouter, port: Port) -> None:
+    await wan_router.call("dc1", "Status.Leader", {})
+    connection = wan_router.caller(server(port.number))._connection
+    assert connection is not None
+    async with asyncio.timeout(60):
+        for _ in range(caller.SILENT_INTERVALS_MAX):
+            connection._keep_alive()
+            connection._keep_alive()
+            while connection._silent_intervals:
+                await asyncio.sleep(0)
+    assert not connection.closed
+
+
+@pytest.mark.parametrize(("limited", "limit"), [(caller, "REPLY_BYTES_MAX"), (caller._SizeScanner, "VALUES_MAX")])
+async def test_too_large_an_answer_is_an_error_with_its_remedy(
+    wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch, limited: object, limit: str
+) -> None:
+    await asyncio.gather(*(wan_router.call("dc1", "KVS.Apply", entry(f"a{n}", "x" * 200)) for n in range(400)))
+    monkeypatch.setattr(limited, limit, 4096)
+    with pytest.raises(
+        CallerError, match=r"List in datacenter dc1: an answer of more than .*4096.*ask for less"
+    ) as end:
+        await wan_router.call("dc1", "KVS.List", {"Key": "a"})
+    assert end.value.status == 500
+    assert len((await wan_router.call("dc1", "KVS.Get", {"Key": "a1"}))["Entries"]) == 1

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
+from pyconsul.rpc.wire import yamux
 from pyconsul.rpc.wire.yamux import (  # fmt: skip
     ACK,
     DATA,
@@ -20,6 +21,7 @@ from pyconsul.rpc.wire.yamux import (  # fmt: skip
     SYN,
     WINDOW,
     WINDOW_BYTES,
+    ClientSession,
     Session,
     header,
 )
@@ -148,3 +150,37 @@ def test_there_is_an_end_to_streams() -> None:
 def test_what_breaks_the_protocol_is_refused(frame: bytes) -> None:
     with pytest.raises(DecodeError):
         Session().feed(frame)
+
+
+def answer(stream: int, size: int) -> bytes:
+    return header(DATA, 0, stream, size) + bytes(size)
+
+
+@pytest.mark.parametrize("before", [0, 1000, WINDOW_BYTES])
+def test_an_abandoned_stream_is_reset_when_its_peer_can_send_no_more(before: int) -> None:
+    session = ClientSession()
+    stream = session.open()
+    session.feed(answer(stream, before))
+    session.to_send()
+    session.end(stream)
+    assert session.feed(answer(stream, WINDOW_BYTES - before)) == []
+    assert session.to_send() == header(WINDOW, FIN, stream, 0) + header(WINDOW, RST, stream, 0)
+
+
+def test_an_abandoned_stream_with_a_small_answer_ends_without_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(yamux, "STREAMS_MAX", 1)
+    session = ClientSession()
+    for _ in range(3):
+        stream = session.open()
+        session.end(stream)
+        assert session.feed(answer(stream, WINDOW_BYTES - 1) + header(WINDOW, FIN, stream, 0)) == []
+        assert session.to_send() == header(WINDOW, SYN, stream, 0) + header(WINDOW, FIN, stream, 0)
+
+
+def test_of_too_many_streams_that_the_peer_never_closes_the_oldest_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(yamux, "STREAMS_MAX", 2)
+    session, frames = ClientSession(), Frames()
+    for _ in range(3):
+        session.end(session.open())
+    frames.read(session.to_send())
+    assert [stream for _, flags, stream, _ in frames.others if flags == RST] == [1]
