@@ -106,6 +106,7 @@ class ClientAgent(MemberAgent):
     async def _start_core(self) -> None:
         self._started.append(self._stop_core)
         self._configure_tls(self.config)
+        self._configured(self.config)
 
     async def _stop_core(self) -> None:
         self.rpc.pool.close()
@@ -170,7 +171,7 @@ class ClientAgent(MemberAgent):
             use_pem(context, self._certificate.pem)
 
     def _configured(self, config: RuntimeConfig) -> None:
-        """Client agents have no further settings to apply."""
+        self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds
 
     # The servers
 

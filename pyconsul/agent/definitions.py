@@ -56,7 +56,9 @@ def configured_services(config: RuntimeConfig, ports: Mapping[str, int]) -> list
             if not name:
                 raise CallerError("Service name missing")
             fields = given_service(given)
-            made = service_definitions(config.node_name, fields, config.enable_local_script_checks, lambda: taken)
+            made = service_definitions(
+                config.node_name, fields, config.enable_local_script_checks, lambda: taken, config.ports.sidecars
+            )
         found += made
         taken.update((service.id, service.port) for service, _ in made)
     return found

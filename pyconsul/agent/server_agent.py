@@ -73,6 +73,7 @@ class ServerAgent(MemberAgent):
             self._random,
             self.metrics,
         )
+        self.wan_router.timeout_seconds = self.config.limits.rpc_client_timeout_seconds
         self.remote_datacenters = RemoteSearch(
             self.wan_router, self.datacenters, lambda: self.config.translate_wan_addrs, self._part_logger
         )
@@ -281,6 +282,7 @@ class ServerAgent(MemberAgent):
 
     def _configured(self, config: RuntimeConfig) -> None:
         self._port.configure(config)
+        self.wan_router.timeout_seconds = config.limits.rpc_client_timeout_seconds
         self._server.configure(server_config(config, self.node_id, self._data_dir))
 
     # Internals

@@ -19,7 +19,7 @@ from pyconsul.config import checks as checks
 from pyconsul.config.addresses import ListenAddress, Network, is_any
 from pyconsul.config.ca import check_config
 from pyconsul.config.interfaces import private_ipv4, public_ipv6
-from pyconsul.config.keys import CONFIG, REQUEST_LIMITS_MODES
+from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sections import (
@@ -41,8 +41,10 @@ from pyconsul.config.sections import (
     UiConfig,
     UnixSockets,
 )
+from pyconsul.config.setting import default
 from pyconsul.config.sources import DEV, Sources, error_list, from_command_line, from_files
 from pyconsul.config.tls import build_tls, key_permission_warnings
+from pyconsul.config.unserved import REQUEST_LIMITS_MODES
 from pyconsul.config.values import UNIX_PREFIX, Values
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.timings import LAN, WAN, Timings
@@ -218,13 +220,21 @@ class _Builder:
     def _node_name(self) -> str:
         return (self._values.text("node_name") or self._hostname()).strip()
 
-    def _by_role(self, name: str, default: bool) -> bool:
-        return self._values.boolean(name) if self._values.is_set(name) else default
+    def _by_role(self, name: str, usual: bool) -> bool:
+        return self._values.boolean(name) if self._values.is_set(name) else usual
 
     def _ports(self) -> Ports:
         port = self._values.port
         ports = Ports(**{name: port(name) for name in Ports.__struct_fields__})
         checks.check_ports(ports)
+        if ports.sidecar_max_port < ports.sidecar_min_port:  # Consul refuses it, but earlier versions ran with it
+            self._warnings.append(
+                "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. The defaults apply."
+            )
+            usual = default(Ports)
+            return msgspec.structs.replace(
+                ports, sidecar_min_port=usual.sidecar_min_port, sidecar_max_port=usual.sidecar_max_port
+            )
         return ports
 
     def _join(self) -> JoinConfig:
@@ -419,15 +429,14 @@ def _gossip(values: Values, pool: str, base: Timings) -> Timings:
 def _unserved(tree: Tree, dev: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """The keys that are set and have no effect, and those with which the agent refuses to start.
 
-    A feature that is switched off, or that only ``-dev`` switches on, is not reported.
+    A value that asks for what pyconsul does anyway, or that only ``-dev`` sets, is not reported.
     """
     found: dict[str, list[str]] = {IGNORED: [], REFUSED: []}
     for path, key in sorted(leaves(CONFIG.keys)):
         value = look_up(tree, path)
-        off = value <= 0 if isinstance(value, int | float) else value in (None, "", [], {}, *key.off)
         if path in ("acl.policy_ttl", "acl.role_ttl"):  # they are only sent to Consul's agents, by auto-config
             is_used = look_up(tree, "auto_config.authorization.enabled") or value in (None, key.default)
             found[IGNORED] += () if is_used else (path,)
-        elif key.effect != SERVED and not off and not (dev and look_up(DEV, path) == value):
+        elif key.effect != SERVED and key.asks_for_more(value) and not (dev and look_up(DEV, path) == value):
             found[key.effect].append(path)
     return tuple(found[IGNORED]), tuple(found[REFUSED])

@@ -2,7 +2,7 @@
 
 Keys with an effect of their own are the fields of ``RuntimeConfig``. This module adds the others: definitions of
 services and checks, keys that only contribute to a field (addresses, deprecated names), and Consul's keys that are not
-supported.
+supported (``unserved``).
 """
 
 from __future__ import annotations
@@ -19,38 +19,27 @@ from pyconsul.config.schema import (
     BOOL,
     DURATION,
     FLOAT,
-    IGNORED,
     INT,
     MAP,
     MAPS,
-    NAMED,
     OBJECT,
     OBJECTS,
-    REFUSED,
-    SERVED,
     SERVICE,
     STRING,
     STRINGS,
     Key,
     Schema,
     nested,
+    of_kind,
+    under,
 )
+from pyconsul.config.sections import NO_GRPC
 from pyconsul.config.setting import keys_of
+from pyconsul.config.unserved import NOT_IN_CONSUL_EITHER, UNSERVED, ignored
 from pyconsul.model.catalog import AGENT_CHECK, AGENT_SERVICE
 from pyconsul.model.common import NAMESPACE
 
 TLS_PARTS = ("defaults", "internal_rpc", "https", "grpc")
-REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")
-
-
-def _all(kind: str, text: str) -> tuple[Key, ...]:
-    """Keys of one kind without defaults, from their names."""
-    return tuple(Key(name, kind) for name in text.split())
-
-
-def _under(group: str, *keys: Key) -> tuple[Key, ...]:
-    """The keys of an object."""
-    return tuple(msgspec.structs.replace(key, name=f"{group}.{key.name}") for key in keys)
 
 
 def _keys_of(fields: Iterable[Field]) -> tuple[Key, ...]:
@@ -132,12 +121,14 @@ ENTERPRISE_KEYS = (
     Key(
         "read_replica", BOOL, help="Has no effect in this edition.", flag="read-replica", aliases=("non_voting_server",)
     ),
-    Key("segments", OBJECTS, keys=(*_all(STRING, "advertise bind name"), Key("port", INT), Key("rpc_listener", BOOL))),
-    *_all(STRING, "autopilot.redundancy_zone_tag autopilot.upgrade_version_tag"),
+    Key(
+        "segments", OBJECTS, keys=(*of_kind(STRING, "advertise bind name"), Key("port", INT), Key("rpc_listener", BOOL))
+    ),
+    *of_kind(STRING, "autopilot.redundancy_zone_tag autopilot.upgrade_version_tag"),
     Key("autopilot.disable_upgrade_migration", BOOL),
-    *_all(BOOL, "dns_config.prefer_namespace acl.msp_disable_bootstrap reporting.license.enabled"),
-    Key("acl.tokens.managed_service_provider", OBJECTS, keys=_all(STRING, "accessor_id secret_id")),
-    *_all(STRING, "license_path partition"),
+    *of_kind(BOOL, "dns_config.prefer_namespace acl.msp_disable_bootstrap reporting.license.enabled"),
+    Key("acl.tokens.managed_service_provider", OBJECTS, keys=of_kind(STRING, "accessor_id secret_id")),
+    *of_kind(STRING, "license_path partition"),
 )
 """Accepted, with Consul's warning that they have no effect."""
 
@@ -145,14 +136,19 @@ ENTERPRISE_KEYS = (
 def _tls(part: str) -> Iterator[Key]:
     """The TLS keys of one protocol, or of ``tls.defaults``."""
     version = "TLSv1_2" if part == "defaults" else None
-    effect = IGNORED if part == "grpc" else SERVED  # there is no port for gRPC
-    yield Key(f"tls.{part}.tls_min_version", STRING, version, "TLSv1_0 to TLSv1_3, or TLS_AUTO.", effect=effect)
-    for name, purpose in _TLS_FILES.items():
-        yield Key(f"tls.{part}.{name}", STRING, help=purpose, effect=effect)
-    for name, purpose in _TLS_SWITCHES.items():
-        unused = part == "https" and name != "verify_incoming"
-        yield Key(f"tls.{part}.{name}", BOOL, help=purpose, effect=IGNORED if unused else effect)
-    yield Key(f"tls.{part}.use_auto_cert", BOOL, effect=IGNORED)
+    for key in (
+        Key("tls_min_version", STRING, version, "TLSv1_0 to TLSv1_3, or TLS_AUTO."),
+        *(Key(name, STRING, help=purpose) for name, purpose in _TLS_FILES.items()),
+        *(Key(name, BOOL, help=purpose) for name, purpose in _TLS_SWITCHES.items()),
+        Key("use_auto_cert", BOOL),
+    ):
+        named = under(f"tls.{part}", key)
+        if part == "grpc" or key.name == "use_auto_cert":
+            yield from ignored(NO_GRPC, *named)
+        elif part == "https" and key.name in ("verify_outgoing", "verify_server_hostname"):
+            yield from ignored(NOT_IN_CONSUL_EITHER, *named)
+        else:
+            yield from named
 
 
 _TLS_SWITCHES = {
@@ -169,103 +165,15 @@ _TLS_FILES = {
 }
 
 
-def _circonus(text: str) -> tuple[Key, ...]:
-    return tuple(Key(f"telemetry.circonus_{name}", STRING) for name in text.split())
-
-
-_UNSERVED = (
-    # TLS
-    *_all(STRINGS, "auto_encrypt.dns_san auto_encrypt.ip_san"),
-    Key("auto_config.enabled", BOOL, False, "Get configuration and certificate from a server.", effect=REFUSED),
-    *_all(STRING, "auto_config.intro_token auto_config.intro_token_file"),
-    *_all(STRINGS, "auto_config.server_addresses auto_config.dns_sans auto_config.ip_sans"),
-    Key("auto_config.authorization.static.allow_reuse", BOOL),
-    # limits
-    Key(
-        "limits.request_limits.mode",
-        STRING,
-        "disabled",
-        "enforcing, permissive (only told in the log) or disabled.",
-        effect=REFUSED,
-        off=REQUEST_LIMITS_MODES[:2],
-    ),
-    Key("limits.request_limits.read_rate", FLOAT, -1, "Reads per second."),
-    Key("limits.request_limits.write_rate", FLOAT, -1, "Writes per second."),
-    Key("limits.rpc_client_timeout", DURATION, "60s"),
-    # the service mesh
-    *_all(STRING, "addresses.grpc addresses.grpc_tls"),
-    Key("ports.sidecar_min_port", INT, 21000),
-    Key("ports.sidecar_max_port", INT, 21255),
-    Key("ports.expose_min_port", INT, 21500),
-    Key("ports.expose_max_port", INT, 21755),
-    Key("ports.proxy_min_port", INT, 20000),
-    Key("ports.proxy_max_port", INT, 20255),
-    Key("primary_gateways", STRINGS, help="Mesh gateway of the primary datacenter.", flag="primary-gateway"),
-    Key("primary_gateways_interval", DURATION, "30s"),
-    *_all(BOOL, "connect.enable_mesh_gateway_wan_federation connect.enable_serverless_plugin"),
-    Key("connect.test_ca_leaf_root_change_spread", DURATION),
-    Key("peering.enabled", BOOL, True, "Clusters that share services."),
-    Key("xds.update_max_per_second", FLOAT, 250),
-    Key("enable_central_service_config", BOOL, True),
-    Key("server_rejoin_age_max", DURATION, "168h"),
-    Key("experiments", STRINGS),
-    # metrics
-    Key("telemetry.enable_host_metrics", BOOL, False),
-    Key("telemetry.retry_failed_connection", BOOL, True, "Receivers are tried again in any case."),
-    Key(
-        "telemetry.disable_compat_1_9",
-        BOOL,
-        True,
-        "Leave out the older names of HTTP metrics.",
-        aliases=("disable_compat_1.9",),
-        off=(True,),
-    ),
-    *_circonus(
-        "api_app api_token api_url broker_id broker_select_tag check_display_name check_force_metric_activation"
-    ),
-    *_circonus("check_id check_instance_id check_search_tag check_tags submission_interval submission_url"),
-    # the web UI
-    *_all(STRING, "ui_config.metrics_provider ui_config.metrics_provider_options_json"),
-    Key("ui_config.metrics_provider_files", STRINGS),
-    Key("ui_config.metrics_proxy.base_url", STRING),
-    Key("ui_config.metrics_proxy.add_headers", OBJECTS, keys=_all(STRING, "name value")),
-    Key("ui_config.metrics_proxy.path_allowlist", STRINGS),
-    Key("ui_config.dashboard_url_templates", MAP),
-    # the rest
-    Key("rpc.enable_streaming", BOOL, True),
-    Key("use_streaming_backend", BOOL, True),
-    Key("log_sublevels", MAP, help="Levels by names of loggers."),
-    Key("raft_logstore.backend", STRING, "boltdb"),
-    Key("raft_logstore.disable_log_cache", BOOL, False),
-    Key("raft_logstore.verification.enabled", BOOL, False),
-    Key("raft_logstore.verification.interval", DURATION, "60s"),
-    Key("raft_logstore.boltdb.no_freelist_sync", BOOL, aliases=("nofreelistsync",)),
-    Key("raft_logstore.wal.segment_size_mb", INT, 64),
-    *_under("cloud", *_all(STRING, "auth_url client_id client_secret hostname resource_id scada_address")),
-    *_all(BOOL, "audit.enabled audit.rpc_enabled"),
-    Key(
-        "audit.sink",
-        NAMED,
-        help="Logs of who asked what.",
-        keys=(
-            *_all(STRING, "type format path delivery_guarantee mode name"),
-            *_all(INT, "rotate_bytes rotate_max_files"),
-            Key("rotate_duration", DURATION),
-        ),
-    ),
-    Key("snapshot_agent", ANY),
-)
-
-
 _NOT_FOR_USERS = (
-    *_all(STRING, "ae_interval check_deregister_interval_min check_reap_interval sync_coordinate_interval_min"),
-    *_all(STRING, "license_poll_base_time license_poll_max_time license_update_base_time license_update_max_time"),
-    *_all(STRING, "version version_prerelease version_metadata revision build_date"),
-    *_all(INT, "segment_limit segment_name_limit"),
+    *of_kind(STRING, "ae_interval check_deregister_interval_min check_reap_interval sync_coordinate_interval_min"),
+    *of_kind(STRING, "license_poll_base_time license_poll_max_time license_update_base_time license_update_max_time"),
+    *of_kind(STRING, "version version_prerelease version_metadata revision build_date"),
+    *of_kind(INT, "segment_limit segment_name_limit"),
     Key("sync_coordinate_rate_target", FLOAT),
-    *_all(INT, "consul.coordinate.update_batch_size consul.coordinate.update_max_batches"),
-    *_all(DURATION, "consul.coordinate.update_period consul.server.health_interval"),
-    *_under("consul.raft", *_all(DURATION, "election_timeout heartbeat_timeout leader_lease_timeout")),
+    *of_kind(INT, "consul.coordinate.update_batch_size consul.coordinate.update_max_batches"),
+    *of_kind(DURATION, "consul.coordinate.update_period consul.server.health_interval"),
+    *under("consul.raft", *of_kind(DURATION, "election_timeout heartbeat_timeout leader_lease_timeout")),
     Key("peering.test_allow_peer_registrations", BOOL),
 )
 """Consul accepts and overrides them; its test harness writes some into every file."""
@@ -277,9 +185,8 @@ def _current_keys() -> Iterator[Key]:
     yield from (*ADDRESS_KEYS, *DEFINITION_KEYS, *ENTERPRISE_KEYS, *_NOT_FOR_USERS)
     yield Key("segment", STRING, help="Refused in this edition.", flag="segment")
     yield from (key for part in TLS_PARTS for key in _tls(part))
-    yield from _all(BOOL, "disable_update_check disable_anonymous_signature")  # pyconsul never checks for updates
-    for key in _UNSERVED:
-        yield key if key.effect == REFUSED else msgspec.structs.replace(key, effect=IGNORED)
+    yield from of_kind(BOOL, "disable_update_check disable_anonymous_signature")  # pyconsul never checks for updates
+    yield from UNSERVED
 
 
 def _keys() -> Iterator[Key]:

@@ -40,8 +40,8 @@ They work. For most of them, a warning names the new one.
 _NOT_SERVED = """
 ## Not served
 
-These keys belong to what pyconsul does not have, such as gRPC. They are checked like the others and have no effect. An
-agent whose configuration sets one names it in a warning at its start.
+These keys are checked like the others and have no effect. An agent whose configuration sets one names it in a warning
+at its start, unless the value asks for what pyconsul does anyway.
 """
 
 _MEANINGLESS = """
@@ -73,7 +73,7 @@ def reference() -> str:
         _OLD_NAMES,
         *_table("name | key", (f"`{name}` | `{path}`" for name, path in sorted(old.items()))),
         _NOT_SERVED,
-        *_lists(name for path, key in parts["unserved"] for name in (path, *_aliases(path, key))),
+        *_table("why | keys", _unserved_rows(parts["unserved"])),
         _MEANINGLESS,
         *_lists(path for path, _ in parts["meaningless"]),
     ]
@@ -102,7 +102,7 @@ def _keys(keys: Iterable[Key], prefix: str = "") -> Iterator[tuple[str, Key]]:
         else:
             yield path, key
             if key.keys is not CHECK_KEYS:
-                inner = (msgspec.structs.replace(each, effect=key.effect) for each in key.keys)
+                inner = (msgspec.structs.replace(each, effect=key.effect, reason=key.reason) for each in key.keys)
                 yield from _keys(inner, f"{path}[]." if key.kind == OBJECTS else f"{path}.NAME.")
 
 
@@ -119,12 +119,20 @@ def _table(heads: str, rows: Iterable[str]) -> Iterator[str]:
 def _key_row(path: str, key: Key) -> str:
     default = "" if key.default is None else f"`{go_text(key.default)}`"
     refused = "*Refused.* " if key.effect == REFUSED else ""
-    return f"`{path}` | {key.kind} | {default} | {refused}{key.help}"
+    return f"`{path}` | {key.kind} | {default} | {refused}{key.help} {key.reason}".rstrip()
 
 
 def _definition_row(path: str, key: Key) -> str:
     also = ", ".join(f"`{alias}`" for alias in key.aliases)
     return f"`{path}` | {key.name if key.keys is CHECK_KEYS else key.kind} | {also}"
+
+
+def _unserved_rows(keys: Iterable[tuple[str, Key]]) -> Iterator[str]:
+    """One row for each reason."""
+    names: dict[str, list[str]] = {}
+    for path, key in keys:
+        names.setdefault(key.reason, []).extend(f"`{name}`" for name in (path, *_aliases(path, key)))
+    yield from (f"{reason} | {', '.join(listed)}" for reason, listed in names.items())
 
 
 def _lists(paths: Iterable[str]) -> Iterator[str]:

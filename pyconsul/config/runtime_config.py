@@ -6,9 +6,6 @@ from collections.abc import Mapping
 
 import msgspec
 
-from pyconsul.config.schema import (
-    IGNORED,
-)
 from pyconsul.config.sections import (
     AclConfig,
     AclTokens,
@@ -158,7 +155,6 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         4096,
         "Bytes of a check's output that are kept.",
         flag="check_output_max_size",
-        effect=IGNORED,
     )
     discard_check_output: bool = setting(
         "discard_check_output", False, "The output of checks is dropped, so that it causes no writes.", live=True

@@ -64,8 +64,28 @@ class Key(msgspec.Struct, frozen=True):
     effect: str = SERVED
     keys: tuple[Key, ...] = ()
     aliases: tuple[str, ...] = ()
-    off: tuple[Value, ...] = ()
-    """Values that leave the feature off, besides empty and zero."""
+    reason: str = ""
+    """Why the key is not served, for the reference."""
+    moot: tuple[Value, ...] = ()
+    """The values that ask for what pyconsul does anyway. If none is given: false, empty, zero and less."""
+
+    def asks_for_more(self, value: object) -> bool:
+        """For a key that is not served: whether this value makes a difference."""
+        if value in (None, "", [], {}):
+            return False
+        if self.moot:
+            return value not in self.moot
+        return value > 0 if isinstance(value, int | float) else True
+
+
+def of_kind(kind: str, names: str) -> tuple[Key, ...]:
+    """Keys of one kind without defaults, from their names."""
+    return tuple(Key(name, kind) for name in names.split())
+
+
+def under(group: str, *keys: Key) -> tuple[Key, ...]:
+    """The keys of an object."""
+    return tuple(msgspec.structs.replace(key, name=f"{group}.{key.name}") for key in keys)
 
 
 def nested(keys: Iterable[Key]) -> tuple[Key, ...]:

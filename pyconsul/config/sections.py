@@ -12,24 +12,32 @@ from typing import Any
 import msgspec
 
 from pyconsul.config.addresses import ListenAddress
-from pyconsul.config.schema import (
-    IGNORED,
-)
 from pyconsul.config.setting import default, setting
 from pyconsul.model.autopilot import DEFAULTS as AUTOPILOT
+
+NO_GRPC = "There is no public gRPC port: it serves Envoy, dataplanes and cluster peering."
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
     http: int = setting("ports.http", 8500, "Port of the HTTP API and the web page; -1 is off.", flag="http-port")
     https: int = setting("ports.https", -1, "Port for HTTPS; -1 is off.", flag="https-port")
     dns: int = setting("ports.dns", 8600, "Port for DNS, over UDP and TCP; -1 is off.", flag="dns-port")
-    grpc: int = setting("ports.grpc", -1, "Port for gRPC.", flag="grpc-port", effect=IGNORED)
-    grpc_tls: int = setting("ports.grpc_tls", -1, "Port for gRPC with TLS.", flag="grpc-tls-port", effect=IGNORED)
+    grpc: int = setting("ports.grpc", -1, "Port for gRPC.", flag="grpc-port", unserved=NO_GRPC)
+    grpc_tls: int = setting("ports.grpc_tls", -1, "Port for gRPC with TLS.", flag="grpc-tls-port", unserved=NO_GRPC)
     server: int = setting("ports.server", 8300, "Port for RPC and replication between servers.", flag="server-port")
     serf_lan: int = setting("ports.serf_lan", 8301, "Port of the gossip in the datacenter.", flag="serf-lan-port")
     serf_wan: int = setting(
         "ports.serf_wan", 8302, "Port of the gossip between datacenters; -1 is off.", flag="serf-wan-port"
     )
+    sidecar_min_port: int = setting(
+        "ports.sidecar_min_port", 21000, "The first port for sidecars that name none; 0 for both: each has to."
+    )
+    sidecar_max_port: int = setting("ports.sidecar_max_port", 21255, "The last one.")
+
+    @property
+    def sidecars(self) -> range:
+        """The ports that are assigned to sidecars; empty if that is off."""
+        return range(self.sidecar_min_port, self.sidecar_max_port + 1) if self.sidecar_min_port > 0 else range(0)
 
 
 class Addresses(msgspec.Struct, frozen=True, kw_only=True):
@@ -146,6 +154,12 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     )
     rpc_handshake_timeout_seconds: float = setting(
         "limits.rpc_handshake_timeout", "5s", "How long a connection to the server port may say nothing."
+    )
+    rpc_client_timeout_seconds: float = setting(
+        "limits.rpc_client_timeout",
+        "60s",
+        "How long a request that is forwarded to a server or datacenter may take, unless it blocks; 0: no limit.",
+        live=True,
     )
     https_handshake_seconds: float = setting(
         "limits.https_handshake_timeout", "5s", "How long a TLS handshake with a client may take.", live=True

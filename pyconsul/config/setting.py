@@ -18,6 +18,7 @@ from pyconsul.config.schema import (
     DURATION,
     DURATIONS,
     FLOAT,
+    IGNORED,
     INT,
     MAP,
     SERVED,
@@ -46,13 +47,14 @@ _UNSET: dict[str, object] = {
 
 
 def setting(
-    name: str, default: Value | None = None, help: str = "", *, flag: str = "", effect: str = SERVED, live: bool = False  # noqa: A002
+    name: str, default: Value | None = None, help: str = "", *, flag: str = "", unserved: str = "", live: bool = False  # noqa: A002
 ) -> Any:  # fmt: skip
     """A field with the value of the configuration key ``name`` (dotted).
 
     ``flag``: its command-line flag. ``live``: a reload applies it; all others need a restart.
+    ``unserved``: why the key has no effect, although its value is shown or checked.
     """
-    return _Setting(Key(name, "", default, help, flag, effect), live)
+    return _Setting(Key(name, "", default, help, flag, IGNORED if unserved else SERVED, reason=unserved), live)
 
 
 class _Setting(msgspec.Struct, frozen=True):

@@ -114,9 +114,10 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
     from pyconsul.agent.definitions import given_service
     from pyconsul.api.agent.service_definitions import service_definitions
 
+    any_port = range(1, 65536)  # the agent has the range
     for definition in definitions:
         with failing(f'Error: service "{definition.get("name", "")}"'):
-            service_definitions("", given_service(definition), scripts_enabled=True, ports=dict)
+            service_definitions("", given_service(definition), scripts_enabled=True, ports=dict, sidecar_ports=any_port)
 
 
 def api_form(definition: Mapping[str, Any]) -> dict[str, Any]:

@@ -31,18 +31,24 @@ _SIDECAR_ERROR_PREFIXES = (
 
 
 def service_definitions(
-    node: str, given: dict[str, Any], scripts_enabled: bool, ports: Callable[[], Mapping[str, int]]
+    node: str,
+    given: dict[str, Any],
+    scripts_enabled: bool,
+    ports: Callable[[], Mapping[str, int]],
+    sidecar_ports: range,
 ) -> list[tuple[Service, list[CheckDefinition]]]:
     """The service on ``node`` and its sidecar, if it has one, each with its checks.
 
-    ``given``: the fields of AGENT_SERVICE. ``ports``: returns the local services' ports, by ID. Raises CallerError.
+    ``given``: the fields of AGENT_SERVICE. ``ports``: returns the local services' ports, by ID.
+    ``sidecar_ports``: those that a sidecar may be assigned. Raises CallerError.
     """
     service, checks = _definition(node, given, scripts_enabled)
     sidecar = sidecar_of(given)
     if sidecar is None:
         return [(service, checks)]
     try:
-        return [(service, checks), _definition(node, sidecar_fields(sidecar, service, ports()), scripts_enabled)]
+        fields = sidecar_fields(sidecar, service, ports(), sidecar_ports)
+        return [(service, checks), _definition(node, fields, scripts_enabled)]
     except CallerError as error:
         text = str(error)
         for own, sidecars in _SIDECAR_ERROR_PREFIXES:

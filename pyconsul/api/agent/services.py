@@ -43,7 +43,13 @@ def may_read_service(call: Call) -> None:
 
 async def register(call: Call) -> Response:
     local = call.api.local
-    found = service_definitions(call.api.backend.node_name, call.fields, local.scripts_enabled, local.state.ports)
+    found = service_definitions(
+        call.api.backend.node_name,
+        call.fields,
+        local.scripts_enabled,
+        local.state.ports,
+        call.api.config.ports.sidecars,
+    )
     replace = call.query.get("replace-existing-checks") if "replace-existing-checks" in call.query else "no"
     if call.access is not UNCHECKED:
         await _may_register(call, found)

@@ -17,13 +17,14 @@ from pyconsul.model.catalog import Service
 from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.catalog import CONNECT_PROXY
 
-PORTS = range(21000, 21256)
 
-
-def sidecar_fields(given: dict[str, Any], service: Service, ports: Mapping[str, int]) -> dict[str, Any]:
+def sidecar_fields(
+    given: dict[str, Any], service: Service, ports: Mapping[str, int], assignable: range
+) -> dict[str, Any]:
     """The definition of the sidecar of ``service``, as fields of AGENT_SERVICE: what was ``given``, and defaults.
 
-    ``ports``: those of the agent's services, by ID. Raises CallerError.
+    ``ports``: those of the agent's services, by ID. ``assignable``: for a sidecar without a port.
+    Raises CallerError.
     """
     id_ = service.id + SIDECAR_SUFFIX
     defaults = {
@@ -36,7 +37,7 @@ def sidecar_fields(given: dict[str, Any], service: Service, ports: Mapping[str, 
     fields: dict[str, Any] = {**defaults, **{name: value for name, value in given.items() if value}}
     fields |= {"id": id_, "is_sidecar": True}
     if fields.get("port", 0) < 1:
-        fields["port"] = _port(id_, ports)
+        fields["port"] = _port(id_, ports, assignable)
     proxy = given.get("proxy", NO_PROXY)
     fields["proxy"] = {
         "DestinationServiceName": service.service,
@@ -67,12 +68,14 @@ def _local_service(proxy: dict[str, Any], service: Service) -> dict[str, Any]:
     return {"LocalServiceAddress": LOCALHOST} | ({"LocalServicePort": service.port} if service.port else {})
 
 
-def _port(id_: str, ports: Mapping[str, int]) -> int:
+def _port(id_: str, ports: Mapping[str, int], assignable: range) -> int:
     """The port that the sidecar has already, or the lowest free one."""
-    if ports.get(id_) in PORTS:
+    if not assignable:
+        raise CallerError("no port provided for sidecar_service and auto-assignment disabled in config", 500)
+    if ports.get(id_, 0) in assignable:
         return ports[id_]
     taken = set(ports.values())
-    port = next((port for port in PORTS if port not in taken), None)
+    port = next((port for port in assignable if port not in taken), None)
     if port is None:
-        raise CallerError(f"No port left for a sidecar between {PORTS[0]} and {PORTS[-1]}: give it one", 500)
+        raise CallerError(f"No port left for a sidecar between {assignable[0]} and {assignable[-1]}: give it one", 500)
     return port

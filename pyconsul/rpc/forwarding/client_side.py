@@ -8,6 +8,7 @@ that may have reached a server is never retried, because it might be applied twi
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import Any, Generic, TypeVar
@@ -37,6 +38,9 @@ NO_SERVERS = "No known Consul servers"
 
 BACKOFF_SECONDS = 0.25
 
+_MAY_WAIT = re.compile(rb"[?&]index=0*[1-9]|^/v1/snapshot")
+"""Finds the targets that have no timeout: blocking queries, and snapshots, which take as long as their size needs."""
+
 OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
 """Takes the response, and its body if that is streamed."""
 
@@ -59,6 +63,8 @@ class ClientRpc:
         self.pool = rpc_methods.RpcPool(self.dialer, OLDER)
         self.clock = clock
         self.hold_seconds = hold_seconds
+        self.timeout_seconds = 0.0
+        """How long a forwarded HTTP request may wait for its response, unless it is meant to wait; 0 for no limit."""
         self._random = random
         self._number = 0
 
@@ -180,6 +186,8 @@ class _RetriedRequest:
         if isinstance(failure, RpcFailure):
             self.fail(rpc_methods.error_of(failure))
             return
+        if self._timer is not None:
+            self._timer.cancel()
         rpc = self.rpc
         rpc.failed.total += 1
         rpc.servers.failed(self.address)
@@ -220,6 +228,14 @@ class HttpExchange(_RetriedRequest):
         self.call(HTTP_CALL, self._call, self._on_reply)
         if self._body is not None:
             self._uploading = asyncio.get_running_loop().create_task(self._upload(self._body))
+        elif self.rpc.timeout_seconds > 0 and not _MAY_WAIT.search(self._call.target):
+            self._timer = asyncio.get_running_loop().call_later(self.rpc.timeout_seconds, self._on_timeout)
+
+    def _on_timeout(self) -> None:
+        self._send_end(hurry=False)
+        self.rpc.failed.total += 1
+        self.rpc.servers.failed(self.address)
+        self.fail(rpc_methods.rpc_error(RpcError("i/o deadline reached", sent=True)))
 
     def end(self, error: PyconsulError) -> None:
         self._respond(error, None)

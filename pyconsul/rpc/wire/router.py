@@ -27,7 +27,7 @@ from pyconsul.telemetry.names import RPC_CROSS_DC
 Conn = TypeVar("Conn", bound=OutboundProtocol)
 
 CALL_SECONDS = 60.0
-"""The default timeout of a call."""
+"""The default of ``limits.rpc_client_timeout``, and what a blocking query may take beyond its wait."""
 
 WAIT_SECONDS = 600.0
 """The longest wait of a blocking query that gives no ``MaxQueryTime``."""
@@ -39,10 +39,10 @@ GONE = "the server has failed or left"
 NONE_REACHABLE = "Remote DC has no server currently reachable"
 
 
-def timeout_for(argument: dict[str, Any]) -> float:
-    """The timeout of a call. Servers add up to a sixteenth of jitter to the wait of a blocking query."""
+def timeout_for(argument: dict[str, Any]) -> float | None:
+    """The timeout of a blocking query, to whose wait servers add up to a sixteenth of jitter. None for other calls."""
     if not argument.get("MinQueryIndex"):
-        return CALL_SECONDS
+        return None
     return (argument.get("MaxQueryTime", 0) / SECOND or WAIT_SECONDS) * 17 / 16 + CALL_SECONDS
 
 
@@ -65,6 +65,8 @@ class WanRouter:
         self.server_name = server_name
         self.dialer = dialer
         self._random = random
+        self.timeout_seconds = CALL_SECONDS
+        """For calls that give none; 0 for no limit."""
         self.on_server_added: Callable[[str], None] = lambda datacenter: None
         """Called when a datacenter gains a live server."""
         self.forwarded_secret: Callable[[str], str] = str
@@ -141,14 +143,14 @@ class WanRouter:
         argument: Any,
         done: Done,
         repeatable: bool = True,
-        seconds_max: float = CALL_SECONDS,
+        seconds_max: float | None = None,
     ) -> RemoteCall:
         """Starts a call to a datacenter. ``argument`` includes ``Datacenter``.
 
         ``repeatable``: retry even if a server may have executed it. Raises CallerError if no server is reachable.
         """
         exchange = RemoteCall(self, datacenter, method, argument, done, repeatable)
-        exchange.begin(seconds_max)
+        exchange.begin(self.timeout_seconds if seconds_max is None else seconds_max)
         self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
         return exchange
 
@@ -260,7 +262,8 @@ class RemoteCall:
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self, seconds_max: float) -> None:
-        self._timer = asyncio.get_running_loop().call_later(seconds_max, self._on_timeout, seconds_max)
+        if seconds_max > 0:
+            self._timer = asyncio.get_running_loop().call_later(seconds_max, self._on_timeout, seconds_max)
         self._send()
 
     def _send(self) -> None:

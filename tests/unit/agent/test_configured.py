@@ -89,6 +89,26 @@ def test_what_a_sidecar_may_not_have() -> None:
         configured_services(config('service { name = "a" connect { sidecar_service {} } }'), taken)
 
 
+@pytest.mark.parametrize(
+    ("ports", "assigned"),
+    [
+        ("sidecar_min_port = 30000 sidecar_max_port = 30001", [30000, 30001]),
+        ("sidecar_min_port = 20999", [20999, 21007]),
+        ("sidecar_min_port = 30000", [21000, 21007]),  # above the last one, so the defaults apply
+    ],
+)
+def test_sidecars_get_ports_of_the_configured_range(ports: str, assigned: list[int]) -> None:
+    found = configured_services(config(f"ports {{ {ports} }} {TWO}"), {"api-sidecar-proxy": 21007})
+    assert [service.port for service, _ in found if service.kind] == assigned
+
+
+def test_without_a_range_a_sidecar_needs_a_port_of_its_own() -> None:
+    text = 'ports { sidecar_min_port = 0 sidecar_max_port = 0 } service { name = "a" connect { sidecar_service {%s} } }'
+    assert configured_services(config(text % "port = 7"), {})[1][0].port == 7
+    with pytest.raises(ConfigError, match="no port provided for sidecar_service and auto-assignment disabled"):
+        configured_services(config(text % ""), {})
+
+
 def test_tokens_of_definitions() -> None:
     text = """
     services { id = "w1" name = "web" token = "a" check { ttl = "10s" } connect { sidecar_service {} } }

@@ -285,6 +285,24 @@ def test_what_is_switched_off_or_belongs_to_development_mode_is_not() -> None:
     assert agent("-dev", "-grpc-port=8503").without_effect == ("ports.grpc",)
 
 
+@pytest.mark.parametrize(
+    ("key", "moot", "other"),
+    [
+        ("rpc.enable_streaming", "true", "false"),
+        ("telemetry.retry_failed_connection", "true", "false"),
+        ("telemetry.disable_compat_1_9", "true", "false"),
+        ("peering.enabled", "false", "true"),
+        ("enable_central_service_config", "false", "true"),
+        ("ports.expose_min_port", "0", "1000"),
+    ],
+)
+def test_a_value_that_asks_for_what_is_done_anyway_is_not_named(key: str, moot: str, other: str) -> None:
+    group, _, name = key.rpartition(".")
+    text = f"{group} {{ {name} = %s }}" if group else f"{name} = %s"
+    assert agent("-hcl", text % moot).without_effect == ()
+    assert agent("-hcl", text % other).without_effect == (key,)
+
+
 def test_flags_that_are_not_served_say_so() -> None:
     effects = {path: key.effect for path, key in leaves(CONFIG.keys)}
     for flag in AGENT_FLAGS:

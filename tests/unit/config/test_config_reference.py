@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.reference import reference
-from pyconsul.config.schema import leaves
+from pyconsul.config.schema import SERVED, leaves
 
 
 def test_rows() -> None:
@@ -22,3 +22,12 @@ def test_every_key_is_there() -> None:
     names = [path for path, _ in leaves(CONFIG.keys) if not path.startswith("service.check.")]
     assert len(names) > 300
     assert [name for name in names if f"`{name}`" not in page] == []
+
+
+def test_every_key_that_is_not_served_has_its_reason_on_the_page() -> None:
+    rows = reference().splitlines()
+    unserved = {path: key.reason for path, key in leaves(CONFIG.keys) if key.effect != SERVED}
+    assert {"ports.grpc", "tls.grpc.ca_file", "auto_config.enabled"} < unserved.keys()
+    assert [
+        path for path, why in unserved.items() if not why or not any(f"`{path}`" in row and why in row for row in rows)
+    ] == []

@@ -138,6 +138,24 @@ async def test_a_request_arrives_as_it_is(start: Start) -> None:
     client.pool.close()
 
 
+async def test_a_request_times_out_unless_it_is_meant_to_wait(start: Start) -> None:
+    slow, other = await start("slow"), await start("other")
+    client = client_of(info("slow", slow.port), info("other", other.port))
+    client.timeout_seconds = 0.001
+    targets = (b"/v1/kv/a?raw&index=7", b"/v1/snapshot")
+    waiting = [asyncio.ensure_future(client.request("n", b"GET", target)) for target in targets]
+    await until(lambda: len(slow.waiting) == 2, "they were sent")
+    with pytest.raises(RpcError, match="rpc error making call: i/o deadline reached"):
+        await client.request("n", b"GET", b"/v1/kv/index=7?index=0")
+    await until(lambda: len(slow.waiting) == 3 and slow.waiting[2][0].cancelled, "the server gives it up, too")
+    client.timeout_seconds = 0
+    assert (await client.request("n", b"GET", b"/now")).body == b"other"
+    for _, done in slow.waiting[:2]:
+        done(HttpAnswer(200, b"", False, b""), None)
+    assert [(await each).status for each in waiting] == [200, 200]
+    client.pool.close()
+
+
 async def test_a_body_in_pieces_is_fetched_as_it_is_read(start: Start) -> None:
     server = await start("a")
     server.pieces = [b"1", b"", b"22", *([b"x" * CHUNK_BYTES] * 5)]

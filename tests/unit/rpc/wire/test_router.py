@@ -15,7 +15,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
 from pyconsul.rpc.wire.calls import pack
-from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.rpc.wire.router import WanRouter, timeout_for
 from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, Session
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
@@ -248,6 +248,18 @@ async def test_after_a_timeout_the_next_server_gets_the_calls(wan_router: WanRou
         with pytest.raises(RpcError, match="no answer in"):
             await wan_router.call("dc1", "KVS.Get", {"Key": "a"}, 0.01)
         assert await wan_router.call("dc1", "KVS.Apply", entry("a")) is True
+
+
+async def test_the_configured_timeout_is_for_calls_that_do_not_block(wan_router: WanRouter, port: Port) -> None:
+    wan_router.timeout_seconds = 0.01
+    results: asyncio.Queue[Any] = asyncio.Queue()
+    async with first_server(wan_router, port, None):
+        calls = [
+            wan_router.begin("dc1", method, argument, results.put_nowait, seconds_max=timeout_for(argument))
+            for method, argument in (("KVS.List", {"MinQueryIndex": 7}), ("KVS.Get", {"MinQueryIndex": 0}))
+        ]
+        assert str(await results.get()).endswith("KVS.Get in datacenter dc1: no answer in 0.01 s")
+        calls[0].cancel()
 
 
 async def test_a_silent_server_is_left_although_its_callers_give_up_first(

@@ -1,0 +1,167 @@
+"""Consul's configuration keys that are accepted and checked but not served, each with the reason."""
+
+from __future__ import annotations
+
+import msgspec
+
+from pyconsul.config.schema import (
+    ANY,
+    BOOL,
+    DURATION,
+    FLOAT,
+    IGNORED,
+    INT,
+    MAP,
+    NAMED,
+    OBJECTS,
+    REFUSED,
+    STRING,
+    STRINGS,
+    Key,
+    of_kind,
+    under,
+)
+from pyconsul.config.sections import NO_GRPC
+
+REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")
+NOT_IN_CONSUL_EITHER = "No effect in Consul 1.16 either."
+
+
+def ignored(reason: str, *keys: Key) -> tuple[Key, ...]:
+    """The keys, marked as without effect for this reason. Those that are refused stay so."""
+    return tuple(
+        msgspec.structs.replace(key, effect=REFUSED if key.effect == REFUSED else IGNORED, reason=reason)
+        for key in keys
+    )
+
+
+def _circonus(names: str) -> tuple[Key, ...]:
+    return tuple(Key(f"telemetry.circonus_{name}", STRING) for name in names.split())
+
+
+UNSERVED = (
+    *ignored(
+        "Only for the certificate of HTTPS, which needs files here.",
+        *of_kind(STRINGS, "auto_encrypt.dns_san auto_encrypt.ip_san"),
+    ),
+    *ignored(
+        "pyconsul's client agents do not ask servers for their configuration; those of Consul may.",
+        Key("auto_config.enabled", BOOL, False, "Get configuration and certificate from a server.", effect=REFUSED),
+        *of_kind(STRING, "auto_config.intro_token auto_config.intro_token_file"),
+        *of_kind(STRINGS, "auto_config.server_addresses auto_config.dns_sans auto_config.ip_sans"),
+    ),
+    *ignored(
+        "Servers have no limit for all requests together. `limits.rpc_rate` limits those of one agent.",
+        Key(
+            "limits.request_limits.mode",
+            STRING,
+            "disabled",
+            "enforcing, permissive (only told in the log) or disabled.",
+            effect=REFUSED,
+            moot=REQUEST_LIMITS_MODES[:2],
+        ),
+        Key("limits.request_limits.read_rate", FLOAT, -1),
+        Key("limits.request_limits.write_rate", FLOAT, -1),
+    ),
+    *ignored(
+        NO_GRPC,
+        *of_kind(STRING, "addresses.grpc addresses.grpc_tls"),
+        Key("peering.enabled", BOOL, True),
+        Key("xds.update_max_per_second", FLOAT, 250),
+    ),
+    *ignored(
+        "pyconsul configures no proxies, so checks go to their targets directly.",
+        Key("ports.expose_min_port", INT, 21500),
+        Key("ports.expose_max_port", INT, 21755),
+    ),
+    *ignored(
+        "pyconsul configures no proxies, so an agent keeps them as registered. Reads with `merge-central-config` add "
+        "the config entries.",
+        Key("enable_central_service_config", BOOL, True),
+    ),
+    *ignored(
+        "Servers reach other datacenters directly, not through mesh gateways.",
+        Key("primary_gateways", STRINGS, help="Mesh gateway of the primary datacenter.", flag="primary-gateway"),
+        Key("primary_gateways_interval", DURATION, "30s"),
+        Key("connect.enable_mesh_gateway_wan_federation", BOOL),
+    ),
+    *ignored(
+        "A server starts with its data however long it was stopped.",
+        Key("server_rejoin_age_max", DURATION, "168h"),
+    ),
+    *ignored(
+        "Servers always offer streaming, and the results of reads are the same with and without it.",
+        Key("rpc.enable_streaming", BOOL, True, moot=(True,)),
+        Key("use_streaming_backend", BOOL, True, moot=(True, False)),
+    ),
+    *ignored(
+        "The Raft log has a [format of its own](../design/storage.md), whose checksums are always verified.",
+        *under(
+            "raft_logstore",
+            Key("backend", STRING, "boltdb"),
+            Key("disable_log_cache", BOOL, False),
+            Key("verification.enabled", BOOL, False),
+            Key("verification.interval", DURATION, "60s"),
+            Key("boltdb.no_freelist_sync", BOOL, aliases=("nofreelistsync",)),
+            Key("wal.segment_size_mb", INT, 64),
+        ),
+    ),
+    *ignored(
+        "The [metrics](metrics.md) are about the agent. Take an exporter for those of the host.",
+        Key("telemetry.enable_host_metrics", BOOL, False),
+    ),
+    *ignored(
+        "A receiver of metrics that cannot be reached is always tried again.",
+        Key("telemetry.retry_failed_connection", BOOL, True, moot=(True,)),
+    ),
+    *ignored(
+        "As in Consul 1.16, HTTP metrics never have the names that they had before 1.9.",
+        Key("telemetry.disable_compat_1_9", BOOL, True, aliases=("disable_compat_1.9",), moot=(True,)),
+    ),
+    *ignored(
+        "Metrics go to Prometheus, statsd, statsite and Datadog, not to Circonus.",
+        *_circonus("api_app api_token api_url broker_id broker_select_tag check_display_name"),
+        *_circonus("check_force_metric_activation check_id check_instance_id check_search_tag check_tags"),
+        *_circonus("submission_interval submission_url"),
+    ),
+    *ignored(
+        "The web UI draws no graphs of the traffic between proxies.",
+        *of_kind(STRING, "ui_config.metrics_provider ui_config.metrics_provider_options_json"),
+        Key("ui_config.metrics_provider_files", STRINGS),
+        Key("ui_config.metrics_proxy.base_url", STRING),
+        Key("ui_config.metrics_proxy.add_headers", OBJECTS, keys=of_kind(STRING, "name value")),
+        Key("ui_config.metrics_proxy.path_allowlist", STRINGS),
+        Key("ui_config.dashboard_url_templates", MAP),
+    ),
+    *ignored(
+        "pyconsul does not connect to HashiCorp's cloud.",
+        *under("cloud", *of_kind(STRING, "auth_url client_id client_secret hostname resource_id scada_address")),
+    ),
+    *ignored(
+        "Audit logs and the snapshot agent belong to Consul Enterprise.",
+        *of_kind(BOOL, "audit.enabled audit.rpc_enabled"),
+        Key(
+            "audit.sink",
+            NAMED,
+            keys=(
+                *of_kind(STRING, "type format path delivery_guarantee mode name"),
+                *of_kind(INT, "rotate_bytes rotate_max_files"),
+                Key("rotate_duration", DURATION),
+            ),
+        ),
+        Key("snapshot_agent", ANY),
+    ),
+    *ignored(
+        "For Consul's own development.",
+        Key("experiments", STRINGS),
+        Key("connect.test_ca_leaf_root_change_spread", DURATION),
+    ),
+    *ignored(
+        NOT_IN_CONSUL_EITHER,
+        Key("auto_config.authorization.static.allow_reuse", BOOL),
+        Key("connect.enable_serverless_plugin", BOOL),
+        Key("ports.proxy_min_port", INT, 20000),
+        Key("ports.proxy_max_port", INT, 20255),
+    ),
+    *ignored("Consul 1.16 does not have this key. `log_level` applies to all loggers.", Key("log_sublevels", MAP)),
+)
