@@ -72,7 +72,7 @@ def check_all(config: RuntimeConfig) -> list[str]:
         raise ConfigError(str(error)) from error
     kinds = {check.kind for check in chain(checks, *(own for _, own in services))}
     has_scripts = any(PROBES[kind].is_script for kind in kinds & PROBES.keys())
-    warnings = list(config.warnings)
+    warnings = [*config.warnings, *plans_of(config.watches)[1]]
     if has_scripts and not config.enable_local_script_checks:
         warnings.append(NEEDS_FLAG)
     if config.server and is_unconfirmed(config):

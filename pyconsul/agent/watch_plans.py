@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
 from pyconsul.client.http.errors import SettingsError
-from pyconsul.client.http.watch import Watch
+from pyconsul.client.http.watch import PARAMETERS, Watch
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import ConfigError, DecodeError
 
 HTTP_SECONDS_MAX = 10.0
 _OLD_HANDLER = "'handler' is deprecated: use 'args'"
-_WITHOUT_HANDLER = "agent_service"
-"""Consul's agents accept such a watch, too, and run nothing."""
+_NEVER_FATAL = "agent_service"
+"""Earlier versions started with any watch of this type, so a wrong one is only skipped."""
 
 
 class ScriptHandler(msgspec.Struct, frozen=True):
@@ -55,13 +55,14 @@ def plans_of(watches: Sequence[Mapping[str, object]]) -> tuple[list[WatchPlan], 
     found, warnings = [], []
     for at, given in enumerate(watches):
         fields = _Fields(given)
+        type_ = fields.left.get("type")
         try:
-            if fields.left.get("type") == _WITHOUT_HANDLER:
-                warnings.append(f"watches[{at}] has no effect: handlers of the type {_WITHOUT_HANDLER} are never run")
-                continue
             plan, noted = _plan(fields)
         except SettingsError as error:
-            raise ConfigError(f"Failed to parse watch (watches[{at}]): {error}") from error
+            if type_ != _NEVER_FATAL:
+                raise ConfigError(f"Failed to parse watch (watches[{at}]): {error}") from error
+            warnings.append(f"watches[{at}] has no effect: {error}")
+            continue
         found.append(plan)
         warnings += [f"watches[{at}]: {each}" for each in noted]
     return found, warnings
@@ -107,15 +108,15 @@ def _plan(fields: _Fields) -> tuple[WatchPlan, list[str]]:
     type_ = fields.text("type")
     if not type_:
         raise SettingsError("Watch type must be specified")
+    if type_.startswith("connect_"):
+        raise SettingsError(f"Watch type {type_} is not allowed in agent config")
     handler, warnings = _handler(fields)
     token, datacenter, is_stale = fields.text("token"), fields.text("datacenter"), fields.flag("stale")
-    texts = ("filter", "key", "name", "prefix", "service", "state")
-    given: dict[str, Any] = {name: fields.text(name) for name in texts}
-    given |= {"passingonly": fields.flag("passingonly"), "tag": fields.texts("tag")}
+    read: dict[type, Callable[[str], object]] = {str: fields.text, bool: fields.flag, list: fields.texts}
+    given = {name: read[kind](name) for name, kind in PARAMETERS.items() if name in fields.left}
     query = [("dc", datacenter)] if datacenter else []
     query += [("stale", "")] if is_stale else []
-    known = {name: item for name, item in given.items() if item}
-    plan = WatchPlan(type_, known | fields.left, tuple(query), token, handler)
+    plan = WatchPlan(type_, given | fields.left, tuple(query), token, handler)
     plan.watch()  # raises SettingsError
     return plan, warnings
 
@@ -155,7 +156,12 @@ def _http_handler(given: dict[str, object] | None) -> tuple[HttpHandler, list[st
         )
     except SettingsError as error:
         raise SettingsError(f"Failed to parse 'http_handler_config': {error}") from error
-    return handler, [f"'{name}' in http_handler_config has no effect" for name in sorted(fields.left)]
+    warnings = [f"'{name}' in http_handler_config has no effect" for name in sorted(fields.left)]
+    if not url.lower().startswith(("http://", "https://")):
+        warnings.append(
+            "the handler cannot be called: 'path' in http_handler_config must begin with http:// or https://"
+        )
+    return handler, warnings
 
 
 def _seconds(text: str) -> float:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -16,11 +17,9 @@ from pyconsul.agent.watch_plans import WatchPlan, plans_of
 from pyconsul.api.app import App
 from pyconsul.api.in_process import read
 from pyconsul.client.http.client import Answer
-from pyconsul.client.http.errors import AnswerError
+from pyconsul.client.http.environment import token_of
+from pyconsul.client.http.errors import AnswerError, SettingsError
 from pyconsul.client.http.urls import encode_query, escape_path
-from pyconsul.client.http.watch import NO_NEWS
-from pyconsul.codec import json
-from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.system.log import pairs
@@ -59,7 +58,8 @@ class Watches:
 
     def configure(self, watches: Sequence[Mapping[str, object]]) -> None:
         """Unchanged watches keep running, without another run of their handlers. Raises ConfigError."""
-        missing, warnings = plans_of(watches)
+        plans, warnings = plans_of(watches)
+        missing = list(self._with_tokens(plans))
         unchanged = []
         for warning in warnings:
             self._logger.warning(warning)
@@ -73,6 +73,14 @@ class Watches:
         for running in started:
             running.task = self._tasks.start(running.run())
         self._running = unchanged + started
+
+    def _with_tokens(self, plans: list[WatchPlan]) -> Iterator[WatchPlan]:
+        """A watch without a token takes that of the environment. If its file cannot be read, the watch does not run."""
+        for plan in plans:
+            try:
+                yield msgspec.structs.replace(plan, token=token_of(os.environ, {"token": plan.token}))
+            except SettingsError as error:
+                self._logger.error("Failed to run watch", extra=pairs(type=plan.type, error=error))
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -102,17 +110,16 @@ class _RunningWatch:
                 response, parts = await read(self._app, target, plan.token)
                 local_response = _LocalResponse(response.status, response.head, parts)
                 if len(local_response.body) > LARGE_BYTES:
-                    changed = await asyncio.to_thread(watch.news, local_response)
+                    news = await asyncio.to_thread(watch.news, local_response)
                 else:
-                    changed = watch.news(local_response)
+                    news = watch.news(local_response)
             except PyconsulError as error:
-                pause_s = watch.failed()
-                fields = pairs(type=watch.type, error=error, retry=format_duration(pause_s * SECOND))
-                self._logger.error("Watch errored", extra=fields)
+                pause_s, fields = watch.failed(error)
+                self._logger.error("Watch errored", extra=pairs(**fields))
                 await asyncio.sleep(pause_s)
                 continue
-            if changed is not NO_NEWS:
+            if news is not None:
                 self._in_handler = True
                 with errors_logged(self._logger, "Failed to run watch handler"):
-                    await handle(plan.handler, json.encode(changed) + b"\n", local_response.index, self._logger)
+                    await handle(plan.handler, news, local_response.index, self._logger)
                 self._in_handler = False

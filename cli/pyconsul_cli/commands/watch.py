@@ -5,13 +5,12 @@ from __future__ import annotations
 import time
 
 from pyconsul.client.http.errors import ClientError, SettingsError
-from pyconsul.client.http.watch import NO_NEWS, Watch
-from pyconsul.codec.duration import format_duration
+from pyconsul.client.http.watch import PARAMETERS, Watch
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_bool
 from pyconsul.system.oserrors import exit_text
 from pyconsul_cli.child_process import StartError, children, start, terminate
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import Command, CommandError, Context, failing
 from pyconsul_cli.output import to_json
 from pyconsul_cli.signals import on_end_signals
 
@@ -22,9 +21,8 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Client
 
-SECOND_NS = 1_000_000_000
-
 UNSUPPORTED = ("agent_service", "connect_leaf", "connect_proxy_config", "connect_roots")
+ERRORED = 'watch.watch: Watch errored: type={type} error="{error}" retry={retry}'
 
 
 class _Interrupted(Exception):
@@ -60,15 +58,13 @@ def _watch_of(context: Context) -> Watch:
     """The watch that the flags describe. Raises CommandError."""
     flags = context.flags
     given: dict[str, Any] = {
-        name: flags.string(name)
-        for name in ("filter", "key", "name", "prefix", "service", "state")
-        if flags.string(name)
+        name: flags.strings(name) if kind is list else flags.string(name)
+        for name, kind in PARAMETERS.items()
+        if context.command.flags.get(name) is not None
     }
-    if flags.strings("tag"):
-        given["tag"] = flags.strings("tag")
-    if flags.string("passingonly"):
+    if given["passingonly"]:
         try:
-            given["passingonly"] = parse_bool(flags.string("passingonly"))
+            given["passingonly"] = parse_bool(given["passingonly"])
         except ValueError as error:
             raise CommandError(f"Failed to parse passingonly flag: {error}") from error
     if flags.string("type") in UNSUPPORTED:
@@ -98,21 +94,20 @@ def _watch(context: Context, client: Client, watch: Watch, signals: _Signals) ->
     while True:
         try:
             response = client.request("GET", watch.path, watch.query)
-            result = watch.news(response) if context.args else watch.result(response)
+            if not context.args:
+                context.out(to_json(watch.result(response)))
+                return 0
+            news = watch.news(response)
         except ClientError as error:
-            pause_s = watch.failed()
-            retry = format_duration(pause_s * SECOND_NS)
-            context.log("ERROR", f'watch.watch: Watch errored: type={watch.type} error="{error}" retry={retry}')
+            pause_s, fields = watch.failed(error)
+            context.log("ERROR", ERRORED.format(**fields))
             time.sleep(pause_s)
             continue
-        if not context.args:
-            context.out(to_json(result))
-            return 0
-        if result is not NO_NEWS:
-            _run_handler(context, result, response.index, signals)
+        if news is not None:
+            _run_handler(context, news, response.index, signals)
 
 
-def _run_handler(context: Context, result: Any, index: int, signals: _Signals) -> None:
+def _run_handler(context: Context, news: bytes, index: int, signals: _Signals) -> None:
     """Raises CommandError when the handler fails, which ends the watch."""
     import subprocess
 
@@ -125,7 +120,7 @@ def _run_handler(context: Context, result: Any, index: int, signals: _Signals) -
         raise CommandError(f"Error starting handler: {error}") from error
     try:
         signals.release()
-        child.communicate(to_bytes(to_json(result, indent=None) + "\n"))
+        child.communicate(news)
     except _Interrupted as interrupted:
         terminate(child, interrupted.args[0], others)
         raise
@@ -141,7 +136,7 @@ COMMANDS = {
         flags=(
             Flag("type", STRING, "What to watch; needed.", value_name="type"),
             Flag("key", STRING, "The key, for type key.", value_name="key"),
-            Flag("prefix", STRING, "The prefix of keys, for type keyprefix.", value_name="prefix"),
+            Flag("prefix", STRING, "The prefix of keys, for type keyprefix; / for all.", value_name="prefix"),
             Flag("service", STRING, "The service, for types service and checks.", value_name="name"),
             Flag("tag", STRINGS, "For type service: only with this tag; may be repeated.", value_name="tag"),
             Flag("passingonly", STRING, "For type service: only healthy instances.", value_name="bool"),

@@ -26,9 +26,7 @@ def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
     """
 
     def value(flag: str, variable: str, unless: str = "") -> str:
-        """``unless``: another flag for the same purpose, which also wins over the variable."""
-        fallback = "" if flags.get(unless) else environ.get(variable, "")
-        return (flags.get(flag, "") or fallback).strip(LEFT_OVERS)
+        return _value(environ, flags, flag, variable, unless)
 
     warnings: list[str] = []
 
@@ -45,10 +43,7 @@ def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
     tls = switch("CONSUL_HTTP_SSL", default=False)
     settings = Settings(value("http-addr", "CONSUL_HTTP_ADDR") or DEFAULT_ADDRESS, tls=tls)
     settings.verify = switch("CONSUL_HTTP_SSL_VERIFY", default=True)
-    settings.token = value("token", "CONSUL_HTTP_TOKEN")
-    token_file = value("token-file", "CONSUL_HTTP_TOKEN_FILE", unless="token")
-    if token_file:
-        settings.token = _read_token(token_file) or settings.token
+    settings.token = token_of(environ, flags)
     settings.ca_file = value("ca-file", "CONSUL_CACERT", unless="ca-path")
     settings.ca_path = value("ca-path", "CONSUL_CAPATH")
     settings.client_cert = value("client-cert", "CONSUL_CLIENT_CERT")
@@ -63,6 +58,18 @@ def resolve(environ: Mapping[str, str], flags: Mapping[str, str]) -> Settings:
 
         settings.tls_context = context(settings)
     return settings
+
+
+def token_of(environ: Mapping[str, str], flags: Mapping[str, str]) -> str:
+    """The first of ``token-file``, ``token`` and their variables. Raises SettingsError for a missing token file."""
+    file = _value(environ, flags, "token-file", "CONSUL_HTTP_TOKEN_FILE", unless="token")
+    return (file and _read_token(file)) or _value(environ, flags, "token", "CONSUL_HTTP_TOKEN")
+
+
+def _value(environ: Mapping[str, str], flags: Mapping[str, str], flag: str, variable: str, unless: str = "") -> str:
+    """``unless``: another flag for the same purpose, which also wins over the variable."""
+    fallback = "" if flags.get(unless) else environ.get(variable, "")
+    return (flags.get(flag, "") or fallback).strip(LEFT_OVERS)
 
 
 def _read_token(path: str) -> str:

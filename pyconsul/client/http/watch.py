@@ -1,12 +1,15 @@
 """The watch types, for ``pyconsul watch`` and for the watches of an agent's configuration. No IO.
 
-A ``Watch`` builds the next blocking query and detects changes in responses. Its owner sends the requests and runs the
-handler.
+A ``Watch`` builds the next blocking query, detects changes in responses, and encodes the handler's input. Its owner
+sends the requests and runs the handler.
 """
 
 from __future__ import annotations
 
 from pyconsul.client.http.errors import AnswerError, SettingsError, StatusError
+from pyconsul.client.http.urls import clean_path
+from pyconsul.client.http.watch_shapes import CHECK, EVENT, NODE, PAIR, SERVICE, SERVICE_ENTRY, shaped
+from pyconsul.codec.duration import SECOND, format_duration
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,114 +29,121 @@ TAKES = {
     "service": ("service", "tag", "passingonly", "filter"),
     "checks": ("service", "state", "filter"),
     "event": ("name",),
+    "agent_service": ("service_id",),
 }
 """Parameters that each type may have, beside the token, the datacenter and ``stale``."""
-NEEDS = {"key": "key", "keyprefix": "prefix", "service": "service"}
-
-NO_NEWS = object()
+PARAMETERS: dict[str, type] = {name: str for names in TAKES.values() for name in names}
+PARAMETERS |= {"tag": list, "passingonly": bool}
+NEEDS = {"key": "key", "keyprefix": "prefix", "service": "service", "agent_service": "service_id"}
+_ITEMS = {"key": PAIR, "keyprefix": PAIR, "nodes": NODE, "service": SERVICE_ENTRY, "checks": CHECK, "event": EVENT}
+"""The types whose responses are lists, and the shape of their items."""
 
 
 class Watch:
-    """``given``: the parameters that are set. ``tag`` is a list, ``passingonly`` a bool, all others are strings."""
+    """``given``: values for ``PARAMETERS``. One that is empty or false counts as not given."""
 
     def __init__(self, type_: str, given: Mapping[str, Any]) -> None:
         """Raises SettingsError."""
+        given = {name: value for name, value in given.items() if value or name not in PARAMETERS}
         if type_ not in TAKES:
             raise SettingsError(f"Unsupported watch type: {type_}")
-        needed = NEEDS.get(type_)
-        if needed is not None and not given.get(needed):
-            raise SettingsError(f"Must specify a single {needed} to watch")
-        if type_ == "checks" and given.get("service") and given.get("state"):
+        if type_ in NEEDS and NEEDS[type_] not in given:
+            raise SettingsError(f"Must specify a single {NEEDS[type_]} to watch")
+        if type_ == "checks" and "service" in given and "state" in given:
             raise SettingsError("Cannot specify service and state")
         extra = sorted(set(given) - set(TAKES[type_]))
         if extra:
             raise SettingsError(f"Invalid parameters: [{' '.join(extra)}]")
         self.type = type_
-        self.path, query = _request(type_, given)
-        self._query = [*query, *([("filter", given["filter"])] if given.get("filter") else [])]
+        route, name, query = _request(type_, given)
+        # Agents would redirect a name with a leading or doubled slash, "." or "..".
+        self.path = route + clean_path(f"/{name}").removeprefix("/")
+        self._query = [*query, *([("filter", given["filter"])] if "filter" in given else [])]
         self._index = self._failures = 0
-        self._last: Any = NO_NEWS
-        self._last_event = ""
+        self._hash = self._last_event = ""
+        self._last = b""
 
     @property
     def query(self) -> Query:
         """The parameters of the next request, which blocks if there was a response before."""
+        if self._hash:
+            return [*self._query, ("hash", self._hash)]
         return [*self._query, *([("index", str(self._index))] if self._index else [])]
 
     def result(self, answer: Answer) -> Any:
         """The decoded result. Raises StatusError, AnswerError."""
-        missing = answer.status == 404 and self.type in ("key", "keyprefix")
-        if not missing and answer.status != 200:
-            raise StatusError(answer.status, answer.body)
-        if missing:
+        if answer.status == 404 and self.type in ("key", "keyprefix"):
             return None
+        if answer.status != 200:
+            raise StatusError(answer.status, answer.body)
+        if self.type == "agent_service":
+            return shaped(answer.json_object(), SERVICE)
+        if self.type == "services":
+            services = answer.json()
+            if not isinstance(services, list | dict):
+                raise AnswerError("the answer is neither a list nor an object: is this an agent's HTTP address?")
+            return services
+        items = [shaped(item, _ITEMS[self.type]) for item in answer.json_objects()]
         if self.type == "key":
-            pairs = answer.json_objects()
-            return _pair(pairs[0]) if pairs else None
-        if self.type == "keyprefix":
-            return [_pair(pair) for pair in answer.json_objects()] or None
-        if self.type in ("service", "checks"):
-            from pyconsul.client.http import watch_shapes
+            return items[0] if items else None
+        return None if self.type == "keyprefix" and not items else items
 
-            shape = watch_shapes.service_entry if self.type == "service" else watch_shapes.check
-            return [shape(entry) for entry in answer.json_objects()]
-        value = answer.json()
-        if not isinstance(value, list | dict):
-            raise AnswerError("the answer is neither a list nor an object: is this an agent's HTTP address?")
-        return value
-
-    def news(self, answer: Answer) -> Any:
-        """The handler's input: the result if it has changed, else NO_NEWS. For events, only the new ones.
+    def news(self, answer: Answer) -> bytes | None:
+        """The handler's input, a line of JSON, if the result has changed. For events, only the new ones.
 
         Raises StatusError, AnswerError.
         """
         result = self.result(answer)
         self._failures = 0
         self._index = answer.index if answer.index >= self._index else 0
-        if result == self._last:
-            return NO_NEWS
-        self._last = result
-        if self.type != "event" or not isinstance(result, list):
-            return result
-        ids = [event.get("ID") for event in result]
+        if self.type == "agent_service":
+            self._hash = result.get("ContentHash", "")
+        line = _line(result)
+        if line == self._last:
+            return None
+        self._last = line
+        if self.type != "event":
+            return line
+        ids = [event["ID"] for event in result]
         new = result[ids.index(self._last_event) + 1 :] if self._last_event in ids else result
         if ids:
             self._last_event = ids[-1]
-        return new
+        return _line(new)
 
-    def failed(self) -> int:
-        """Records a failed request. Returns the backoff in seconds."""
+    def failed(self, error: Exception) -> tuple[int, dict[str, str]]:
+        """Records a failed request. Returns the backoff in seconds, and the fields of the log's ``Watch errored``."""
         self._failures += 1
-        self._index = 0
+        self._index, self._hash = 0, ""
         if self.type != "event":
-            self._last = NO_NEWS  # after an outage, the handler runs even without a change
-        return min(RETRY_S * self._failures * self._failures, RETRY_MAX_S)
+            self._last = b""  # after an outage, the handler runs even without a change
+        pause_s = min(RETRY_S * self._failures * self._failures, RETRY_MAX_S)
+        return pause_s, {"type": self.type, "error": str(error), "retry": format_duration(pause_s * SECOND)}
 
 
-def _request(type_: str, given: Mapping[str, Any]) -> tuple[str, Query]:
+def _request(type_: str, given: Mapping[str, Any]) -> tuple[str, str, Query]:
+    """The route, the name that follows it in the path, and the query."""
     if type_ == "key":
-        return f"/v1/kv/{given['key']}", ()
+        return "/v1/kv/", given["key"], ()
     if type_ == "keyprefix":
-        return f"/v1/kv/{given['prefix']}", [("recurse", "")]
+        return "/v1/kv/", given["prefix"], [("recurse", "")]
     if type_ == "service":
-        passing = [("passing", "1")] if given.get("passingonly") else []
-        return f"/v1/health/service/{given['service']}", [*(("tag", tag) for tag in given.get("tag", ())), *passing]
-    if type_ == "checks" and given.get("service"):
-        return f"/v1/health/checks/{given['service']}", ()
+        passing = [("passing", "1")] if "passingonly" in given else []
+        return "/v1/health/service/", given["service"], [*(("tag", tag) for tag in given.get("tag", ())), *passing]
+    if type_ == "checks" and "service" in given:
+        return "/v1/health/checks/", given["service"], ()
     if type_ == "checks":
-        return f"/v1/health/state/{given.get('state') or 'any'}", ()
+        return "/v1/health/state/", given.get("state", "any"), ()
     if type_ == "event":
-        return "/v1/event/list", [("name", given["name"])] if given.get("name") else ()
-    return f"/v1/catalog/{type_}", ()
+        return "/v1/event/list", "", [("name", given["name"])] if "name" in given else ()
+    if type_ == "agent_service":
+        return "/v1/agent/service/", given["service_id"], ()
+    return "/v1/catalog/", type_, ()
 
 
-def _pair(pair: dict[str, Any]) -> dict[str, Any]:
-    return {
-        "Key": pair.get("Key", ""),
-        "CreateIndex": pair.get("CreateIndex", 0),
-        "ModifyIndex": pair.get("ModifyIndex", 0),
-        "LockIndex": pair.get("LockIndex", 0),
-        "Flags": pair.get("Flags", 0),
-        "Value": pair.get("Value"),
-        "Session": pair.get("Session") or "",
-    }
+def _line(result: object) -> bytes:
+    """Encodes a list item by item, so that a thread can do it without holding the GIL for long."""
+    from pyconsul.codec.json import encode
+
+    if isinstance(result, list):
+        return b"[%b]\n" % b",".join([encode(item) for item in result])
+    return encode(result) + b"\n"

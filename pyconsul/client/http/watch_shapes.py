@@ -1,4 +1,8 @@
-"""Health entries as Consul's own client prints them: its fields in its order, absent ones with their zero values."""
+"""Results of watches as Consul's own client prints them: its fields in its order, absent ones with their zero values.
+
+A shape gives each field its zero value, or the shape of its object, or a list with the shape of its items. A field
+whose name ends in ``?`` is left out if it is absent or empty. An object counts as empty only if it is absent.
+"""
 
 from __future__ import annotations
 
@@ -10,35 +14,91 @@ if TYPE_CHECKING:
 
     Fields = dict[str, Any]
 
-_CHECK = ("Node", "CheckID", "Name", "Status", "Notes", "Output", "ServiceID", "ServiceName")
-_SERVICE = ("ID", "Service", "Tags", "Meta", "Port", "Address")
-_SERVICE_IF_SET = ("SocketPath", "TaggedAddresses")
-_INDEXES = ("CreateIndex", "ModifyIndex")
+
+def _all(zero: object, names: str) -> Fields:
+    return dict.fromkeys(names.split(), zero)
 
 
-def check(found: Fields) -> Fields:
-    definition = found.get("Definition") or {}
-    return {
-        **{name: found.get(name, "") for name in _CHECK},
-        "ServiceTags": found.get("ServiceTags") or [],
-        "Type": found.get("Type", ""),
-        "ExposedPort": found.get("ExposedPort", 0),
-        "Definition": {name: definition.get(name, default) for name, default in NO_DEFINITION.items()},
-        **{name: found.get(name, 0) for name in _INDEXES},
-    }
+def _optional(names: str) -> Fields:
+    return {f"{name}?": None for name in names.split()}
 
 
-def service_entry(found: Fields) -> Fields:
-    """``Node``, ``Service`` and ``Checks`` of one instance."""
-    service = found.get("Service") or {}
-    proxy = {name: value for name, value in (service.get("Proxy") or {}).items() if value != ""}
-    shown = {
-        **{name: service.get(name) for name in _SERVICE},
-        **{name: service[name] for name in _SERVICE_IF_SET if service.get(name)},
-        "Weights": service.get("Weights") or {"Passing": 1, "Warning": 1},
-        "EnableTagOverride": service.get("EnableTagOverride", False),
-        **{name: service.get(name, 0) for name in _INDEXES},
-        "Proxy": proxy,
-        "Connect": service.get("Connect") or {},
-    }
-    return {"Node": found.get("Node"), "Service": shown, "Checks": [check(one) for one in found.get("Checks") or []]}
+_INDEXES = _all(0, "CreateIndex ModifyIndex")
+_MESH_GATEWAY = {"MeshGateway": _optional("Mode")}
+_LOCALITY = {"Locality?": _all("", "Region Zone")}
+_UPSTREAM = {
+    **_optional("DestinationType DestinationPartition DestinationNamespace DestinationPeer"),
+    "DestinationName": "",
+    **_optional("Datacenter LocalBindAddress LocalBindPort LocalBindSocketPath LocalBindSocketMode Config"),
+    **_MESH_GATEWAY,
+    **_optional("CentrallyConfigured"),
+}
+_EXPOSED_PATH = {**_optional("ListenerPort Path LocalPathPort Protocol"), "ParsedFromCheck": False}
+_PROXY = {
+    "EnvoyExtensions?": [{"Name": "", "Required": False, "Arguments": None, "ConsulVersion": "", "EnvoyVersion": ""}],
+    **_optional("DestinationServiceName DestinationServiceID"),
+    **_optional("LocalServiceAddress LocalServicePort LocalServiceSocketPath Mode"),
+    "TransparentProxy?": _optional("OutboundListenerPort DialedDirectly"),
+    **_optional("Config"),
+    "Upstreams?": [_UPSTREAM],
+    **_MESH_GATEWAY,
+    "Expose": {**_optional("Checks"), "Paths?": [_EXPOSED_PATH]},
+    "AccessLogs?": _optional("Enabled DisableListenerLogs Type Path JSONFormat TextFormat"),
+}
+
+PAIR = {"Key": "", **_INDEXES, **_all(0, "LockIndex Flags"), "Value": None, "Session": ""}
+EVENT = {
+    **_all("", "ID Name"),
+    "Payload": None,
+    **_all("", "NodeFilter ServiceFilter TagFilter"),
+    **_all(0, "Version LTime"),
+}
+NODE = {
+    **_all("", "ID Node Address Datacenter"),
+    **_all(None, "TaggedAddresses Meta"),
+    **_INDEXES,
+    **_optional("PeerName"),
+    **_LOCALITY,
+}
+CHECK = {
+    **_all("", "Node CheckID Name Status Notes Output ServiceID ServiceName"),
+    "ServiceTags": None,
+    "Type": "",
+    "ExposedPort": 0,
+    **_optional("PeerName"),
+    "Definition": NO_DEFINITION,
+    **_INDEXES,
+}
+SERVICE = {
+    **_optional("Kind"),
+    **_all("", "ID Service"),
+    **_all(None, "Tags Meta"),
+    "Port": 0,
+    "Address": "",
+    **_optional("SocketPath TaggedAddresses"),
+    "Weights": _all(0, "Passing Warning"),
+    "EnableTagOverride": False,
+    **_optional("CreateIndex ModifyIndex ContentHash"),
+    "Proxy?": _PROXY,
+    "Connect?": _optional("Native"),
+    **_optional("PeerName Datacenter"),
+    **_LOCALITY,
+}
+SERVICE_ENTRY = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
+
+
+def shaped(found: Fields, shape: Fields) -> Fields:
+    """An object of an agent's response, in this shape."""
+    shown = {}
+    for marked, kind in shape.items():
+        name = marked.removesuffix("?")
+        value = found.get(name)
+        if name != marked and (value is None if type(kind) is dict else not value):
+            continue
+        if type(kind) is dict:
+            shown[name] = shaped(value or {}, kind)
+        elif type(kind) is list:
+            shown[name] = [shaped(item, kind[0]) for item in value or ()]
+        else:
+            shown[name] = kind if value is None else value
+    return shown

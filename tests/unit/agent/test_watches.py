@@ -15,12 +15,18 @@ import pytest
 
 from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler, WatchPlan, plans_of
 from pyconsul.agent.watches import Watches
+from pyconsul.api.app import App
 from pyconsul.errors import ConfigError
+from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
+from pyconsul.testing.local_backend import LocalBackend, local_server
+from tests.unit.rpc.federation.servers import Server
 
 DEADLINE_S = 30.0
 
 KEY: dict[str, Any] = {"type": "key", "key": "a"}
+ALL_KEYS = {"type": "keyprefix", "prefix": "/"}
+SECRET = "11111111-2222-3333-4444-555555555555"
 HOOK = {"path": "http://127.0.0.1:1/x"}
 
 
@@ -33,15 +39,15 @@ async def soon(what: Callable[[], object]) -> None:
 class Site:
     """Handlers write to files in ``folder``."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, app: App | None = None) -> None:
         self.folder = folder
         self.local = LocalApi()
-        self.watches = Watches(self.local.app, logging.getLogger("agent.watch"))
+        self.watches = Watches(app or self.local.app, logging.getLogger("agent.watch"))
 
-    def script(self, name: str, then: str = "") -> dict[str, Any]:
-        """A watch of the key ``a``, whose handler writes down its index and its input, and does something else."""
+    def script(self, name: str, then: str = "", of: dict[str, Any] = KEY) -> dict[str, Any]:
+        """A watch, by default of the key ``a``, whose handler writes down its index and input, and then does more."""
         line = f'{{ echo "$CONSUL_INDEX"; cat; }} >> {self.folder}/{name}; {then}'
-        return {**KEY, "args": ["/bin/sh", "-c", line]}
+        return {**of, "args": ["/bin/sh", "-c", line]}
 
     def runs(self, name: str) -> list[tuple[int, Any]]:
         path = self.folder / name
@@ -57,6 +63,18 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
     found = Site(tmp_path)
     yield found
     await found.watches.stop()
+
+
+@pytest.fixture
+async def guarded(tmp_path: Path) -> AsyncIterator[Site]:
+    """Its watches ask a server with a key that only SECRET may read."""
+    backend = LocalBackend(management_secret=SECRET)
+    server = Server((await local_server(agent_config(acl={"enabled": True, "default_policy": "deny"}), backend)).app)
+    assert (await server.ask("PUT", "/v1/kv/a", b"1")).status == 200
+    found = Site(tmp_path, server.app)
+    yield found
+    await found.watches.stop()
+    backend.consensus.close()
 
 
 async def test_a_script_gets_each_change(site: Site) -> None:
@@ -153,11 +171,73 @@ async def test_a_hook_gets_a_request(site: Site, caplog: pytest.LogCaptureFixtur
 async def test_large_answers(site: Site) -> None:
     for number in range(40):
         await site.local.ask("PUT", f"/v1/kv/many/{number}", "x" * 10_000)
-    watch = {**site.script("got"), "type": "keyprefix", "prefix": "many/"}
-    del watch["key"]
-    site.watches.configure([watch])
+    site.watches.configure([site.script("got", of={"type": "keyprefix", "prefix": "many/"})])
     await soon(lambda: site.runs("got"))
     assert len(site.runs("got")[0][1]) == 40
+
+
+async def test_names_that_the_api_would_redirect(site: Site) -> None:
+    await site.local.ask("PUT", "/v1/kv/a/b", "1")
+    watches = [{"type": "key", "key": key} for key in ("/a/b", "a//b", "./a/c/../b", "../a/b")]
+    watches += [{"type": "keyprefix", "prefix": prefix} for prefix in ("/", "//", ".", "/a/")]
+    site.watches.configure([site.script(str(at), of=watch) for at, watch in enumerate(watches)])
+    await soon(lambda: all(site.runs(str(at)) for at in range(8)))
+    got = [site.runs(str(at))[0][1] for at in range(8)]
+    assert got[0]["Key"] == "a/b" and got == 4 * [got[0]] + 4 * [[got[0]]]
+
+
+async def test_a_service_of_the_agent(site: Site) -> None:
+    await site.local.ask("PUT", "/v1/agent/service/register", {"Name": "web"})
+    site.watches.configure([site.script("got", of={"type": "agent_service", "service_id": "web"})])
+    await soon(lambda: site.runs("got"))
+    await site.local.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80})
+    await soon(lambda: len(site.runs("got")) == 2)
+    assert [(index, service["Port"]) for index, service in site.runs("got")] == [(0, 0), (0, 80)]
+
+
+async def test_a_service_without_a_port(site: Site) -> None:
+    await site.local.ask("PUT", "/v1/catalog/register", {"Node": "n", "Address": "a", "Service": {"Service": "web"}})
+    site.watches.configure([site.script("got", of={"type": "service", "service": "web"})])
+    await soon(lambda: site.runs("got"))
+    assert site.runs("got")[0][1][0]["Service"]["Port"] == 0
+
+
+@pytest.mark.parametrize(
+    ("own", "variable", "file", "allowed"),
+    [
+        ("", "", None, False),
+        ("", SECRET, None, True),
+        ("", "anonymous", SECRET, True),
+        ("", SECRET, "anonymous", False),
+        (SECRET, "anonymous", "anonymous", True),
+        ("anonymous", SECRET, SECRET, False),
+    ],
+)
+async def test_which_token_counts(
+    guarded: Site, monkeypatch: pytest.MonkeyPatch, own: str, variable: str, file: str | None, allowed: bool
+) -> None:
+    (guarded.folder / "token").write_text(f"{file}\n")
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN", variable)
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(guarded.folder / "token") if file else "")
+    guarded.watches.configure([guarded.script("got", of={**ALL_KEYS, "token": own})])
+    await soon(lambda: guarded.runs("got"))
+    assert bool(guarded.runs("got")[0][1]) == allowed
+
+
+async def test_a_reload_reads_the_token_file_again(
+    guarded: Site, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    file, watches = guarded.folder / "token", [guarded.script("got", of=ALL_KEYS)]
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(file))
+    guarded.watches.configure(watches)
+    assert caplog.messages == ["Failed to run watch"]
+    file.write_text("anonymous")
+    guarded.watches.configure(watches)
+    await soon(lambda: guarded.runs("got"))
+    file.write_text(SECRET)
+    guarded.watches.configure(watches)
+    await soon(lambda: len(guarded.runs("got")) == 2)
+    assert [bool(keys) for _, keys in guarded.runs("got")] == [False, True]
 
 
 # What files may say
@@ -170,6 +250,8 @@ def test_all_parameters() -> None:
             {"type": "nodes", "datacenter": "dc1", "stale": True, "filter": "Node == a", "handler": "x y"},
             {**KEY, "handler_type": "http", "http_handler_config": {**HOOK, "timeout": "3s", "tls_skip_verify": True}},
             {"type": "agent_service", "service_id": "web", "args": ["x"]},
+            {"type": "agent_service", "service": "web", "args": ["x"]},
+            {**KEY, "handler_type": "http", "http_handler_config": {"path": "127.0.0.1:9000/x"}},
         ]
     )
     assert plans == [
@@ -178,10 +260,13 @@ def test_all_parameters() -> None:
             "nodes", {"filter": "Node == a"}, (("dc", "dc1"), ("stale", "")), "", ScriptHandler(("x y",), by_shell=True)
         ),
         WatchPlan("key", {"key": "a"}, (), "", HttpHandler(HOOK["path"], timeout_s=3.0, verifies=False)),
+        WatchPlan("agent_service", {"service_id": "web"}, (), "", ScriptHandler(("x",))),
+        WatchPlan("key", {"key": "a"}, (), "", HttpHandler("127.0.0.1:9000/x")),
     ]
     assert warnings == [
         "watches[1]: 'handler' is deprecated: use 'args'",
-        "watches[3] has no effect: handlers of the type agent_service are never run",
+        "watches[4] has no effect: Must specify a single service_id to watch",
+        "watches[5]: the handler cannot be called: 'path' in http_handler_config must begin with http:// or https://",
     ]
 
 
@@ -189,7 +274,8 @@ def test_all_parameters() -> None:
     ("given", "error"),
     [
         ({"key": "a"}, "Watch type must be specified"),
-        ({"type": "connect_roots", "args": ["x"]}, "Unsupported watch type: connect_roots"),
+        ({"type": "connect_roots", "args": ["x"]}, "Watch type connect_roots is not allowed in agent config"),
+        ({"type": "keys", "args": ["x"]}, "Unsupported watch type: keys"),
         ({"type": "key", "args": ["x"]}, "Must specify a single key to watch"),
         (KEY, "Must define a watch handler"),
         ({**KEY, "args": ["x"], "handler": "x"}, "Only one watch handler allowed"),

@@ -1,0 +1,120 @@
+"""The handlers of watches get from pyconsul what they get from Consul: in the configuration, and from the command."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from compat.cli.runner import run_line
+from compat.real_consul.conftest import MANAGEMENT, Start
+from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.support.acl_cluster import asked
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+
+PROXY = {
+    "destination_service_name": "web",
+    "local_service_port": 80,
+    "config": {"b": 1, "a": "<"},
+    "upstreams": [{"destination_name": "db", "local_bind_port": 1, "mesh_gateway": {"mode": "local"}}],
+    "expose": {"paths": [{"path": "/a", "local_path_port": 2, "listener_port": 3}]},
+    "transparent_proxy": {"outbound_listener_port": 4},
+}
+SERVICES = [
+    {"name": "bare"},
+    {
+        "name": "web",
+        "port": 80,
+        "tags": ["a", "b"],
+        "meta": {"z": "<ü>", "a": "\t"},
+        "tagged_addresses": {"wan": {"address": "192.0.2.9", "port": 1}},
+        "weights": {"passing": 3, "warning": 0},
+        "connect": {"native": True},
+        "check": {"ttl": "1h", "status": "passing", "notes": "n"},
+    },
+    {"name": "socket", "socket_path": "/run/a"},
+    {"name": "proxy", "kind": "connect-proxy", "port": 81, "proxy": PROXY},
+]
+EXTERNAL = {
+    "Node": "external",
+    "Address": "192.0.2.1",
+    "Service": {"Service": "db"},
+    "Checks": [
+        {"CheckID": "node", "Name": "n", "Status": "warning"},
+        {"CheckID": "db", "Name": "d", "ServiceID": "db", "Definition": {"HTTP": "http://a", "Interval": "90s"}},
+    ],
+}
+WATCHES: list[dict[str, Any]] = [
+    *({"type": "key", "key": key} for key in ("app/a", "/app/a", "//app//a", "./app/b/../a", "app/ ?#%ü", "none")),
+    *({"type": "keyprefix", "prefix": prefix} for prefix in ("app/", "/app//", "/", ".", "app/.", "none/")),
+    {"type": "services"},
+    {"type": "nodes", "filter": "Node == external"},
+    *({"type": "service", "service": name} for name in ("bare", "/web", "socket", "proxy", "db", "none")),
+    {"type": "service", "service": "web", "tag": "a", "passingonly": True, "stale": True, "datacenter": "dc1"},
+    {"type": "checks", "service": "./web"},
+    {"type": "checks", "state": "warning"},
+    {"type": "checks", "filter": "Node == external"},
+    {"type": "event", "name": "deploy"},
+    *({"type": "agent_service", "service_id": name} for name in ("bare", "/web", "socket", "proxy")),
+]
+OWN = r'"(?:(?:Create|Modify)Index|LTime)": ?\d+|"ID": ?"[0-9a-f-]{36}"|"Meta": ?\{\s*"consul-[^}]*\}'
+"""What differs between any two agents."""
+VIRTUAL = r'"TaggedAddresses":\{"consul-virtual":\{[^}]*\}\},|"consul-virtual":\{[^}]*\},'
+"""Only Consul gives virtual addresses to the services of a mesh."""
+
+
+def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
+    folder.mkdir()
+    watches = [{**watch, "args": ["sh", "-c", f"cat >> {folder}/{at}"]} for at, watch in enumerate(WATCHES)]
+    acl = {"default_policy": "deny", "tokens": {"agent": MANAGEMENT, "config_file_service_registration": MANAGEMENT}}
+    (folder / "own.json").write_text(json.dumps({"acl": acl, "services": SERVICES}))
+    agent = start(f"-config-file={folder}/own.json", real=real)
+    # Before there is a leader, requests would fail, and be repeated only after a pause.
+    (folder / "own.json").write_text(json.dumps({"acl": acl, "services": SERVICES, "watches": watches}))
+    asked(agent, "PUT", "/v1/agent/reload")
+    wait_for("all handlers have run", lambda: all((folder / str(at)).exists() for at in range(len(WATCHES))))
+    agent.kv_put("app/a?flags=7", b"<1>")
+    agent.kv_put("app/%20%3F%23%25%C3%BC", b"")
+    asked(agent, "PUT", "/v1/catalog/register", EXTERNAL)
+    asked(agent, "PUT", "/v1/agent/service/register", {"Name": "bare", "Tags": ["changed"]})
+    asked(agent, "PUT", "/v1/event/fire/deploy")
+    return agent
+
+
+def last_input(agent: AgentProcess, file: Path) -> str:
+    line = re.sub(VIRTUAL, "", file.read_text().splitlines()[-1])
+    return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
+
+
+def test_all_types(start: Start, consul: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The watches of the configuration have no token but that of the agent's environment."""
+    (tmp_path / "token").write_text(f"{MANAGEMENT}\n")
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN", "loses")
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(tmp_path / "token"))
+    theirs, ours = configured(start, tmp_path / "theirs", True), configured(start, tmp_path / "ours", False)
+
+    def are_equal(at: int) -> bool:
+        wanted, got = last_input(theirs, tmp_path / f"theirs/{at}"), last_input(ours, tmp_path / f"ours/{at}")
+        assert got == wanted, f"\nwant {wanted}\ngot  {got}"
+        return "none" in str(WATCHES[at]) or got not in ("null", "[]", "{}")
+
+    for at, watch in enumerate(WATCHES):
+        wait_for(f"the same input for {watch}", partial(are_equal, at))
+
+    environ = {"CONSUL_HTTP_ADDR": theirs.http_url, "CONSUL_HTTP_TOKEN": MANAGEMENT, "CHECKPOINT_DISABLE": "1"}
+
+    def print_the_same(words: list[str]) -> bool:
+        done = subprocess.run([consul, *words], env=environ, capture_output=True, text=True, timeout=60, check=True)
+        assert run_line(words, None, environ) == (0, done.stdout, "")
+        return True
+
+    for watch in WATCHES:
+        if watch["type"] != "agent_service":
+            words = ["watch", *(f"-{name}={value}" for name, value in watch.items())]
+            wait_for(f"the same output for {words}", partial(print_the_same, words))
