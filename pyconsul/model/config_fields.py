@@ -326,7 +326,7 @@ class _Decoder:
             return self.fields(type_, given, where)
         read, serialize = _PLAIN[type_]
         try:
-            value = read(given)
+            value = read("" if given is None else given)  # null, as an item of a list or a map, is the zero value
             if read is _duration and not isinstance(given, str) and 0 < abs(value) < _MEANT_NS:
                 self.without_unit.append(f"'{where}': {value} has no unit; write \"{value}s\" for seconds")
             return serialize(value) if self._as_json else value

@@ -29,6 +29,9 @@ from pyconsul.model.config_fields import from_record, read, to_record
         ("mesh", {"TLS": [{"Incoming": {"CipherSuites": "a"}}]}, *2 * [{"TLS": {"Incoming": {"CipherSuites": ["a"]}}}]),
         ("mesh", {"Meta": [], "HTTP": {}}, *2 * [{"HTTP": {}}]),
         ("proxy-defaults", {"Config": {"a": [1.0, None]}}, *2 * [{"Config": {"a": [1, None]}}]),
+        ("mesh", {"Meta": {"a": None}}, *2 * [{"Meta": {"a": ""}}]),
+        ("jwt-provider", {"Audiences": ["a", None]}, *2 * [{"Audiences": ["a", ""]}]),
+        ("RouteTarget", {"RetryOnStatusCodes": [None, 500]}, *2 * [{"RetryOnStatusCodes": [0, 500]}]),
         ("HealthCheck", {"MaxFailures": 0, "MaxEjectionPercent": 0}, *2 * [{"MaxEjectionPercent": 0}]),
         (
             "Source",
@@ -46,7 +49,7 @@ def test_values_become_what_answers_and_archives_have(
 
 
 def test_what_older_versions_stored_can_be_saved_and_restored() -> None:
-    assert to_record("service-router", {"Routes": [], "Meta": {"a": 1, "b": None}, "Name": "web"}) == {"Name": "web"}
+    assert to_record("service-router", {"Routes": [], "Meta": {"a": 1, "b": {}}, "Name": "web"}) == {"Name": "web"}
     assert to_record("control-plane-request-limit", {"Mode": "permissive"}) == {}
     time = "2023-08-01T12:00:00.5Z"
     assert from_record("Source", {"LegacyCreateTime": time.encode()}) == {"LegacyCreateTime": time}
