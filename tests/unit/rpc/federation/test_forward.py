@@ -96,6 +96,20 @@ async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[Server, Ser
     assert refused.status == 500
 
 
+@pytest.mark.parametrize("path", ["kv/a?", "kv/?recurse", "health/service/web?", "catalog/services?", "session/list?"])
+async def test_a_blocking_query_returns_when_an_older_state_is_restored_there(path: str) -> None:
+    remote = LocalBackend(datacenter="dc2", management_secret=SECRET)
+    async with forwarding_to(remote) as near, asyncio.timeout(30):
+        older = list(remote.consensus.machine.snapshot())
+        await near.ask("PUT", "/v1/kv/a", b"new")
+        index, before = remote.consensus.store.applied_index, len(remote.consensus.store.watches)
+        blocked = asyncio.ensure_future(near.ask("GET", f"/v1/{path}&index={index}"))
+        while len(remote.consensus.store.watches) == before:
+            await asyncio.sleep(0.001)
+        remote.consensus.machine.restore(older)
+        assert 0 < query_meta((await blocked).head)["Index"] < index
+
+
 def test_an_agent_of_consul_can_ask_for_the_usage_of_all_datacenters() -> None:
     arguments = [Argument({"Global": wanted}) for wanted in (True, False)]
     queries = [METHODS.serving("Operator.Usage", each).decode_request(each).query for each in arguments]
