@@ -13,6 +13,7 @@ from pyconsul.codec.go_flags import FlagError, ParsedFlags
 from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.command import Command, CommandError, Context, Io, to_bytes
 from pyconsul_cli.registry import COMMANDS, GROUPS, load
+from pyconsul_cli.signals import harmless_signals
 from pyconsul_cli.terminal import fit, width_of
 
 TYPE_CHECKING = False
@@ -35,10 +36,16 @@ MISPLACED_FLAGS = (
 
 
 def main(argv: Sequence[str] | None = None, io: Io | None = None, environ: Mapping[str, str] | None = None) -> int:
-    """Runs one command line (without the program's name) and returns the exit code."""
+    """Runs one command line (without the program's name) and returns the exit code.
+
+    Without ``argv``, it is the program of this process, and takes care of its signals.
+    """
+    if argv is None:
+        with harmless_signals():
+            return main(sys.argv[1:], io, environ)
     io = io or Io.of_process()
     try:
-        return _dispatch(list(sys.argv[1:] if argv is None else argv), io, os.environ if environ is None else environ)
+        return _dispatch(list(argv), io, os.environ if environ is None else environ)
     except BrokenPipeError:
         # The reader has closed the pipe (``pyconsul kv get -recurse | head``): exit quietly, as on SIGPIPE.
         _discard_output(io)

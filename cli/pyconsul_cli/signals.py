@@ -1,4 +1,4 @@
-"""SIGINT and SIGTERM, with which a user stops a long-running command."""
+"""The signals of commands: those with which a user stops one, and those that must do no harm."""
 
 from __future__ import annotations
 
@@ -9,6 +9,29 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from types import FrameType
+
+
+HARMLESS = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGIO", "SIGPWR", "SIGXCPU")
+"""With the real-time signals, those that end a process by default and that Go programs, such as Consul, survive."""
+
+
+@contextmanager
+def harmless_signals() -> Iterator[None]:
+    """For the whole life of a process: these signals do nothing, unless a command installs a handler of its own.
+
+    They are caught, not ignored, because children would inherit that. In the end they are ignored: while Python exits,
+    it gives caught signals their default action back.
+    """
+    numbers = [getattr(signal, name) for name in HARMLESS if hasattr(signal, name)]
+    if hasattr(signal, "SIGRTMIN"):
+        numbers += range(signal.SIGRTMIN, signal.SIGRTMAX + 1)
+    for number in numbers:
+        signal.signal(number, lambda *_: None)
+    try:
+        yield
+    finally:
+        for number in numbers:
+            signal.signal(number, signal.SIG_IGN)
 
 
 @contextmanager

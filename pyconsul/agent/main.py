@@ -48,6 +48,7 @@ if TYPE_CHECKING:
 LEAVE_SECONDS_MAX = 15.0
 POLL_SECONDS = 1.0
 """How often ``auto_reload_config`` polls the configuration files."""
+STDERR = 2
 DEV_PREFIX = "pyconsul-dev-"
 START_HINTS = {
     "address already in use": "another process listens there: stop it, or choose another address or port",
@@ -174,9 +175,12 @@ class _Process:
         watchdog = LoopWatchdog(logger)
         watchdog.start()
         agent.telemetry.stalls = watchdog.stalls
+        # Not add_signal_handler: when the loop is closed, that brings back the default action, which is to die.
+        before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(agent.telemetry.dump, STDERR))
         try:
             return await self._run_agent(agent)
         finally:
+            signal.signal(signal.SIGUSR1, before)
             self._systemd.stop_watchdog()
             watchdog.stop()
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import threading
+from collections import deque
 from collections.abc import Callable
 
 from pyconsul.agent.gauges import ProcessGauges
@@ -12,8 +14,10 @@ from pyconsul.agent.sinks import sinks_of
 from pyconsul.config.sections import TelemetryConfig
 from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 from pyconsul.system.tasks import errors_logged
-from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Metrics
+from pyconsul.telemetry.formats import as_dump
+from pyconsul.telemetry.metrics import INTERVAL_SECONDS, RECENT_INTERVALS, Interval, Metrics
 from pyconsul.telemetry.naming import Naming
 
 
@@ -47,6 +51,9 @@ class Telemetry:
         self._clock = clock
         self._logger = logger
         self._sinks = sinks_of(config)
+        self._recent: deque[Interval] = deque(maxlen=RECENT_INTERVALS - 1)
+        """With the current one, the last minute."""
+        self._dumping: threading.Thread | None = None
 
     def configure(self, config: TelemetryConfig) -> None:
         self.metrics.naming = naming_of(config)
@@ -64,8 +71,27 @@ class Telemetry:
     async def end_interval(self) -> None:
         self._set_gauges()
         interval = self.metrics.end_interval(self._clock.wall())
+        self._recent.append(interval)
         for sink in self._sinks:
             await sink.send(interval, self.metrics.naming, self._logger)
+
+    def dump(self, descriptor: int) -> None:
+        """Writes the complete intervals of the last minute to a file descriptor, unless a dump is being written.
+
+        Its thread does not delay the exit: the descriptor may be a pipe that nobody reads.
+        """
+        if self._dumping is None or not self._dumping.is_alive():
+            arguments = descriptor, list(self._recent)
+            self._dumping = threading.Thread(target=self._write, args=arguments, name="metrics-dump", daemon=True)
+            self._dumping.start()
+
+    def _write(self, descriptor: int, intervals: list[Interval]) -> None:
+        lines = [line for interval in intervals for line in as_dump(interval, self.metrics.naming)]
+        try:
+            with open(descriptor, "w", encoding="utf-8", errors="replace", closefd=False) as output:
+                output.write("".join(lines))
+        except OSError as error:
+            self._logger.warning("Failed to write the metrics", extra=pairs(error=error))
 
     def _set_gauges(self) -> None:
         self._process.set(self.stalls)

@@ -1,11 +1,12 @@
-"""Renders metrics as JSON objects, in Prometheus' text format, and as statsd lines."""
+"""Renders metrics as JSON objects, in Prometheus' text format, as statsd lines, and as the dump of SIGUSR1."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from pyconsul.codec.quote import escaped
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Interval, Labels, Metrics, Summary
 from pyconsul.telemetry.names import ALL, COUNTER, GAUGE, SAMPLE, Metric
 from pyconsul.telemetry.naming import Naming
@@ -27,14 +28,18 @@ def as_objects(interval: Interval, naming: Naming) -> dict[str, Any]:
             if naming.allows(metric) and not metric.of_process:
                 yield {"Name": name, "Labels": dict(zip(metric.labels, labels, strict=True))}, value
 
-    start = datetime.fromtimestamp(interval.start // INTERVAL_SECONDS * INTERVAL_SECONDS, UTC)
     return {
-        "Timestamp": f"{start:%Y-%m-%d %H:%M:%S} +0000 UTC",
+        "Timestamp": _timestamp(interval.start),
         "Gauges": [{**row, "Value": value} for row, value in visible(interval.gauges)],
         "Points": [],
         "Counters": [{**row, **_numbers(Summary(n, n, 1, 1, 0, []))} for row, n in visible(interval.counts)],
         "Samples": [{**row, **_numbers(summary)} for row, summary in visible(interval.samples)],
     }
+
+
+def _timestamp(seconds: float) -> str:
+    """The start of the interval around this time."""
+    return f"{datetime.fromtimestamp(seconds // INTERVAL_SECONDS * INTERVAL_SECONDS, UTC):%Y-%m-%d %H:%M:%S} +0000 UTC"
 
 
 def _numbers(summary: Summary) -> dict[str, float]:
@@ -47,6 +52,24 @@ def _numbers(summary: Summary) -> dict[str, float]:
         "Mean": summary.mean,
         "Stddev": summary.deviation,
     }
+
+
+# The dump
+
+
+def as_dump(interval: Interval, naming: Naming) -> Iterator[str]:
+    """The lines that Consul writes on SIGUSR1. ``LastUpdated`` is the end of the interval."""
+    shown, end = as_objects(interval, naming), _timestamp(interval.start + INTERVAL_SECONDS)
+    for kind in ("Gauges", "Counters", "Samples"):
+        for row in shown[kind]:
+            if kind == "Gauges":
+                values = f"{row['Value']:.3f}"
+            else:
+                names = ("Min", "Mean", "Max", "Stddev", "Sum") if row["Stddev"] else ("Sum",)
+                numbers = " ".join(f"{name}: {row[name]:.3f}" for name in names)
+                values = f"Count: {row['Count']} {numbers} LastUpdated: {end}"
+            name = escaped(_flat_name(row["Name"], row["Labels"].values()))
+            yield f"[{shown['Timestamp']}][{kind[0]}] '{name}': {values}\n"
 
 
 # Prometheus
@@ -108,7 +131,7 @@ def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
     """Lines for statsd and statsite. They have no labels, so label values are appended to the name."""
 
     def name(metric: Metric, labels: Labels) -> str:
-        return ".".join([naming.name_with_host(metric), *labels]).replace(":", "_").replace(" ", "_")
+        return _flat_name(naming.name_with_host(metric), labels)
 
     for metric, labels, value in interval.gauges:
         if naming.allows(metric) and not metric.of_process:
@@ -119,6 +142,10 @@ def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
     for metric, labels, summary in interval.samples:
         if naming.allows(metric):
             yield from (f"{name(metric, labels)}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
+
+
+def _flat_name(name: str, labels: Iterable[str]) -> str:
+    return ".".join([name, *labels]).replace(":", "_").replace(" ", "_")
 
 
 def as_dogstatsd(interval: Interval, naming: Naming, tags: Sequence[str]) -> Iterator[str]:

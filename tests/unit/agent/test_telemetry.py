@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import socket
+import threading
 from pathlib import Path
 
 import pytest
@@ -106,3 +108,22 @@ def test_the_hosts_name_is_for_those_outside() -> None:
     assert naming_of(config(), lambda: "host1").name_with_host(RAFT_PEERS) == "consul.raft.peers"
     shared = config(prometheus_retention_seconds=60.0)
     assert naming_of(shared, lambda: "host1").name_with_host(RAFT_PEERS) == "consul.host1.raft.peers"
+
+
+async def test_a_dump_has_the_last_minute_and_does_not_wait_for_its_reader() -> None:
+    telemetry = Telemetry(config(), lambda: None, SystemClock(), LOGGER)
+    for number in range(8):
+        telemetry.metrics.set(RAFT_PEERS, number)
+        await telemetry.end_interval()
+    reading, writing = os.pipe()
+    os.set_blocking(writing, False)
+    filled = os.write(writing, bytes(10_000_000))
+    os.set_blocking(writing, True)
+    telemetry.dump(writing)
+    telemetry.dump(writing)
+    (thread,) = (thread for thread in threading.enumerate() if thread.name == "metrics-dump")
+    with os.fdopen(reading, "rb") as pipe:
+        pipe.read(filled)
+        thread.join(DEADLINE_S)
+        os.close(writing)
+        assert [line.split()[-1] for line in pipe] == [b"3.000", b"4.000", b"5.000", b"6.000", b"7.000"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.telemetry.formats import as_dogstatsd, as_objects, as_prometheus, as_statsd
+from pyconsul.telemetry.formats import as_dogstatsd, as_dump, as_objects, as_prometheus, as_statsd
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Metrics
 from pyconsul.telemetry.names import API_HTTP, KVS_APPLY, PROCESS_CPU, RAFT_APPLY, RAFT_PEERS, STATE_NODES
 from pyconsul.telemetry.naming import Naming
@@ -30,6 +30,22 @@ def test_json() -> None:
     (sample,) = shown["Samples"]
     assert sample["Labels"] == {"method": "GET", "path": "v1_kv_"}
     assert (sample["Count"], sample["Sum"], sample["Rate"], sample["Mean"]) == (2, 1.0, 0.1, 0.5)
+
+
+def test_dump() -> None:
+    metrics = some()
+    metrics.set(STATE_NODES[0], 1, "a b:c\n")
+    for value in (1, 3):
+        metrics.sample(KVS_APPLY).add(value)
+    began, ended = "[2021-11-23 09:54:00 +0000 UTC]", "LastUpdated: 2021-11-23 09:54:10 +0000 UTC"
+    assert "".join(as_dump(metrics.end_interval(1_637_661_250.005), Naming())).splitlines() == [
+        f"{began}[G] 'consul.raft.peers': 3.000",
+        f"{began}[G] 'consul.state.nodes.a_b_c\\n': 1.000",
+        f"{began}[G] 'consul.state.nodes.dc1': 7.000",
+        f"{began}[C] 'consul.raft.apply': Count: 4 Sum: 4.000 {ended}",
+        f"{began}[S] 'consul.api.http.GET.v1_kv_': Count: 2 Sum: 1.000 {ended}",
+        f"{began}[S] 'consul.kvs.apply': Count: 2 Min: 1.000 Mean: 2.000 Max: 3.000 Stddev: 1.414 Sum: 4.000 {ended}",
+    ]
 
 
 def test_prometheus() -> None:

@@ -1,0 +1,25 @@
+"""Signals that must do no harm to a command."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+from tests.unit.cli.canned_agent import CannedAgent
+
+
+def test_a_command_survives_them_and_its_child_does_not(agent: CannedAgent) -> None:
+    """Not even if the command has inherited an ignored signal."""
+    agent.says("GET /v1/status/leader", "127.0.0.1:8300")
+    agent.says("GET /v1/kv/a", [{"Key": "a"}])
+    handler = "for name in USR1 USR2 ALRM; do kill -$name $PPID; done; kill -USR1 $$"
+    command = ["/bin/sh", "-c", 'trap "" USR1; exec "$@"', "sh", sys.executable, "-m", "pyconsul_cli"]
+    done = subprocess.run(
+        [*command, "watch", "-type=key", "-key=a", handler],
+        env={**os.environ, **agent.environ, "SHELL": "/bin/sh"},
+        capture_output=True,
+        timeout=60,
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (1, b"Error executing handler: signal: user defined signal 1\n")
