@@ -89,7 +89,7 @@ SERVICE_ENTRY = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
 
 def shaped(found: Fields, shape: Fields) -> Fields:
     """An object of an agent's response, in this shape."""
-    shown = {}
+    shown: Fields = {}
     for marked, kind in shape.items():
         name = marked.removesuffix("?")
         value = found.get(name)
