@@ -230,7 +230,11 @@ def _http(config: RuntimeConfig) -> dict[str, Any]:
         "KVMaxValueSize": limits.kv_max_value_size,
         "MaxQueryTime": format_seconds(config.max_query_seconds),
         "TxnMaxReqLen": limits.txn_max_req_len,
-        "UIConfig": {**UNSERVED_UI, **_same(config.ui, "ContentPath Dir Enabled")},
+        "UIConfig": {
+            **UNSERVED_UI,
+            **_same(config.ui, "ContentPath Dir Enabled"),
+            "DashboardURLTemplates": without_secrets(config.ui.dashboard_url_templates),
+        },
     }
 
 

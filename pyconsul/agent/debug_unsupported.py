@@ -93,7 +93,6 @@ UNSERVED_TELEMETRY: Mapping[str, Any] = {
 
 UNSERVED_UI: Mapping[str, Any] = {
     **_all("", "MetricsProvider MetricsProviderOptionsJSON"),
-    "DashboardURLTemplates": {},
     "HCPEnabled": False,
     "MetricsProviderFiles": [],
     "MetricsProxy": {"AddHeaders": [], "BaseURL": "", "PathAllowlist": []},

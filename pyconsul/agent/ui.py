@@ -18,8 +18,13 @@ def mount_ui(api: Api, config: RuntimeConfig, logger: logging.Logger) -> None:
     from pyconsul.api.ui.files import BuiltFiles, FolderFiles
     from pyconsul.api.ui.handler import UiHandler
 
+    dashboard = ui.dashboard_url_templates.get("service", "")
     try:
-        files = FolderFiles(Path(ui.dir)) if ui.dir else BuiltFiles(ui.content_path, config.datacenter)
+        files = (
+            FolderFiles(Path(ui.dir))
+            if ui.dir
+            else BuiltFiles(ui.content_path, config.datacenter, service_dashboard=dashboard)
+        )
     except ConfigError as error:  # an unbuilt checkout: everything else works
         logger.error("Cannot serve the web page", extra=pairs(error=error))
         return

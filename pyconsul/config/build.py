@@ -359,7 +359,15 @@ class _Builder:
         values = self._values
         # "ui" and "/ui/" are the same.
         content_path = f"/{(values.text('ui_config.content_path') or 'ui').strip('/')}/".replace("//", "/")
-        return values.build(UiConfig, content_path=content_path)
+        dashboards = {}
+        for name, url in values.mapping("ui_config.dashboard_url_templates").items():
+            if url.lower().startswith(("http://", "https://")):
+                dashboards[name] = url
+            else:  # Consul refuses it, but earlier versions ran with it
+                self._warnings.append(
+                    f"ui_config.dashboard_url_templates.{name} is ignored: it is no http or https URL"
+                )
+        return values.build(UiConfig, content_path=content_path, dashboard_url_templates=dashboards)
 
     def _connect(self) -> ConnectConfig:
         found = self._values.build(ConnectConfig)

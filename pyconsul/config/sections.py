@@ -336,6 +336,11 @@ class UiConfig(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool = setting("ui_config.enabled", False, "Serve the web page.", flag="ui")
     dir: str = setting("ui_config.dir", None, "Folder that is served instead of the built-in page.", flag="ui-dir")
     content_path: str = setting("ui_config.content_path", "/ui/", "Path of the web page.", flag="ui-content-path")
+    dashboard_url_templates: Mapping[str, str] = setting(
+        "ui_config.dashboard_url_templates",
+        None,
+        "`service`: a URL that the page of each service links to, with `{{Service.Name}}` and `{{Datacenter}}` in it.",
+    )
 
     @property
     def is_served(self) -> bool:

@@ -131,7 +131,6 @@ UNSERVED = (
         Key("ui_config.metrics_proxy.base_url", STRING),
         Key("ui_config.metrics_proxy.add_headers", OBJECTS, keys=of_kind(STRING, "name value")),
         Key("ui_config.metrics_proxy.path_allowlist", STRINGS),
-        Key("ui_config.dashboard_url_templates", MAP),
     ),
     *ignored(
         "pyconsul does not connect to HashiCorp's cloud.",

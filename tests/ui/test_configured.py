@@ -17,8 +17,10 @@ expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is n
 pytestmark = pytest.mark.slow
 
 
-def test_another_content_path(browser: Any, tmp_path: Path) -> None:
-    with Cluster(tmp_path, size=1, extra=["-ui", "-ui-content-path=/a/page/"]) as cluster:
+def test_another_content_path_and_a_dashboard(browser: Any, tmp_path: Path) -> None:
+    template = 'https://example.com/ui/?s={{Service.Name}}&dc={{ Datacenter }}&ns={{Service.Namespace}}&q="<b>'
+    dashboard = f"-hcl=ui_config {{ dashboard_url_templates {{ service = {json.dumps(template)} }} }}"
+    with Cluster(tmp_path, size=1, extra=["-ui", "-ui-content-path=/a/page/", dashboard]) as cluster:
         cluster.start()
         agent = cluster.agents[0]
         put(agent, "app/key", b"found")
@@ -33,6 +35,9 @@ def test_another_content_path(browser: Any, tmp_path: Path) -> None:
             expect(page).to_have_url(f"{site.base}/a/page/dc1/kv/app/key/edit")
             page.reload()
             expect(page.get_by_label("Value as text")).to_have_text("found")
+            page.goto(f"{site.base}/a/page/dc1/services/a%26b/instances")
+            link = page.get_by_role("link", name="Open dashboard")
+            expect(link).to_have_attribute("href", 'https://example.com/ui/?s=a%26b&dc=dc1&ns=&q="<b>')
 
 
 def test_without_ui_there_is_no_page(tmp_path: Path) -> None:

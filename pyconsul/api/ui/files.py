@@ -39,9 +39,12 @@ class Files(Protocol):
 
 
 class BuiltFiles:
-    """The build output in ``dist``; read once, since it is small. Raises ConfigError if it is missing."""
+    """The build output in ``dist``; read once, since it is small. Raises ConfigError if it is missing.
 
-    def __init__(self, content_path: str, datacenter: str, dist: Path = DIST) -> None:
+    ``service_dashboard``: the template of a URL, which the page of a service links to.
+    """
+
+    def __init__(self, content_path: str, datacenter: str, dist: Path = DIST, service_dashboard: str = "") -> None:
         if not (dist / INDEX).is_file():
             raise ConfigError(f"the web page is not part of this installation ({dist / INDEX} is missing)")
         self._assets: dict[str, Asset] = {}
@@ -52,6 +55,7 @@ class BuiltFiles:
         page = self._assets[INDEX].body.decode()
         page = page.replace(BUILT_CONTENT_PATH, f'="{content_path}')
         page = page.replace('data-datacenter=""', f'data-datacenter="{html.escape(datacenter)}"')
+        page = page.replace('data-service-dashboard=""', f'data-service-dashboard="{html.escape(service_dashboard)}"')
         self._assets[INDEX] = self._assets[""] = Asset(page.encode())
 
     @staticmethod

@@ -303,6 +303,12 @@ def test_a_value_that_asks_for_what_is_done_anyway_is_not_named(key: str, moot: 
     assert agent("-hcl", text % other).without_effect == (key,)
 
 
+def test_a_dashboard_that_is_no_web_address_is_left_out() -> None:
+    config = agent("-hcl", 'ui_config { dashboard_url_templates { service = "javascript:alert(1)" } }')
+    assert config.ui.dashboard_url_templates == {}
+    assert config.warnings == ("ui_config.dashboard_url_templates.service is ignored: it is no http or https URL",)
+
+
 def test_flags_that_are_not_served_say_so() -> None:
     effects = {path: key.effect for path, key in leaves(CONFIG.keys)}
     for flag in AGENT_FLAGS:

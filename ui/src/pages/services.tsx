@@ -107,6 +107,15 @@ function Tags({ tags }: { tags: string[] }): JSX.Element | null {
   );
 }
 
+/** The agent's `ui_config.dashboard_url_templates.service`; empty if it has none. */
+const DASHBOARD = document.documentElement.dataset.serviceDashboard ?? "";
+
+/** Other placeholders, such as that of the namespace, are left empty. */
+function dashboardOf(dc: string, name: string): string {
+  const values = new Map([["Service.Name", name], ["Datacenter", dc]]);
+  return DASHBOARD.replace(/\{\{\s*([\w.]+)\s*\}\}/g, (_, placeholder: string) => encodeURIComponent(values.get(placeholder) ?? ""));
+}
+
 export function ServicePage({ dc, name, tab, instance }: { dc: string; name: string; tab: string; instance?: { node: string; id: string } }): JSX.Element {
   const live = useLive<Instance[]>(`health/service/${encodeURIComponent(name)}`);
   const [kept, setKept] = useState<Instance[]>([]);
@@ -142,7 +151,9 @@ export function ServicePage({ dc, name, tab, instance }: { dc: string; name: str
   ];
   return (
     <>
-      <PageHead title={name} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")} />
+      <PageHead title={name} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")}>
+        {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
+      </PageHead>
       {gone && <Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} />}
       {live.at.value === 0 ? <Waiting what="this service" error={live.error.value} /> : (
         <>

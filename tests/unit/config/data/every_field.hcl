@@ -275,7 +275,7 @@ ui_config {
     path_allowlist = ["every-path_allowlist"]
   }
   dashboard_url_templates {
-    every-dashboard_url_templates = "value"
+    every-dashboard_url_templates = "https://example.com/{{Service.Name}}"
   }
 }
 cache {
