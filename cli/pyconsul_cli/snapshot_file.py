@@ -6,13 +6,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, BinaryIO
 
-from pyconsul.state.archive.container import ArchiveReader, Meta
+from pyconsul.state.archive.container import ArchiveReader, Meta, state_in
 from pyconsul.state.archive.kinds import KEY, name_of
 from pyconsul.state.archive.state_reader import RecordReader
 from pyconsul_cli.output import tabs, to_json
 from pyconsul_cli.progress import format_size
-
-READ_BYTES = 65_536
 
 
 @dataclass(slots=True)
@@ -78,7 +76,6 @@ def read(file: BinaryIO) -> Contents:
 
 def verify(file: BinaryIO) -> Meta:
     """Reads all of it from the beginning. Raises DecodeError."""
-    file.seek(0)
     archive = ArchiveReader()
     for _ in _records(file, archive):
         pass
@@ -87,10 +84,8 @@ def verify(file: BinaryIO) -> Meta:
 
 def _records(file: BinaryIO, archive: ArchiveReader) -> Iterator[tuple[int, Any, int]]:
     records = RecordReader()
-    while data := file.read(READ_BYTES):
-        for state in archive.feed(data):
-            yield from records.feed(state)
-    archive.end()
+    for state in state_in(file, archive):
+        yield from records.feed(state)
     records.end()
 
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 WARNINGS_MAX = 20
 CHARACTERS_MAX = 500
+_NAME = b"X-Pyconsul-Warnings: "
 
 log = logging.getLogger("agent.http")
 
@@ -22,4 +23,10 @@ def warning_head(about: str, warnings: Sequence[str]) -> bytes:
 def unlogged_head(warnings: Sequence[str]) -> bytes:
     """The header alone: the first warnings as a JSON list in ASCII; empty if there are none."""
     first = [warning[:CHARACTERS_MAX] for warning in warnings[:WARNINGS_MAX]]
-    return b"X-Pyconsul-Warnings: %b\r\n" % json.dumps(first).encode("ascii") if first else b""
+    return b"%b%b\r\n" % (_NAME, json.dumps(first).encode("ascii")) if first else b""
+
+
+def warnings_in(head: bytes) -> list[str]:
+    """The warnings in the headers of a response."""
+    found: list[str] = json.loads(head.partition(_NAME)[2].partition(b"\r\n")[0] or b"[]")
+    return found

@@ -17,3 +17,8 @@ class ConfigEntry(msgspec.Struct, array_like=True, frozen=True):
     fields: dict[str, Any]
     create_index: int = 0
     modify_index: int = 0
+
+
+def intention_precedence(source: str, destination: str) -> int:
+    """Exact names win over wildcards; the destination weighs more than the source."""
+    return (6 if destination == "*" else 9) - (source == "*")

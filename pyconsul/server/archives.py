@@ -31,6 +31,7 @@ from pyconsul.state.store import CA, INDEX_TABLE
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SyncingWriter, free
 from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.tasks import in_steps
 from pyconsul.system.time_slices import TimeSlices
 
 READ_BYTES = 16_384
@@ -157,7 +158,7 @@ class Archives:
                         yield row
                     await self._time_slices.next()
         index = outer.end().index
-        for row in inner.end():
+        async for row in in_steps(inner.end()):
             yield row
         summary.index, summary.key_index, summary.warnings = max(index, inner.index), inner.key_index, inner.warnings
 

@@ -36,7 +36,7 @@ from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
 from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
 from pyconsul.codec.filters import Filters
-from pyconsul.codec.uuid import is_uuid
+from pyconsul.codec.uuid import derived_uuid, is_uuid
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import from_record, read
@@ -86,13 +86,18 @@ def _destination(call: Call) -> str:
 def _may_change_id(call: Call) -> None:
     wanted = _uuid(call)
     for entry, source in all_intentions(call.api.consensus.store):
-        if source.get("LegacyID") == wanted:
+        if legacy_id(entry.name, source) == wanted:
             call.access.require("intention:write", entry.name)
 
 
 def _may_match(call: Call) -> None:
     for name in call.query.all("name"):
         call.access.require("intention:read", _local(name))
+
+
+def legacy_id(destination: str, source: Source) -> str:
+    """The ID by which Consul before 1.9 knows an intention. It needs one also for those that were written without."""
+    return source.get("LegacyID") or derived_uuid("intention", source["Name"], destination.lower())
 
 
 def serialize_intention(rule: Intention) -> dict[str, Any]:
@@ -117,7 +122,7 @@ def serialize_intention(rule: Intention) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value not in ("", None)}
 
 
-def _read(call: Call, body: Callable[[Store], Any]) -> CatalogQuery:
+def intentions_query(call: Call, body: Callable[[Store], Any]) -> CatalogQuery:
     check_enabled(call.api)
     return CatalogQuery(
         call.options.mode,
@@ -149,7 +154,7 @@ def intentions(call: Call) -> CatalogQuery:
     def body(store: Store) -> list[dict[str, Any]]:
         return list(call.apply_filter(serialize_intention(rule) for rule in by_precedence(all_intentions(store))))
 
-    return _read(call, body)
+    return intentions_query(call, body)
 
 
 def match_query(call: Call) -> tuple[str, dict[str, str]]:
@@ -168,7 +173,7 @@ def match_query(call: Call) -> tuple[str, dict[str, str]]:
 def match(call: Call) -> CatalogQuery:
     """For each name, the intentions with this source or destination, by precedence."""
     by, names = match_query(call)
-    return _read(
+    return intentions_query(
         call,
         lambda store: {
             name: [serialize_intention(rule) for rule in matching_intentions(store, by, at)]
@@ -179,17 +184,17 @@ def match(call: Call) -> CatalogQuery:
 
 def check(call: Call) -> CatalogQuery:
     source, destination = service_named(call, "source"), service_named(call, "destination")
-    return _read(call, lambda store: {"Allowed": decide(call.api, source, destination)[0]})
+    return intentions_query(call, lambda store: {"Allowed": decide(call.api, source, destination)[0]})
 
 
 def exact(call: Call) -> CatalogQuery:
     source, destination = service_named(call, "source"), service_named(call, "destination")
-    return _read(call, lambda store: _found(store, lambda rule: _is(rule, source, destination)))
+    return intentions_query(call, lambda store: _found(store, lambda rule: _is(rule, source, destination)))
 
 
 def by_id(call: Call) -> CatalogQuery:
     wanted = _uuid(call)
-    return _read(call, lambda store: _found(store, lambda rule: rule[1].get("LegacyID") == wanted))
+    return intentions_query(call, lambda store: _found(store, lambda rule: legacy_id(rule[0].name, rule[1]) == wanted))
 
 
 def _is(rule: Intention, source: str, destination: str) -> bool:
@@ -260,11 +265,12 @@ async def update(call: Call) -> Response:
     source, destination = _pair(given)
 
     def replace(sources: list[Source]) -> list[Source]:
-        old = next((each for each in sources if each.get("LegacyID") == wanted), None)
+        old = next((each for each in sources if legacy_id(destination, each) == wanted), None)
         if old is None:
             raise CallerError("Cannot modify non-existent intention, or its destination", 500)
-        kept = {name: old[name] for name in ("LegacyID", "LegacyCreateTime")}
-        new = _source(source, given, **kept, LegacyUpdateTime=_now(call.api))
+        now = _now(call.api)
+        kept = {"LegacyID": wanted, "LegacyCreateTime": old.get("LegacyCreateTime", now), "LegacyUpdateTime": now}
+        new = _source(source, given, **(kept if "LegacyID" in old else {}))
         return [new if each is old else each for each in sources]
 
     await _change(call.api, destination, replace)
@@ -275,7 +281,7 @@ async def delete_by_id(call: Call) -> Response:
     wanted = _uuid(call)
     await call.api.consensus.read(call.options.mode)
     for entry, source in list(all_intentions(call.api.consensus.store)):
-        if source.get("LegacyID") == wanted:
+        if legacy_id(entry.name, source) == wanted:
             await _change(call.api, entry.name, _without(source["Name"]))
     return json_response(True)
 

@@ -20,7 +20,14 @@ from pyconsul.codec.json import encode
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import JSON_HEAD, Deferred, Response, StreamedResponse
-from pyconsul.rpc.consul import mesh_reads, replication, service_config, service_dump, token_resolution
+from pyconsul.rpc.consul import (
+    legacy_intentions,
+    mesh_reads,
+    replication,
+    service_config,
+    service_dump,
+    token_resolution,
+)
 from pyconsul.rpc.consul.large_replies import Pause
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import as_bytes
@@ -34,6 +41,7 @@ ENDPOINTS = {
         *replication.ROUTES,
         *mesh_reads.ROUTES,
         *token_resolution.ROUTES,
+        legacy_intentions.ROUTE,
         service_config.ROUTE,
         service_dump.ROUTE,
         service_dump.AT_ADDRESS,

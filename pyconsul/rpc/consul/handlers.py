@@ -13,6 +13,7 @@ from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.user_event import EVENT_PREFIX
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, joined_body
+from pyconsul.rpc.consul.legacy_acl import get_policy
 from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.wire.argument import Argument
@@ -98,6 +99,7 @@ REQUEST = "Pyconsul.Request"
 _HANDLERS: dict[str, Handler] = {
     REQUEST: whole_request,
     "Status.Ping": ping,
+    "ACL.GetPolicy": get_policy,
     "Internal.EventFire": fire_event,
     "ConnectCA.Sign": sign,
     "ConnectCA.SignIntermediate": sign_intermediate,

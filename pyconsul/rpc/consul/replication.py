@@ -14,8 +14,10 @@ from pyconsul.api.acl.shared import AclListQuery, AclRead
 from pyconsul.api.acl_filter import FILTERED_HEAD, FilteredStore
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.codec import json
+from pyconsul.gossip.member import ALIVE
 from pyconsul.model.acl import Token
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.config_fields import KINDS
@@ -23,6 +25,7 @@ from pyconsul.net.http.response import Response
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.archive.consul_versions import config_kinds_of
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store
 
@@ -84,8 +87,18 @@ class EntriesRead(CatalogQuery):
         return response
 
 
+def _kinds_before_1_9(api: Api) -> list[str]:
+    """Such a caller names no kinds, and cannot read a reply with one that it does not know.
+
+    Nor does it say its version. That of 1.8 would delete its gateways if it got only the kinds of 1.7.
+    """
+    builds = [member.tags.get("build", "") for member in api.backend.agent.members(wan=True) if member.status == ALIVE]
+    only_1_7 = {build[:4] for build in builds} & {"1.7.", "1.8."} == {"1.7."}
+    return config_kinds_of((1, 7) if only_1_7 else (1, 8))
+
+
 def _entries(call: Call) -> CatalogQuery:
-    kinds = call.query.all("kind") or KINDS
+    kinds = call.query.all("kind") or _kinds_before_1_9(call.api)
 
     def body(store: Store) -> bytes:
         return json.encode([_entry_json(entry) for kind in kinds for entry in store.config_entries.of_kind(kind)])

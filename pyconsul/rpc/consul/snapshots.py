@@ -13,6 +13,7 @@ from contextlib import aclosing, suppress
 from typing import cast
 
 from pyconsul.api.in_process import response_of
+from pyconsul.api.warning_head import warnings_in
 from pyconsul.errors import DecodeError
 from pyconsul.net.connection import USER_TIMEOUT_SECONDS
 from pyconsul.net.http.response import Response, StreamedResponse
@@ -129,7 +130,8 @@ class SnapshotConnection(asyncio.Protocol):
         )
         error = "" if has_value(response) else error_of(response)
         meta = query_meta(response.head)
-        self._transport.write(pack({"Error": error, **meta}))
+        warnings = warnings_in(response.head)  # Consul ignores them
+        self._transport.write(pack({"Error": error, **meta, **({"Warnings": warnings} if warnings else {})}))
         if not error:
             await self._send(response)
         with suppress(TimeoutError):  # a peer that is still uploading would miss the error

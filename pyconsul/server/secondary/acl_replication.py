@@ -1,4 +1,7 @@
-"""ACL replication: diffs the primary datacenter's tokens, policies and roles against the local ones by their hashes."""
+"""ACL replication: diffs the primary datacenter's tokens, policies and roles against the local ones by their hashes.
+
+The rules of a legacy token become a policy that only this datacenter has. It lives as long as a token links it.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,8 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from pyconsul.acl.rules import policy_from_msgpack
 from pyconsul.codec.fields import binary
@@ -16,6 +21,7 @@ from pyconsul.model.common import time_from_msgpack
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.state.archive.legacy_tokens import POLICY_PREFIX, policy_id, policy_with, read_token
 from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
@@ -27,6 +33,8 @@ DELETE_BATCH = 1000
 
 HIDDEN = "<hidden>"
 """The redacted secret that tokens without ``acl:write`` get."""
+_OF_SECONDARY = "secondary"
+"""The variant of policies for legacy rules. It keeps them apart from those that a restore made in the primary."""
 
 
 class Kind(NamedTuple):
@@ -49,9 +57,24 @@ class Kind(NamedTuple):
     read: Callable[[Any], Policy | Role | Token]
 
 
+def _is_for_legacy_rules(policy: Policy) -> bool:
+    return policy.name.startswith(POLICY_PREFIX) and policy.id == policy_id(policy.text, _OF_SECONDARY)
+
+
+def _token(record: Any) -> Token:
+    token, rules, _ = read_token(record)
+    return replace(token, policies=[policy_id(rules, _OF_SECONDARY)]) if rules else token
+
+
+def _legacy_policies(tokens: Iterable[Any]) -> list[Policy]:
+    rules = dict.fromkeys(read_token(record).rules for record in tokens if record.get("Rules"))
+    return [policy_with(text, _OF_SECONDARY) for text in rules if text]
+
+
 POLICY = Kind(
     "policy", POLICIES, "ACL.PolicyList", {}, "ACL.PolicyBatchRead", "PolicyIDs", "Policies", "ID",
-    lambda acl: acl.policies.values(), lambda policy: policy.id, policy_from_msgpack,
+    lambda acl: [policy for policy in acl.policies.values() if not _is_for_legacy_rules(policy)],
+    lambda policy: policy.id, policy_from_msgpack,
 )  # fmt: skip
 ROLE = Kind(
     "role", ROLES, "ACL.RoleList", {}, "", "", "Roles", "ID",
@@ -61,7 +84,7 @@ TOKEN = Kind(
     "token", TOKENS, "ACL.TokenList", {"IncludeGlobal": True, "IncludeLocal": False},
     "ACL.TokenBatchRead", "AccessorIDs", "Tokens", "AccessorID",
     lambda acl: [token for token in acl.tokens.values() if not token.local],
-    lambda token: token.accessor, model.TOKEN.from_msgpack,
+    lambda token: token.accessor, _token,
 )  # fmt: skip
 
 
@@ -88,6 +111,8 @@ class AclRound:
         await self._delete(gone)
         for at in range(0, len(wanted), READ_BATCH):
             await self._fetch_and_write(wanted[at : at + READ_BATCH])
+        if kind is TOKEN and (wanted or gone):
+            await self._delete_unused_policies()
         if wanted or gone:
             changes = pairs(updates=len(wanted), deletions=len(gone), index=index)
             self._logger.debug(f"ACL {kind.noun} replication", extra=changes)
@@ -111,13 +136,15 @@ class AclRound:
         wanted = []
         async for record in in_steps(listed):
             old = local.pop(record[kind.id_field], None)
+            if not record[kind.id_field]:
+                continue  # a legacy token, until the primary has given it an accessor
             if old is None or not self._is_same(record, old):
                 wanted.append(record)
         return wanted, list(local.values())
 
     def _is_same(self, listed: dict[str, Any], old: Any) -> bool:
         kind = self._kind
-        if kind is TOKEN and not _is_same_credential(listed, old):
+        if kind is TOKEN and (listed.get("Legacy") or not _is_same_credential(listed, old)):  # a list has no rules
             return False
         local: bytes = old.hash
         # The primary's hash includes links to deleted records, but the record is listed, and copied, without them.
@@ -137,6 +164,11 @@ class AclRound:
                 raise CallerError("the replication token may not see the secrets of tokens: it needs acl:write", 500)
         read = asyncio.get_running_loop().run_in_executor
         records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
+        if kind is TOKEN:
+            for policy in await read(None, _legacy_policies, listed):
+                if policy.id not in self._acl.policies:
+                    await self._consensus.write(AclSet(policy))
+            records = [record for record in records if not self._has_token(record)]
         while records:
             free = [record for record in records if self._conflicting(record) is None][:WRITE_BATCH]
             if free:
@@ -144,6 +176,20 @@ class AclRound:
                 records = [record for record in records if record not in free]
             else:  # a cycle of renames
                 await self._delete([self._conflicting(records[0])])
+
+    def _has_token(self, token: Any) -> bool:
+        old = self._acl.tokens.get(token.secret)
+        return old is not None and old == replace(token, create_index=old.create_index, modify_index=old.modify_index)
+
+    async def _delete_unused_policies(self) -> None:
+        acl = self._acl
+        unused = [
+            policy.id
+            async for policy in in_steps(acl.policies.values())
+            if _is_for_legacy_rules(policy) and not acl.tokens.find("policy", policy.id)
+        ]
+        if unused:
+            await self._consensus.write(AclDelete(POLICIES, unused))
 
     def _conflicting(self, record: Any) -> Any:
         """The local record that still has this one's name or secret; None if there is no conflict."""

@@ -1,21 +1,25 @@
-"""Replication of config entries, including intentions, from the primary datacenter."""
+"""Replication of config entries, including intentions, from the primary datacenter.
+
+A primary of Consul before 1.9 has a table of legacy intentions instead. They become config entries here.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgpack
 
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import KINDS
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
+from pyconsul.state.archive.legacy_intentions import read_intention, with_intentions
 from pyconsul.state.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
@@ -24,6 +28,17 @@ WRITE_BATCH = 32
 """Leaves room for other writes."""
 _REPLICATED = [kind for kind in KINDS if kind != "exported-services"]
 """``exported-services`` is not replicated."""
+_NO_MESH = "Connect must be enabled"
+_FILTERED = (
+    "the replication token may not see all config entries: it needs operator:read, service:read and intention:read"
+)
+
+
+class _Legacy(NamedTuple):
+    """The primary's table of legacy intentions."""
+
+    intentions: list[Any]
+    last_index: int
 
 
 class ConfigEntryRound:
@@ -33,9 +48,15 @@ class ConfigEntryRound:
         self._primary = primary
         self._consensus = consensus
         self._logger = logger
+        self._legacy: _Legacy | None = None
+        """As of the last round."""
+        self._warned: set[str] = set()
 
     async def __call__(self, last: int) -> int:
-        entries, index = await self._list(last)
+        if last and self._legacy is not None:
+            await self._wait(last, self._legacy.last_index)
+            last = 0
+        entries, index, self._legacy = await self._list(last)
         if index < last:
             self._logger.warning(
                 "Config Entry replication remote index moved backwards, forcing a full Config Entry sync",
@@ -52,14 +73,55 @@ class ConfigEntryRound:
 
     async def is_copy(self) -> bool:
         """Whether every local entry exists unchanged in the primary."""
-        entries, _ = await self._list(0)
+        entries, _, _ = await self._list(0)
         changed, gone = await self._diff(entries)
         local = self._consensus.store.config_entries
         return not gone and not any(local.get(entry.kind, entry.name) for entry in changed)
 
-    async def _list(self, last: int) -> tuple[list[ConfigEntry], int]:
-        packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_REPLICATED)
-        return await asyncio.get_running_loop().run_in_executor(None, _unpacked, packed)
+    async def _wait(self, entries_index: int, intentions_index: int) -> None:
+        """Until either has changed in the primary."""
+        queries = (
+            asyncio.ensure_future(self._primary.follow("ConfigEntry.ListAll", entries_index, Kinds=_REPLICATED)),
+            asyncio.ensure_future(self._primary.follow("Intention.List", intentions_index, Legacy=True)),
+        )
+        try:
+            done, _ = await asyncio.wait(queries, return_when=asyncio.FIRST_COMPLETED)
+            done.pop().result()
+        finally:
+            for query in queries:
+                query.cancel()
+            await asyncio.gather(*queries, return_exceptions=True)
+
+    async def _list(self, last: int) -> tuple[list[ConfigEntry], int, _Legacy | None]:
+        """The entries with the legacy intentions among them, the index of the entries, and the legacy table."""
+        if last:
+            packed = await self._primary.follow("ConfigEntry.ListAll", last, Kinds=_REPLICATED)
+            legacy = await self._legacy_table()
+        else:  # in this order, because a primary that is upgraded moves its intentions to the entries
+            legacy = await self._legacy_table()
+            packed = await self._primary.follow("ConfigEntry.ListAll", 0, Kinds=_REPLICATED)
+        in_thread = asyncio.get_running_loop().run_in_executor
+        entries, index = await in_thread(None, _unpacked, packed)
+        if legacy is not None:
+            entries, warnings = await in_thread(None, _with_legacy, entries, legacy)
+            for warning in sorted(warnings - self._warned):
+                self._logger.warning(f"the primary datacenter's {warning}")
+            self._warned = warnings
+        return entries, index, legacy
+
+    async def _legacy_table(self) -> _Legacy | None:
+        """None if the primary keeps its intentions in config entries."""
+        try:
+            found = await self._primary.follow("Intention.List", 0, Legacy=True)
+        except CallerError as error:
+            if _NO_MESH in str(error):
+                return None
+            raise
+        if found.get("ResultsFilteredByACLs"):
+            raise CallerError(_FILTERED, 500)
+        if "DataOrigin" in found and not found["Intentions"]:  # the field came with 1.9
+            return None
+        return _Legacy(found["Intentions"] or [], max(found["Index"], 1))
 
     async def _diff(self, entries: Sequence[ConfigEntry]) -> tuple[list[ConfigEntry], list[ConfigEntry]]:
         """The primary's entries that are missing or different here, ignoring indexes, and those that exist only
@@ -79,6 +141,14 @@ class ConfigEntryRound:
             await asyncio.gather(*map(self._consensus.write, commands[at : at + WRITE_BATCH]))
 
 
+def _with_legacy(entries: list[ConfigEntry], legacy: _Legacy) -> tuple[list[ConfigEntry], set[str]]:
+    """All entries, and warnings. Raises DecodeError."""
+    warnings: list[str] = []
+    given = (entry for entry in entries if entry.kind == INTENTIONS)
+    converted = list(with_intentions(given, map(read_intention, legacy.intentions), warnings))
+    return [*(entry for entry in entries if entry.kind != INTENTIONS), *converted], set(warnings)
+
+
 def _unpacked(packed: Any) -> tuple[list[ConfigEntry], int]:
     """Decodes the entries and the primary's index. The bytes hold their number, each one's kind and value, and the
     query metadata. Raises DecodeError, and CallerError if ACLs filtered some out: they would be deleted here.
@@ -92,6 +162,5 @@ def _unpacked(packed: Any) -> tuple[list[ConfigEntry], int]:
     except (ValueError, LookupError, TypeError, AttributeError, StopIteration, msgpack.UnpackException) as error:
         raise DecodeError(f"unreadable config entries: {error!r}") from error
     if meta.get(b"ResultsFilteredByACLs"):
-        missing = "operator:read, service:read and intention:read"
-        raise CallerError(f"the replication token may not see all config entries: it needs {missing}", 500)
+        raise CallerError(_FILTERED, 500)
     return entries, index

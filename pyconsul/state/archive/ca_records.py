@@ -12,9 +12,6 @@ from pyconsul.codec.fields import SparseMap, as_json
 from pyconsul.model.ca import PROVIDER, ROOT, CaState
 from pyconsul.state.archive import kinds
 
-_ID_FIELDS = ("PrivateKey", "RootCert", "PrivateKeyType", "PrivateKeyBits")
-_ID_DEFAULTS = {"PrivateKeyType": "ec", "PrivateKeyBits": 256}
-
 
 def ca_to_records(row: CaState) -> Iterator[tuple[int, dict[str, Any]]]:
     """The types and values of its records."""
@@ -56,7 +53,9 @@ def ca_from_records(records: Iterable[tuple[int, Any]]) -> CaState | None:
 
 
 def _key_id(config: dict[str, Any], is_primary: bool) -> str:
-    """By this Consul finds the key that belongs to a configuration; else it makes another."""
-    given = (config.get(name) or _ID_DEFAULTS.get(name, "") for name in _ID_FIELDS)
-    values = (int(value) if isinstance(value, float) else value for value in given)
-    return hashlib.sha256(",".join([*map(str, values), str(is_primary).lower()]).encode()).digest().hex(":")
+    """By this Consul finds the key that belongs to a configuration; else it makes another.
+
+    Newer versions also hash the key's type and length. But they look for this ID, too, and rename the record.
+    """
+    parts = config.get("PrivateKey") or "", config.get("RootCert") or "", str(is_primary).lower()
+    return hashlib.sha256(",".join(parts).encode()).digest().hex(":")

@@ -6,6 +6,7 @@ from typing import Any
 
 import msgpack
 
+from pyconsul.codec.utf8 import to_text
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.config_fields import ONLY_NAMES, check_kind, from_record, to_record
 
@@ -19,6 +20,14 @@ def config_entry_from_msgpack(kind: str, entry: Any) -> ConfigEntry:
     fields.pop("Kind", None)
     create, modify = (fields.pop(name, 0) for name in ("CreateIndex", "ModifyIndex"))
     return ConfigEntry(kind, fields.pop("Name", "") or ONLY_NAMES[kind], fields, create, modify)
+
+
+def config_entry_from_record(record: bytes) -> ConfigEntry:
+    """From an archive, where one byte string has two values: the kind, and the entry."""
+    unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
+    unpacker.feed(record)
+    kind, wrapped = unpacker
+    return config_entry_from_msgpack(to_text(kind), wrapped[b"Entry"])
 
 
 def config_entry_to_msgpack(entry: ConfigEntry) -> Any:

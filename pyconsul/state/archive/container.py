@@ -9,7 +9,7 @@ import hashlib
 import tarfile
 import zlib
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import IO, Any
 
 import msgspec
 
@@ -23,6 +23,7 @@ PADDED_TO = 20 * BLOCK
 GZIP_HEAD_BYTES = 10
 GZIP_MAGIC = b"\x1f\x8b"
 PIECE_BYTES = 1 << 18
+READ_BYTES = 65_536
 SMALL_BYTES_MAX = 1 << 20
 """The files beside the state may be so large."""
 
@@ -87,6 +88,15 @@ def _padded(data: bytes) -> bytes:
 
 
 # Reading
+
+
+def state_in(file: IO[bytes], archive: ArchiveReader) -> Iterator[bytes]:
+    """The pieces of the state, from the beginning of the file. Raises DecodeError."""
+    if file.seekable():
+        file.seek(0)
+    while data := file.read(READ_BYTES):
+        yield from archive.feed(data)
+    archive.end()
 
 
 class ArchiveReader:

@@ -9,13 +9,14 @@ INDEX, TOKEN, POLICY, CONFIG_ENTRY, ROLE, BINDING_RULE, AUTH_METHOD, CHUNKS, MET
     16, 17, 19, 22, 23, 25, 27, 29, 31
 )  # fmt: skip
 """What Consul stores for proxies has other numbers. Such records are preserved as they are."""
+LEGACY_BOOTSTRAP, LEGACY_INTENTION = 10, 12
 CA_ROOT, CA_PROVIDER_STATE, CA_CONFIG = CA_TYPES = 13, 14, 15
 
 _TYPE_NAMES = {
     REGISTRATION: "Register", KEY: "KVS", SESSION: "Session", LEGACY_ACL: "ACL", TOMBSTONE: "Tombstone",
     COORDINATES: "CoordinateBatchUpdate", PREPARED_QUERY: "PreparedQuery", AUTOPILOT: "Autopilot",
-    12: "Intention", CA_ROOT: "ConnectCA", CA_PROVIDER_STATE: "ConnectCAProviderState",
-    CA_CONFIG: "ConnectCAConfig",
+    LEGACY_BOOTSTRAP: "ACLBootstrap", LEGACY_INTENTION: "Intention", CA_ROOT: "ConnectCA",
+    CA_PROVIDER_STATE: "ConnectCAProviderState", CA_CONFIG: "ConnectCAConfig",
     INDEX: "Index", TOKEN: "ACLToken", POLICY: "ACLPolicy",
     CONFIG_ENTRY: "ConfigEntry", ROLE: "ACLRole", BINDING_RULE: "ACLBindingRule", AUTH_METHOD: "ACLAuthMethod",
     CHUNKS: "ChunkingState", 30: "FederationState", METADATA: "SystemMetadata",

@@ -17,6 +17,7 @@ from pyconsul.model.session import SESSION
 from pyconsul.state import store as parts
 from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, POLICIES, ROLES, TOKENS
 from pyconsul.state.archive import kinds
+from pyconsul.state.archive.legacy_tokens import token_to_msgpack
 from pyconsul.state.prepared_queries import PREPARED_QUERIES
 
 _autopilot_to_msgpack, _autopilot_to_json = json_to_msgpack(AUTOPILOT), msgpack_to_json(AUTOPILOT)
@@ -43,7 +44,7 @@ def _prepared_query(value: Any) -> PreparedQuery:
 
 RECORD_TYPES = {
     kinds.SESSION: RecordType(parts.SESSIONS, "sessions", SESSION.to_msgpack, SESSION.from_msgpack),
-    kinds.TOKEN: RecordType(parts.TOKENS, TOKENS, TOKEN.to_msgpack, TOKEN.from_msgpack),
+    kinds.TOKEN: RecordType(parts.TOKENS, TOKENS, token_to_msgpack, TOKEN.from_msgpack),
     kinds.POLICY: RecordType(parts.POLICIES, POLICIES, POLICY.to_msgpack, policy_from_msgpack),
     kinds.ROLE: RecordType(parts.ROLES, ROLES, ROLE.to_msgpack, ROLE.from_msgpack),
     kinds.BINDING_RULE: RecordType(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,21 +11,26 @@ import msgspec
 
 from pyconsul.acl.rules import why_unreadable
 from pyconsul.codec.fields import TEXT, UNSIGNED, as_json
-from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError, PyconsulError
+from pyconsul.model.acl import Policy
 from pyconsul.model.catalog import CHECK, COORDINATE, REGISTERED_NODE, SERVICE, Node, Service
-from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.kv import KV_ENTRY
 from pyconsul.state import store as parts
+from pyconsul.state.acl import BOOTSTRAP, POLICIES, TOKENS
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.ca_records import ca_from_records
-from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
+from pyconsul.state.archive.config_entry_records import config_entry_from_record
+from pyconsul.state.archive.legacy_intentions import LegacyIntention, read_intention, with_intentions
+from pyconsul.state.archive.legacy_tokens import LegacyTokens, token_record
 from pyconsul.state.archive.record_types import RECORD_TYPES
 from pyconsul.state.catalog import CHECKS, NODES, SERVICES, connect_name
 from pyconsul.state.config_entries import CONFIG
 
 VALUE_BYTES_MAX = 256 << 20
 _UNREADABLE = (ValueError, LookupError, TypeError, msgpack.UnpackException)
+SKIPPED = "skipped records of types that pyconsul does not use: "
+"""Begins the warning that counts them. Every snapshot of Consul has some."""
 
 Row = tuple[int, Any]
 """The part of the state, and a row for it."""
@@ -84,7 +90,11 @@ class StateReader:
         """Those of the node."""
         self._ca_records: list[tuple[int, Any]] = []
         self._tombstones: list[tuple[int, bytes]] = []
-        self._given: set[str] = set()
+        self._tokens = LegacyTokens()
+        self._legacy_intentions: list[LegacyIntention] = []
+        self._intentions: list[ConfigEntry] = []
+        self._skipped = Counter[int]()
+        self._given: dict[str, int] = {}
         self._largest: dict[str, int] = {}
         """The marks that the archive has, and the largest index of the records of each, for those that it has not."""
 
@@ -112,13 +122,45 @@ class StateReader:
 
     def end(self) -> Iterator[Row]:
         self._records.end()
+        yield from self._ca_rows()
+        yield from self._intention_rows()
+        for record in self._tokens.converted(self.index):
+            part, mark = (parts.POLICIES, POLICIES) if isinstance(record, Policy) else (parts.TOKENS, TOKENS)
+            self._given[mark] = self.index
+            yield part, record
+        self.warnings += self._tokens.warnings
+        if self._skipped:
+            counts = ", ".join(f"{count} {kinds.name_of(kind)}" for kind, count in sorted(self._skipped.items()))
+            self.warnings.insert(0, f"{SKIPPED}{counts}")
+        yield from ((parts.INDEX_TABLE, mark) for mark in (self._largest | self._given).items())
+        yield from ((parts.TOMBSTONES, (name, index)) for index, name in sorted(self._tombstones))
+
+    def _ca_rows(self) -> Iterator[Row]:
         ca = ca_from_records(self._ca_records)
         if ca is not None:
             yield parts.CA, ca
-        else:
-            yield from ((parts.FOREIGN, (kind, self._pack(value))) for kind, value in self._ca_records)
-        yield from ((parts.INDEX_TABLE, (name, at)) for name, at in self._largest.items() if name not in self._given)
-        yield from ((parts.TOMBSTONES, (name, index)) for index, name in sorted(self._tombstones))
+        elif self._ca_records:
+            self.warnings.append(
+                "the snapshot has no key for its certificate authority, as with Vault: the mesh gets a new root"
+            )
+            yield from (self._foreign(kind, value) for kind, value in self._ca_records)
+
+    def _intention_rows(self) -> Iterator[Row]:
+        for intention in self._legacy_intentions:
+            if intention.in_other_namespace and intention.source["Action"] == "deny":
+                raise DecodeError(
+                    f'the snapshot has the {intention}, and there is no namespace but "default". Delete or rewrite '
+                    "that intention in Consul, and save another snapshot"
+                )
+        if self._legacy_intentions:
+            self._given[CONFIG] = self.index
+            self.warnings.append(f"legacy intentions converted to {INTENTIONS}: {len(self._legacy_intentions)}")
+        for entry in with_intentions(self._intentions, self._legacy_intentions, self.warnings):
+            yield parts.CONFIG_ENTRIES, entry
+
+    def _foreign(self, kind: int, value: Any) -> Row:
+        self._skipped[kind] += 1
+        return parts.FOREIGN, (kind, self._pack(value))
 
     def _rows(self, kind: int, value: Any) -> Iterator[Row]:
         if kind == kinds.KEY:
@@ -133,11 +175,27 @@ class StateReader:
         elif kind == kinds.COORDINATES:
             yield from ((parts.COORDINATES, COORDINATE.from_msgpack(each)) for each in value)
         elif kind == kinds.INDEX:
-            yield from self._index(TEXT.read(as_json(value[b"Key"])), UNSIGNED.read(value[b"Value"]))
+            self._index(TEXT.read(as_json(value[b"Key"])), UNSIGNED.read(value[b"Value"]))
         elif kind == kinds.CONFIG_ENTRY:
-            config = _config_entry(value)
+            config = config_entry_from_record(value)
             self._note(CONFIG, config)
-            yield parts.CONFIG_ENTRIES, config
+            if config.kind == INTENTIONS:
+                self._intentions.append(config)
+            else:
+                yield parts.CONFIG_ENTRIES, config
+        else:
+            yield from self._other_rows(kind, value)
+
+    def _other_rows(self, kind: int, value: Any) -> Iterator[Row]:
+        if kind == kinds.LEGACY_INTENTION:
+            self._legacy_intentions.append(read_intention(value))
+        elif kind in (kinds.TOKEN, kinds.LEGACY_ACL):
+            if token := self._tokens.add_token(value if kind == kinds.TOKEN else token_record(value)):
+                self._note(TOKENS, token)
+                yield parts.TOKENS, token
+        elif kind == kinds.LEGACY_BOOTSTRAP:
+            if not value.get(b"AllowBootstrap"):
+                self._largest[BOOTSTRAP] = UNSIGNED.read(value[b"ModifyIndex"])
         elif kind in kinds.CA_TYPES:
             self._ca_records.append((kind, value))
         elif kind in RECORD_TYPES:
@@ -145,11 +203,15 @@ class StateReader:
             row = from_msgpack(value)
             if mark:
                 self._note(mark, row)
-            if part == parts.POLICIES and (why := why_unreadable(row)):
-                self.warnings.append(why)
+            if part == parts.POLICIES:
+                self._tokens.add_policy(row)
+                if why := why_unreadable(row):
+                    self.warnings.append(why)
             yield part, row
-        elif kind != kinds.CHUNKS:
-            yield parts.FOREIGN, (kind, self._pack(value))
+        elif kind == kinds.CHUNKS:
+            self._skipped[kind] += 1
+        else:
+            yield self._foreign(kind, value)
 
     def _registration(self, record: dict[bytes, Any]) -> Iterator[Row]:
         node = REGISTERED_NODE.from_msgpack(record)
@@ -179,24 +241,14 @@ class StateReader:
     def _note(self, mark: str, row: Any) -> None:
         self._largest[mark] = max(self._largest.get(mark, 0), row.modify_index)
 
-    def _index(self, key: str, index: int) -> Iterator[Row]:
+    def _index(self, key: str, index: int) -> None:
         if key in kinds.KEY_INDEXES:
             self.key_index = max(self.key_index, index)
-        else:
-            name = kinds.mark_name(key)
-            self._given.add(name)
-            if name:
-                yield parts.INDEX_TABLE, (name, index)
+        elif name := kinds.mark_name(key):
+            self._given[name] = index
 
 
 def _type(value: Any) -> int:
     if type(value) is not int or not 0 <= value < 128:
         raise DecodeError(f"no type of a record: {value!r}")
     return value
-
-
-def _config_entry(value: bytes) -> ConfigEntry:
-    unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
-    unpacker.feed(value)
-    kind, wrapped = unpacker
-    return config_entry_from_msgpack(to_text(kind), wrapped[b"Entry"])

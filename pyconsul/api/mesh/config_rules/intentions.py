@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pyconsul.api.mesh.config_rules.parts import Errors, Fields, multierror, request_match, within
 from pyconsul.codec.quote import quote
+from pyconsul.model.config_entry import intention_precedence
 from pyconsul.model.config_fields import in_order
 from pyconsul.state.metadata import VALUE_BYTES_MAX
 
@@ -21,7 +22,7 @@ def service_intentions(name: str, fields: Fields) -> Errors:
         yield "At least one source is required"
     for source in sources:
         source["Type"] = source.get("Type", "consul")
-        source["Precedence"] = _precedence(source.get("Name", ""), name)
+        source["Precedence"] = intention_precedence(source.get("Name", ""), name)
     sources[:] = sorted((in_order("Source", source) for source in sources), key=lambda source: -source["Precedence"])
     names = set()
     for at, source in enumerate(sources):
@@ -70,11 +71,6 @@ def _permission(where: str, permission: Fields) -> Errors:
 def _jwt_requirement(part: Fields) -> Errors:
     providers = part.get("JWT", {}).get("Providers", [])
     return multierror("JWT provider name is required" for provider in providers if "Name" not in provider)
-
-
-def _precedence(source: str, destination: str) -> int:
-    """Exact names win over wildcards; the destination weighs more than the source."""
-    return (6 if destination == "*" else 9) - (source == "*")
 
 
 def partial_wildcard(name: str) -> bool:

@@ -12,7 +12,15 @@ from pyconsul.api.mesh.connect_ca import PEM_HEAD, wants_pem
 from pyconsul.api.mesh.intentions import NOT_FOUND, match_query, service_named
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
-from pyconsul.rpc.consul import config_entries, mesh_reads, replication, responses, service_config, shapes
+from pyconsul.rpc.consul import (
+    config_entries,
+    legacy_intentions,
+    mesh_reads,
+    replication,
+    responses,
+    service_config,
+    shapes,
+)
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply, id_reply
 from pyconsul.rpc.consul.methods.mappings import (
@@ -225,6 +233,8 @@ ROWS: Rows = (
     Refusal("Intention.Apply", "Invalid Intention operation: {}", "Op"),
     _get(f"GET {_INTENTIONS}/{{id}}", if_set("IntentionID"), path("IntentionID")),
     _get(f"GET {_INTENTIONS}/exact", unsupported("Exact.SourcePeer", NOT_FOUND), _ends("Exact")),
+    RpcBinding("Intention.List", f"GET {legacy_intentions.PATH}", FieldMap(serves=legacy_intentions.is_caller),
+               field="Intentions", shape=legacy_intentions.with_hash),
     RpcBinding("Intention.List", f"GET {_INTENTIONS}",
                field="Intentions", shape=shapes.INTENTION, respond=render.read(responses.INTENTION)),
     RpcBinding("Intention.Match", f"GET {_INTENTIONS}/match", FieldMap(("by", "name"), _decode_match, _encode_match),

@@ -142,8 +142,8 @@ def covers(theirs: Any, ours: Any) -> bool:
         names = {*theirs, *ours} - {"Syntax", "LocallyRegisteredAsSidecar"}
         if "Syntax" in theirs or "Type" in theirs:  # Consul 1.10 computed hashes in another way
             names.discard("Hash")
-        if "PrivateKey" in theirs:  # the authority has one index here
-            names -= {"CreateIndex", "ModifyIndex"}
+        if "PrivateKey" in theirs:  # the authority has one index here, and the ID that all versions find
+            names -= {"CreateIndex", "ModifyIndex", "ID"}
         if set(theirs) == {"ID", "Name"}:
             names = {"ID"}
         return all(covers(theirs.get(name), ours.get(name)) for name in names)

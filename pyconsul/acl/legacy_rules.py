@@ -1,0 +1,31 @@
+"""Translates the rules of legacy tokens, which Consul had up to 1.10. In their syntax, every name is a prefix."""
+
+from __future__ import annotations
+
+from pyconsul.acl.rules import NAMED, UNNAMED, blocks_in, levels_in, parse_document, rules_in
+from pyconsul.codec.quote import quote
+
+LEGACY_UNNAMED = ("keyring", "operator")
+"""The syntax has only these and ``NAMED``. Consul ignores anything else in it, also ``acl`` and ``key_prefix``."""
+
+DENY_ALL = "".join(
+    [*(f'{kind} = "deny"\n' for kind in UNNAMED), *(f'{kind}_prefix "" {{\n  policy = "deny"\n}}\n' for kind in NAMED)]
+)
+
+
+def translate_rules(text: str) -> str:
+    """The same rules in the syntax of policies. Raises RulesError."""
+    known = (*NAMED, *LEGACY_UNNAMED)
+    document = {word: value for word, value in parse_document(text)[0].items() if word.lower() in known}
+    rules_in(document)  # validates the levels
+    lines = [f"{resource} = {quote(level)}" for resource, level in levels_in(document).items()]
+    for resource, name, body, _ in blocks_in(document):
+        keys = ("policy", "intentions") if resource == "service" else ("policy",)
+        levels = [f"  {key} = {quote(body[key])}" for key in keys if body.get(key)]
+        lines += [f"{resource}_prefix {_string(name)} {{", *levels, "}"]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _string(name: str) -> str:
+    """In HCL, where ``${`` would begin an interpolation."""
+    return quote(name).replace("${", "\\u0024{")

@@ -1,0 +1,58 @@
+"""``ACL.GetPolicy``: Consul before 1.11 resolves tokens with it from its start until it has seen that all servers have
+the current ACL system. That may take half a minute. After an error it would apply its down policy.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer
+from pyconsul.acl.legacy_rules import LEGACY_UNNAMED
+from pyconsul.api.context import Api
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import CallerError
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.server.tokens import resolve_token
+from pyconsul.system.tasks import in_steps
+
+_LISTS = {
+    "agent": ("Agents", "Node"),
+    "event": ("Events", "Event"),
+    "key": ("Keys", "Prefix"),
+    "node": ("Nodes", "Name"),
+    "query": ("PreparedQueries", "Prefix"),
+    "service": ("Services", "Name"),
+    "session": ("Sessions", "Node"),
+}
+"""For each kind of rule: the field that lists them, and the field of a rule that has its name."""
+
+
+async def get_policy(api: Api, argument: Argument) -> Any:
+    """The secret is all that it requires."""
+    if api.resolver is None:
+        raise CallerError("ACL support disabled", 401)
+    authorizer = (await resolve_token(api.resolver, argument.text("ACL"))).authorizer
+    reply = {"KnownLeader": True, "TTL": int(api.config.acl.token_ttl_seconds * SECOND)}
+    if authorizer is MANAGE_ALL:
+        return {**reply, "Parent": "manage"}
+    return {**reply, "Parent": "allow" if authorizer.allows_by_default else "deny", "Policy": await _policy(authorizer)}
+
+
+async def _policy(authorizer: Authorizer) -> dict[str, Any]:
+    """The caller takes every name for a prefix. So a rule for one exact name may restrict, but grants nothing."""
+    by_prefix = Authorizer((rule for rule in authorizer.rules if rule.prefix), default=authorizer.allows_by_default)
+
+    def level(kind: str, name: str, *judges: Authorizer) -> str:
+        levels = ("write", "list", "read") if kind == "key" else ("write", "read")
+        granted = (each for each in levels if all(judge.as_written(f"{kind}:{each}", name) for judge in judges))
+        return next(granted, "deny")
+
+    policy: dict[str, Any] = {kind.title(): level(kind, "", authorizer) for kind in LEGACY_UNNAMED}
+    named = dict.fromkeys((rule.kind, rule.name) for rule in authorizer.rules if rule.kind in _LISTS)
+    async for kind, name in in_steps(named):
+        rules, name_field = _LISTS[kind]
+        rule = {name_field: name, "Policy": level(kind, name, authorizer, by_prefix)}
+        if kind == "service":
+            rule["Intentions"] = level("intention", name, authorizer, by_prefix)
+        policy.setdefault(rules, []).append(rule)
+    return policy

@@ -1,0 +1,54 @@
+"""Lists intentions for Consul before 1.9, whose secondary datacenters replicate them by their IDs and hashes."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.queries import CatalogQuery
+from pyconsul.api.endpoint import BlockingRead, Route
+from pyconsul.api.mesh.intention_match import Intention, all_intentions, by_precedence
+from pyconsul.api.mesh.intentions import SELECTABLE, intentions_query, legacy_id, serialize_intention
+from pyconsul.codec import json
+from pyconsul.codec.filters import Filters
+from pyconsul.rpc.consul import shapes
+from pyconsul.rpc.wire.argument import Argument
+from pyconsul.state.store import Store
+
+PATH = "/replicated/legacy-intentions"
+
+
+def is_caller(argument: Argument) -> bool:
+    """Since 1.9, the argument has a type of its own, without this field."""
+    return "NodeMetaFilters" in argument.fields
+
+
+def _serialized(rule: Intention) -> dict[str, Any]:
+    """An L7 intention denies: those versions cannot look at requests."""
+    entry, source = rule
+    fields = serialize_intention(rule) | {"ID": legacy_id(entry.name, source), "Action": source.get("Action", "deny")}
+    fields.pop("Permissions", None)
+    return fields
+
+
+def _intentions(call: Call) -> CatalogQuery:
+    def body(store: Store) -> list[dict[str, Any]]:
+        # A secondary stops replicating at two intentions whose names differ only in case.
+        found: dict[tuple[str, str], dict[str, Any]] = {}
+        for each in map(_serialized, by_precedence(all_intentions(store))):
+            pair = each["SourceName"].lower(), each["DestinationName"].lower()
+            if pair not in found or found[pair]["Action"] == "allow":
+                found[pair] = each
+        return list(call.apply_filter(found.values()))
+
+    return intentions_query(call, body)
+
+
+def with_hash(intention: dict[str, Any]) -> Any:
+    """The shape of an item of the reply."""
+    content = {name: value for name, value in intention.items() if name not in ("CreateIndex", "ModifyIndex")}
+    return shapes.INTENTION(intention) | {"Hash": hashlib.sha256(json.encode(content)).digest()}
+
+
+ROUTE = Route(PATH, GET=BlockingRead(_intentions, "Intentions with IDs", "intention:read", filters=Filters(SELECTABLE)))

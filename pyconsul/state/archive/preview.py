@@ -1,0 +1,64 @@
+"""What restoring an archive would come to, in pyconsul and in an older version of Consul. Nothing is restored."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterator
+from typing import IO, Any
+
+from pyconsul.codec.fields import as_json
+from pyconsul.state.archive import kinds
+from pyconsul.state.archive.config_entry_records import config_entry_from_record
+from pyconsul.state.archive.consul_versions import (
+    JWT_SINCE,
+    NODE_IDENTITIES_SINCE,
+    OLDEST,
+    Version,
+    config_kinds_of,
+    knows_type,
+)
+from pyconsul.state.archive.container import ArchiveReader, state_in
+from pyconsul.state.archive.state_reader import RecordReader, StateReader
+
+
+def restore_warnings(file: IO[bytes]) -> list[str]:
+    """The warnings that pyconsul's servers give when they restore it. Raises DecodeError if they would refuse it."""
+    reader = StateReader()
+    for piece in state_in(file, ArchiveReader()):
+        deque(reader.feed(piece), 0)
+    deque(reader.end(), 0)
+    return reader.warnings
+
+
+def problems_in_consul(file: IO[bytes], version: Version) -> list[str]:
+    """Why this version of Consul, such as ``(1, 8, 7)``, must not be given the archive. Raises DecodeError.
+
+    Its servers crash on a record that they do not know. Fields that they do not know are dropped: only those that
+    carry permissions are named.
+    """
+    if version < OLDEST:
+        return [f"nothing is known of what Consul {_text(version)} does with it: the oldest known is {_text(OLDEST)}"]
+    reader, found = RecordReader(), Counter[str]()
+    for piece in state_in(file, ArchiveReader()):
+        for kind, value, _ in reader.feed(piece):
+            found.update(_problems(kind, value, version))
+    reader.end()
+    return [f"Consul {_text(version)} {problem} (the snapshot has {count})" for problem, count in sorted(found.items())]
+
+
+def _problems(kind: int, value: Any, version: Version) -> Iterator[str]:
+    if kind == kinds.CONFIG_ENTRY:
+        if (name := config_entry_from_record(value).kind) not in config_kinds_of(version):
+            yield f"cannot restore config entries of the kind {name}"
+    elif kind in (kinds.TOKEN, kinds.ROLE):
+        if version < NODE_IDENTITIES_SINCE and value.get(b"NodeIdentities"):
+            yield "drops the node identities of ACL tokens and roles"
+    elif kind == kinds.AUTH_METHOD:
+        if version < JWT_SINCE and as_json(value[b"Type"]) != "kubernetes":
+            yield "cannot log in with auth methods of other types than kubernetes"
+    elif not knows_type(version, kind):
+        yield f"cannot restore records of the type {kinds.name_of(kind)}"
+
+
+def _text(version: Version) -> str:
+    return ".".join(map(str, version))
