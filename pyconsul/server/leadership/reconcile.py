@@ -185,7 +185,8 @@ def _registration(member: MemberView, known: Node | None) -> Register:
 def _is_registered(register: Register, store: Store) -> bool:
     catalog = store.catalog
     node = catalog.node(register.node.node)
-    if node is None or node.id != register.node.id or node.address != register.node.address:
+    new = register.node
+    if node is None or (node.id, node.address, node.datacenter) != (new.id, new.address, new.datacenter):
         return False
     check = catalog.check(node.node, SERF_CHECK_ID)
     if check is None or check.status != PASSING:

@@ -57,6 +57,15 @@ def own_record(machine: StateMachine) -> tuple[dict[str, str] | None, dict[str, 
     return node.tagged_addresses, node.meta
 
 
+def test_the_node_of_a_member_follows_its_renamed_datacenter() -> None:
+    made = machine()
+    take(made, actions(made, member()))
+    renamed = msgspec.structs.replace(member(), datacenter="prod")
+    take(made, member_actions(renamed, made.store, Configuration(()), "s1-id", "prod"))
+    assert [node.datacenter for node in made.store.catalog.nodes()] == ["prod"]
+    assert member_actions(renamed, made.store, Configuration(()), "s1-id", "prod") == []
+
+
 def test_a_leader_on_a_host_that_has_moved_tells_its_new_address() -> None:
     configuration = Configuration((Server("s1-id", "10.0.0.1:8300", True),))
     info = ServerInfo("s1", "s1-id", "dc1", "10.0.0.7", 8300, 0, False, False, "3", "1.16.1", ALIVE)
