@@ -13,6 +13,10 @@ from pyconsul.server.tags import ServerInfo
 
 SERVER_PORT = 8300
 LOST = 'If they are lost for good, see "When most servers are lost" in docs/reference/repair.md.'
+FORMER_ID = (
+    'If a server has lost its data, see "When most servers are lost" in docs/reference/repair.md. If it still has its '
+    "raft folder, set node_id to its former ID and restart it. This shows the IDs that Raft knows"
+)
 
 JOIN = "Run this on each of them"
 LOCAL = "Only servers on the same machine reach {}: for others, start this one with another -bind."
@@ -81,9 +85,19 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo])
             f"{cause}, and none of them leads yet.",
             UNREACHED,
         )
-    which = missing[0] if len(missing) == 1 else f"{needed - alive} of these"
-    listed = "" if len(missing) == 1 else f": {', '.join(missing)}"
-    return Leaderless(f"{cause}, {needed} are needed.", f"Start {which} again{listed}. {LOST}")
+    cause += f", {needed} are needed." if needed > 1 else "."
+    running = {_short(server.rpc_address) for server in servers if server.status == ALIVE}
+    replaced = [address for address in missing if address in running]
+    stopped = [address for address in missing if address not in running]
+    if replaced:
+        who = "The server at {} has another node ID" if len(replaced) == 1 else "The servers at {} have other node IDs"
+        cause += f" {who.format(', '.join(replaced))} than Raft knows, and so no vote."
+    if alive + len(stopped) < needed:
+        start = f"Start {', '.join(stopped)} again. " if stopped else ""
+        return Leaderless(cause, start + FORMER_ID, "pyconsul operator raft list-peers -stale")
+    which = stopped[0] if len(stopped) == 1 else f"{needed - alive} of these"
+    listed = "" if len(stopped) == 1 else f": {', '.join(stopped)}"
+    return Leaderless(cause, f"Start {which} again{listed}. {LOST}")
 
 
 def _before_bootstrap(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.leaderless import JOIN, LOCAL, LOST, UNREACHED, explain
+from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, UNREACHED, explain
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 HERE = "10.0.0.97"
@@ -19,11 +20,17 @@ def server(name: str, expect: int = 3, status: int = ALIVE, bootstrap: bool = Fa
     return info
 
 
+def reinstalled(name: str) -> ServerInfo:
+    return msgspec.structs.replace(server(name), id="another")
+
+
 def cluster(names: str) -> Configuration:
     return Configuration(tuple(Server(f"id-{name}", f"10.0.0.{ord(name)}:8300", True) for name in names))
 
 
 NEW = Configuration()
+IDS = f"{FORMER_ID}: pyconsul operator raft list-peers -stale"
+NO_VOTE = "than Raft knows, and so no vote."
 
 
 @pytest.mark.parametrize(
@@ -36,6 +43,30 @@ NEW = Configuration()
             f"1 of 3 servers is alive, 2 are needed. Start 1 of these again: 10.0.0.98, 10.0.0.99. {LOST}",
         ),
         (cluster("ab"), [server("a")], 0, f"1 of 2 servers is alive, 2 are needed. Start 10.0.0.98 again. {LOST}"),
+        (
+            cluster("a"),
+            [reinstalled("a")],
+            0,
+            f"0 of 1 server are alive. The server at 10.0.0.97 has another node ID {NO_VOTE} {IDS}",
+        ),
+        (
+            cluster("abc"),
+            [server("a"), server("b", status=FAILED), reinstalled("b"), reinstalled("c")],
+            0,
+            (
+                "1 of 3 servers is alive, 2 are needed. The servers at 10.0.0.98, 10.0.0.99 have other node IDs "
+                f"{NO_VOTE} {IDS}"
+            ),
+        ),
+        (
+            cluster("abc"),
+            [server("a"), reinstalled("b")],
+            0,
+            (
+                f"1 of 3 servers is alive, 2 are needed. The server at 10.0.0.98 has another node ID {NO_VOTE} "
+                f"Start 10.0.0.99 again. {LOST}"
+            ),
+        ),
         (
             cluster("abc"),
             [server("a"), server("b")],
