@@ -30,6 +30,7 @@ HANDLER_FAILED = 2
 TIMEOUT_S = 60.0
 """The timeout of a request to the agent."""
 SECOND_NS = 1_000_000_000
+NO_NODE = "Missing node registration"
 NOT_ACQUIRED = "Shutdown triggered or timeout during lock acquisition"
 
 
@@ -65,13 +66,14 @@ def run(context: Context) -> int:
         raise CommandError("Number for 'monitor-retry' must be >= 0")
     client = context.client()
     with failing("Error querying Consul agent"):
-        client.get("/v1/agent/self")
+        agent = client.get("/v1/agent/self").json_object().get("Config") or {}
     events: Events = queue.SimpleQueue()
     lock = _set_up(context, limit, events)
     signals = Signals(events)
+    advice = _no_node_advice(agent, flags.string("datacenter"))
     with on_end_signals(signals.on):
         _verbose(context, "Attempting lock acquisition")
-        if not _acquire(lock, timeout_ns / SECOND_NS if timeout_ns else None, signals, events):
+        if not _acquire(lock, timeout_ns / SECOND_NS if timeout_ns else None, signals, events, advice):
             raise CommandError(NOT_ACQUIRED)
         try:
             failed = _run_child(context, events)
@@ -98,7 +100,17 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
     return Lock(AsyncSemaphore(requests, prefix, limit, **more))
 
 
-def _acquire(lock: Lock, timeout_s: float | None, signals: Signals, events: Events) -> bool:
+def _no_node_advice(agent: dict[str, Any], datacenter: str) -> str:
+    """What to add when the catalog lacks the session's node. ``agent``: ``Config`` of ``/v1/agent/self``."""
+    if datacenter in ("", agent.get("Datacenter")):
+        return ""
+    return (
+        f"\nA lock needs a session of this agent's node {agent.get('NodeName')}, which is not in the datacenter "
+        f"{datacenter}. Take the lock through an agent there, with -http-addr."
+    )
+
+
+def _acquire(lock: Lock, timeout_s: float | None, signals: Signals, events: Events, no_node_advice: str) -> bool:
     step = "failed to create session: "
     try:
         lock.prepare()
@@ -109,7 +121,8 @@ def _acquire(lock: Lock, timeout_s: float | None, signals: Signals, events: Even
     except Interrupted:
         held = False
     except ClientError as error:
-        raise CommandError(f"Lock acquisition failed: {step}{error}") from error
+        advice = no_node_advice if NO_NODE in str(error) else ""
+        raise CommandError(f"Lock acquisition failed: {step}{error}{advice}") from error
     if not held:
         with contextlib.suppress(ClientError):  # the session's TTL will expire
             lock.release()

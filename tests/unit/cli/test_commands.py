@@ -102,6 +102,15 @@ def test_join_counts_addresses_that_worked(run: Run, agent: CannedAgent) -> None
     assert agent.requests == ["PUT /v1/agent/join/127.0.0.3?wan=1", "PUT /v1/agent/join/127.0.0.2?wan=1"]
 
 
+@pytest.mark.parametrize("datacenter", ["dc1", "dc2"])
+def test_a_lock_in_another_datacenter_needs_a_node_there(run: Run, agent: CannedAgent, datacenter: str) -> None:
+    agent.says("GET /v1/agent/self", {"Config": {"NodeName": "one", "Datacenter": "dc1"}})
+    agent.says("PUT /v1/session/create", b"Missing node registration", 500)
+    code, _, stderr = run("lock", f"-datacenter={datacenter}", "job", "true", environ=agent.environ)
+    assert code == 1 and "Missing node registration" in stderr
+    assert (f"node one, which is not in the datacenter {datacenter}" in stderr) == (datacenter == "dc2")
+
+
 def test_rtt(run: Run, agent: CannedAgent) -> None:
     near = {"Vec": [0.0] * 8, "Height": 0.0001, "Adjustment": 0.0, "Error": 1.5}
     far = {**near, "Vec": [0.0003, 0.0004] + [0.0] * 6, "Adjustment": -0.0001}
