@@ -61,6 +61,9 @@ class AgentOperations(ABC):
         """Rejected: only servers know. A client agent forwards the request to one."""
         raise CallerError("this agent is not a server: send the request to a server", 500)
 
+    def gossip_warnings(self) -> list[str]:
+        return self.lan.warnings()
+
     async def join(self, address: str, wan: bool) -> list[str]:
         pool = self.wan if wan else self.lan
         if pool is None:
@@ -69,7 +72,10 @@ class AgentOperations(ABC):
 
     async def force_leave(self, node: str, prune: bool, wan: bool = False) -> None:
         pool = self.wan if wan else self.lan
-        if pool is None or not await pool.force_leave(node, prune):
+        if pool is None:
+            server_only = "Must be a server to force-leave a node from the WAN cluster"
+            raise CallerError(self._NO_WAN if self.config.server else server_only, 500)
+        if not await pool.force_leave(node, prune):
             raise CallerError(f"agent: No node found with name '{node}'", 500)
         if self.wan is not None and not wan:
             await self.wan.force_leave(f"{node}.{self.datacenter}", prune)

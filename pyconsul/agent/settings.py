@@ -19,7 +19,6 @@ from pyconsul.gossip.pool.config import (
     GossipConfig,
     lan_merge_check,
     reconnect_timeout_by_tag,
-    sentinel_member,
     wan_merge_check,
 )
 from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
@@ -106,7 +105,7 @@ def gossip_config(
         snapshot_path=None if config.dev else serf / ("remote.snapshot" if wan else "local.snapshot"),
         rejoin_after_leave=config.join.rejoin_after_leave,
         merge_check=wan_merge_check() if wan else lan_merge_check(config.node_name, node_id, config.datacenter),
-        sentinel=None if wan else sentinel_member(),
+        keeps_apart=not wan,
         reconnect_timeout_of=reconnect_timeout_by_tag,
         allowed_networks=config.serf_wan_allowed_cidrs if wan else config.serf_lan_allowed_cidrs,
         save_keyring=save,

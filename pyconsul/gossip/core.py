@@ -12,6 +12,15 @@ import msgspec
 
 from pyconsul.errors import DecodeError, PeerError
 from pyconsul.gossip.context import Context, Effect, OpenStream
+from pyconsul.gossip.foreign import (
+    Endpoint,
+    consul_servers,
+    endpoint_of,
+    may_be_consul,
+    restarted_alone,
+    server_refusal,
+)
+from pyconsul.gossip.member import normal_address
 from pyconsul.gossip.merger import Merger
 from pyconsul.gossip.messages import (
     Ack,
@@ -26,6 +35,7 @@ from pyconsul.gossip.messages import (
     Suspect,
     User,
 )
+from pyconsul.gossip.mixing import Mixing
 from pyconsul.gossip.packet import decode_packet
 from pyconsul.gossip.probe import Prober
 from pyconsul.gossip.serf import Serf, SerfConfig
@@ -33,6 +43,18 @@ from pyconsul.gossip.snapshot import Recorder, replay
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import LOGGER, Swim, SwimConfig, push_pull_interval
 from pyconsul.system.clock import Random
+
+NO_MEMBERS = PushPull(False, ()).encode()
+"""A state that tells nothing. A peer answers it with its own, and learns nothing of the sender."""
+
+
+class _OwnPushPull(msgspec.Struct, frozen=True):
+    """A push/pull that waits for its reply. ``guarded``: it has the sentinel."""
+
+    peer: Endpoint
+    join: bool
+    ignore_old_events: bool = False
+    guarded: bool = False
 
 
 class Counters(msgspec.Struct):
@@ -75,7 +97,9 @@ class GossipCore:
         self.serf.attach(self.swim)
         self.merger = Merger(self.swim, self.context)
         self.prober = Prober(self.swim)
-        self._push_pulls: dict[int, tuple[bool, bool]] = {}
+        self.mixing = Mixing(self.serf, self._read_members)
+        self._push_pulls: dict[int, _OwnPushPull] = {}
+        self._reading: int | None = None
 
     # --- entry points ------------------------------------------------------------------------------------------
 
@@ -133,6 +157,9 @@ class GossipCore:
             allowed = swim.config.allowed
             if allowed is None or allowed(source[0]):
                 swim.alive(message)
+                node = swim.nodes.get(message.node)
+                if swim.config.keeps_apart and (node is None or node.meta != message.meta):
+                    self.mixing.heard(message, source)
         elif isinstance(message, Suspect):
             swim.suspect(message)
         elif isinstance(message, Dead):
@@ -144,41 +171,79 @@ class GossipCore:
 
     # --- streams that we open ----------------------------------------------------------------------------------
 
-    def open_join(
-        self, now: float, address: bytes, port: int, ignore_old_events: bool, is_known: bool = False
-    ) -> OpenStream:
-        """Starts a push/pull with another member, to join its cluster. ``is_known``: it was a member before."""
-        self.context.enter(now)
-        return self._open_push_pull(address, port, True, ignore_old_events, is_known)
+    def open_join(self, now: float, address: bytes, port: int, ignore_old_events: bool) -> OpenStream:
+        """Starts a push/pull with another member, to join its cluster.
 
-    def _open_push_pull(
-        self, address: bytes, port: int, join: bool, ignore_old_events: bool = False, is_known: bool = True
-    ) -> OpenStream:
-        stream = self.context.token()
-        self._push_pulls[stream] = (join, ignore_old_events)
-        message = self.swim.state(join, to_stranger=not is_known)
-        deadline = self.context.now + self.swim.timings.stream_timeout
-        return OpenStream(stream, address, port, message, deadline)
-
-    def stream_reply(self, now: float, stream: int, message: StreamMessage) -> None:
-        """Handles the response on a stream. Raises PeerError if either side refuses the other."""
+        It has the sentinel even for a former member: that may have moved to a cluster of Consul meanwhile.
+        """
         self.context.enter(now)
+        peer = normal_address(address), port
+        return self._open_push_pull(_OwnPushPull(peer, True, ignore_old_events, self.swim.config.keeps_apart))
+
+    def _open_push_pull(self, push_pull: _OwnPushPull) -> OpenStream:
+        stream = self._stream(push_pull.peer, self.swim.state(push_pull.join, to_stranger=push_pull.guarded))
+        self._push_pulls[stream.id] = push_pull
+        return stream
+
+    def _read_members(self, peer: Endpoint) -> None:
+        stream = self._stream(peer, NO_MEMBERS)
+        self._reading = stream.id
+        self.context.emit(stream)
+
+    def _stream(self, peer: Endpoint, message: bytes) -> OpenStream:
+        return OpenStream(self.context.token(), *peer, message, self.context.now + self.swim.timings.stream_timeout)
+
+    def stream_reply(self, now: float, stream: int, message: StreamMessage) -> OpenStream | None:
+        """Handles the response on a stream. Raises PeerError if either side refuses the other.
+
+        Returns the stream that completes a join, if one is needed.
+        """
+        self.context.enter(now)
+        if stream == self._reading:
+            self._reading = None
+            self.mixing.read_done(message.nodes if isinstance(message, PushPull) else ())
+            return None
         pending = self._push_pulls.pop(stream, None)
         if pending is None:
             self.prober.stream_reply(stream, message)
-            return
+            return None
         if isinstance(message, Err):
             raise PeerError(f"remote error: {message.text}")
         if not isinstance(message, PushPull):
             raise PeerError(f"unexpected answer to a push/pull: {type(message).__name__}")
-        join, ignore_old_events = pending
-        self.merger.merge(message, join, ignore_old_events)
+        self._merge(message, pending.join, pending.ignore_old_events)
+        if pending.guarded and may_be_consul(pending.peer, message.nodes):
+            # It has refused the sentinel. But it has no servers of Consul, or we would have refused it, too.
+            return self._open_push_pull(msgspec.structs.replace(pending, guarded=False))
+        return None
 
     def stream_failed(self, now: float, stream: int) -> None:
         self.context.enter(now)
         self._push_pulls.pop(stream, None)
+        if stream == self._reading:
+            self._reading = None
+            self.mixing.read_done(())
+
+    def _merge(self, state: PushPull, join: bool, ignore_old_events: bool) -> None:
+        """Raises PeerError, DecodeError."""
+        if self.swim.config.keeps_apart and (servers := consul_servers(state.nodes)):
+            self.mixing.seen(state.nodes)
+            if not join:  # the merge check judges a join
+                raise PeerError(server_refusal(servers[0].name))
+        self.merger.merge(state, join, ignore_old_events)
 
     # --- streams that others open ------------------------------------------------------------------------------
+
+    def doubtful_joiner(self, message: PushPull) -> Endpoint | None:
+        """The address of a joining agent that may be about to rejoin servers of Consul. Raises DecodeError.
+
+        The driver should delay ``serve``, and read the agent's members meanwhile.
+        """
+        config = self.swim.config
+        node = restarted_alone(message) if message.join and config.keeps_apart else None
+        if node is None or self.serf.expects(node.name) or len(node.address) not in (4, 16):
+            return None
+        return endpoint_of(node) if config.allowed is None or config.allowed(node.address) else None
 
     def serve(self, now: float, message: StreamMessage) -> bytes | None:
         """The response to a stream's message, None to close it without one. Raises DecodeError."""
@@ -194,11 +259,12 @@ class GossipCore:
         if isinstance(message, PushPull):
             reply = self.swim.state(message.join)
             try:
-                self.merger.merge(message, message.join, False)
+                self._merge(message, message.join, False)
             except PeerError as error:
                 # The protocol has no rejection message: the other side decides by itself.
                 self.context.log(LOGGER, logging.ERROR, f"memberlist: Failed push/pull merge: {error}")
-                return self.swim.state(message.join, to_stranger=True)
+                # Outside a join it checks nothing, and would take all our members.
+                return self.swim.state(True, to_stranger=True) if message.join else NO_MEMBERS
             return reply
         raise DecodeError(f"unexpected {type(message).__name__} as first message of a stream")
 
@@ -209,9 +275,9 @@ class GossipCore:
         interval = push_pull_interval(swim.timings.push_pull_interval, len(swim.order))
         context.after(interval, self._push_pull_tick)
         for node in swim.random_nodes(1, lambda node: node.alive):
-            context.emit(self._open_push_pull(node.address, node.port, False))
+            context.emit(self._open_push_pull(_OwnPushPull((node.address, node.port), False)))
 
     def _reconnect(self) -> None:
         target = self.serf.reconnect_target()
         if target is not None:
-            self.context.emit(self._open_push_pull(target.address, target.port, True))
+            self.context.emit(self.open_join(self.context.now, target.address, target.port, False))

@@ -45,10 +45,11 @@ class _Probe:
 class _Relay:
     """An indirect ping that this member sends on a peer's behalf."""
 
-    __slots__ = ("address", "port", "seq", "timer")
+    __slots__ = ("address", "name", "port", "seq", "timer")
 
-    def __init__(self, seq: int, address: bytes, port: int, timer: Timer) -> None:
+    def __init__(self, seq: int, name: str, address: bytes, port: int, timer: Timer) -> None:
         self.seq = seq
+        self.name = name
         self.address = address
         self.port = port
         self.timer = timer
@@ -160,7 +161,7 @@ class Prober:
         relay = self._relays.pop(ack.seq, None)
         if relay is not None:
             relay.timer.cancel()
-            self._swim.send_with_gossip(relay.address, relay.port, Ack(relay.seq).encode())
+            self._swim.send_to(relay.name, relay.address, relay.port, Ack(relay.seq).encode())
 
     def nack(self, nack: Nack) -> None:
         probe = self._probe
@@ -192,7 +193,7 @@ class Prober:
             accusation = Dead(node.incarnation, node.name, swim.me).encode()
             swim.send(address, port, [ack, accusation], crc=node.protocol_max >= 5)
             return
-        swim.send_with_gossip(address, port, ack)
+        swim.send_to(ping.source_node, address, port, ack)
 
     def indirect_ping(self, request: IndirectPing, source: tuple[bytes, int]) -> None:
         swim = self._swim
@@ -208,9 +209,9 @@ class Prober:
         def expire() -> None:
             self._relays.pop(seq, None)
             if request.nack:
-                swim.send_with_gossip(address, port, Nack(request.seq).encode())
+                swim.send_to(request.source_node, address, port, Nack(request.seq).encode())
 
         timer = self._context.after(self._timings.probe_timeout, expire)
-        self._relays[seq] = _Relay(request.seq, address, port, timer)
+        self._relays[seq] = _Relay(request.seq, request.source_node[:NAME_MAX], address, port, timer)
         ping = Ping(request.node, seq, config.address, config.name, config.port)
-        swim.send_with_gossip(request.target, request.port or config.port, ping.encode())
+        swim.send_to(request.node, request.target, request.port or config.port, ping.encode())

@@ -37,6 +37,9 @@ class Reconnect:
         """Stops trying a member that has joined or left. Returns whether it was still missing."""
         return self._missing.pop(name, None) is not None
 
+    def misses(self, name: str) -> bool:
+        return name in self._missing
+
     def give_up(self) -> list[str]:
         """Stops trying the members that were never seen again. Returns their names."""
         names = list(self._missing)

@@ -98,6 +98,11 @@ class Serf:
     def me(self) -> str:
         return self.swim.me
 
+    def expects(self, name: str) -> bool:
+        """Whether it is a member that has not left, or was one before our restart."""
+        member = self.members.get(name)
+        return self._reconnect.misses(name) if member is None else member.status != LEFT
+
     # --- local operations --------------------------------------------------------------------------------------
 
     def set_tags(self, tags: dict[str, str]) -> None:

@@ -15,6 +15,7 @@ import msgspec
 
 from pyconsul.gossip.awareness import Awareness
 from pyconsul.gossip.context import BroadcastDone, Context, Datagram, Timer
+from pyconsul.gossip.foreign import sentinel_records
 from pyconsul.gossip.member import VERSIONS, Node, address_text, endpoint_text
 from pyconsul.gossip.messages import (
     STATE_ALIVE,
@@ -61,10 +62,8 @@ class SwimConfig(msgspec.Struct, kw_only=True):
     security: Security
     compression: bool = True
     allowed: Callable[[bytes], bool] | None = None
-    sentinel: tuple[str, bytes] | None = None
-    """Name and Meta of a sentinel member that never existed. Unknown peers receive it as left, so that incompatible
-    clusters reject the merge.
-    """
+    keeps_apart: bool = False
+    """Whether this is a LAN pool that must not merge with one that has servers of Consul."""
 
 
 class SwimDelegate(Protocol):
@@ -373,6 +372,13 @@ class Swim:
         """One datagram with the message and piggybacked broadcasts."""
         self.send(address, port, [message, *self.fetch(len(message) + COMPOUND_ENTRY, 1)])
 
+    def send_to(self, name: str, address: bytes, port: int, message: bytes) -> None:
+        """Sends on a peer's request. Only members get broadcasts with it: others may belong to another cluster."""
+        if name in self.nodes:
+            self.send_with_gossip(address, port, message)
+        else:
+            self.send(address, port, [message])
+
     def send_user(self, address: bytes, port: int, payload: bytes) -> None:
         """A message of the layer above, alone in its datagram."""
         self.send(address, port, [User(payload).encode()])
@@ -401,12 +407,10 @@ class Swim:
     # --- push/pull ---------------------------------------------------------------------------------------------
 
     def state(self, join: bool, to_stranger: bool = False) -> bytes:
-        """The local state as a push/pull message. ``to_stranger``: the peer may belong to another cluster."""
+        """The local state as a push/pull message. ``to_stranger``: an agent of Consul is to refuse it."""
         records = [node.encoded() for node in self.order]
-        if to_stranger and self.config.sentinel is not None:
-            name, meta = self.config.sentinel
-            # Incarnation 0: a real member with this name has a later one, and stays.
-            records.append(NodeState(name, self.config.address, self.config.port, meta, 0, STATE_LEFT, VERSIONS).body())
+        if to_stranger and self.config.keeps_apart:
+            records += sentinel_records(self.config.address, self.config.port)
         return encode_push_pull(join, records, self.delegate.local_state())
 
 

@@ -212,6 +212,9 @@ class AgentApi(Protocol):
     def leaderless(self) -> Leaderless | None:
         """Why this server knows of no leader; None if it knows of one. Raises CallerError (500) on a client agent."""
 
+    def gossip_warnings(self) -> list[str]:
+        """What is wrong with the LAN pool as a whole: each a sentence, followed by its remedy."""
+
     async def join(self, address: str, wan: bool) -> list[str]:
         """Joins the cluster through this address. Returns warnings about a join that succeeded but may not work.
 

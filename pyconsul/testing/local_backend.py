@@ -263,6 +263,9 @@ class LocalAgent:
             return None
         return Leaderless("This server was told to have no leader.", "Tell it otherwise.")
 
+    def gossip_warnings(self) -> list[str]:
+        return []
+
     async def join(self, address: str, wan: bool) -> list[str]:
         if address != self.member.address:
             raise CallerError(f"1 error occurred:\n\t* Failed to join {address}: nobody is there\n\n", 500)

@@ -124,6 +124,11 @@ def test_a_lock_through_the_client(client: AgentProcess) -> None:
     assert client.kv_get("client/lock/.lock") is None
 
 
+def test_only_servers_force_a_leave_from_the_wan_pool(client: AgentProcess) -> None:
+    answer = client.request("PUT", "/v1/agent/force-leave/s2.dc2?wan=1")
+    assert (answer.status, answer.body) == (500, b"Must be a server to force-leave a node from the WAN cluster")
+
+
 def test_a_service_of_the_client_is_registered(shared_servers: Cluster, client: AgentProcess) -> None:
     body = json.dumps({"Name": "web", "Port": 80, "Check": {"TTL": "60s", "Status": "passing"}}).encode()
     assert client.request("PUT", "/v1/agent/service/register", body).status == 200

@@ -18,7 +18,8 @@ from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.keyring import Keyring, format_key
 from pyconsul.gossip.member import Member
-from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check, reconnect_timeout_by_tag, sentinel_member
+from pyconsul.gossip.pool import exchanges
+from pyconsul.gossip.pool.config import GossipConfig, lan_merge_check, reconnect_timeout_by_tag
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import Timings
@@ -37,6 +38,7 @@ FAST = Timings(
 )
 PATIENT = msgspec.structs.replace(FAST, gossip_interval=0.5)
 """Queries wait for 16 intervals, so that a busy machine answers them."""
+SELDOM = msgspec.structs.replace(FAST, push_pull_interval=3600.0)
 KEY = bytes(range(32))
 
 
@@ -189,19 +191,45 @@ async def test_another_key_is_refused_and_not_shown(pools: Pools, caplog: pytest
     assert format_key(KEY) not in caplog.text and KEY.hex() not in caplog.text
 
 
+def as_consul(role: str, node_id: str) -> dict[str, Any]:
+    """Options for a pool that refuses a join in which a node ID occurs twice."""
+
+    def check(members: Sequence[Member]) -> str | None:
+        return "conflicting node ID" if len({member.tags["id"] for member in members}) < len(members) else None
+
+    tags = {"role": role, "dc": "dc1", "id": node_id, "build": "1.16.1:x"}
+    return {"tags": tags, "merge_check": check, "timings": SELDOM}
+
+
+def as_our_server() -> dict[str, Any]:
+    tags = {"role": "consul", "dc": "dc1", "id": "ours", "build": BUILD_TAG}
+    return {"tags": tags, "merge_check": lan_merge_check("n1", "ours", "dc1"), "keeps_apart": True, "timings": SELDOM}
+
+
 async def test_agents_of_consul_without_servers_are_joined(pools: Pools) -> None:
-    """They refuse whoever tells of a member in a partition."""
-
-    def partitions(members: Sequence[Member]) -> str | None:
-        return "a partition" if any("ap" in member.tags for member in members) else None
-
-    check, seldom = lan_merge_check("n1", "", "dc1"), msgspec.structs.replace(FAST, push_pull_interval=3600.0)
-    ours = {"role": "consul", "dc": "dc1", "build": BUILD_TAG}
-    server = await pools.start(1, tags=ours, merge_check=check, sentinel=sentinel_member(), timings=seldom)
-    theirs = {"role": "node", "dc": "dc1", "build": "1.16.1:x"}
-    agent = await pools.start(2, tags=theirs, merge_check=partitions, timings=seldom)
+    server, agent = await pools.start(1, **as_our_server()), await pools.start(2, **as_consul("node", "a"))
     assert await server.join([where(agent)]) == (1, [])
     assert view(agent) == view(server) == {"n1": "alive", "n2": "alive"}
+
+
+@pytest.mark.parametrize("rejoins", [True, False])
+async def test_a_restarted_agent_of_consul_is_taken_only_if_it_finds_no_former_servers(
+    pools: Pools, tmp_path: Path, caplog: pytest.LogCaptureFixture, rejoins: bool
+) -> None:
+    caplog.set_level(logging.INFO)
+    server = await pools.start(1, **as_our_server())
+    old = await pools.start(2, **as_consul("consul", "a"))
+    (tmp_path / "snapshot").write_text(f"alive: n2 {where(old)}\nclock: 4\n")
+    agent = await pools.start(3, **as_consul("node", "b"), snapshot_path=tmp_path / "snapshot")
+    with pytest.MonkeyPatch.context() as patch:
+        if not rejoins:
+            patch.setattr(exchanges, "HOLD_SHARE", 0.004)
+        joining = asyncio.create_task(agent.join([where(server)]))
+        await eventually(lambda: "Waiting to see whether n3 rejoins" in caplog.text, "the join is held")
+        if rejoins:
+            assert await agent.rejoin()
+        joined, _ = await joining
+    assert (joined, "n1" in view(agent), "n3" in view(server)) == (not rejoins,) * 3
 
 
 async def test_another_datacenter_is_refused(pools: Pools) -> None:

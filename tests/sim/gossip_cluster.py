@@ -13,6 +13,7 @@ import itertools
 from collections.abc import Callable, Iterable
 
 from pyconsul.errors import PeerError
+from pyconsul.gossip.admission import MergeCheck
 from pyconsul.gossip.context import Datagram, GossipEvent, OpenStream
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE, VERSIONS, Member, Node
@@ -74,7 +75,13 @@ class Cluster:
         for number in range(size):
             self.add(number)
 
-    def add(self, number: int) -> Host:
+    def add(
+        self,
+        number: int,
+        tags: dict[str, str] | None = None,
+        check: MergeCheck | None = None,
+        keeps_apart: bool = False,
+    ) -> Host:
         address = bytes((10, number >> 16 & 255, number >> 8 & 255, number & 255))
         name = f"m{number}"
         swim = SwimConfig(
@@ -84,8 +91,9 @@ class Cluster:
             timings=self.timings,
             security=self.security,
             compression=False,
+            keeps_apart=keeps_apart,
         )
-        serf = SerfConfig(tags={"n": str(number)}, timings=self.timings)
+        serf = SerfConfig(tags=tags or {"n": str(number)}, timings=self.timings, merge_check=check)
         core = GossipCore(swim, serf, seeded_random(self.random.getrandbits(32)))
         host = Host(name, address, core)
         self.hosts[address] = host
@@ -266,13 +274,16 @@ class Cluster:
                     host.core.stream_failed(self.now, effect.id)
                     return
                 try:
-                    host.core.stream_reply(self.now, effect.id, reply)
+                    again = host.core.stream_reply(self.now, effect.id, reply)
                 except PeerError:
                     return
-                if intent:
+                if again is not None:
+                    self._open(host, again, intent)
+                elif intent:
                     host.core.serf.join_intent()
 
             self._at(self.now + self._segment(DATA_RETRY), lambda: self._do(host, receive))
 
+        self._at(effect.deadline, fail)  # the target may crash meanwhile; no effect after a reply
         connected = self._segment(SYN_RETRY) + self._segment(SYN_RETRY)
         self._at(self.now + connected + self._segment(DATA_RETRY), lambda: self._do(target, serve))

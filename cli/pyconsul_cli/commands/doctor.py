@@ -48,7 +48,7 @@ def run(context: Context) -> int:
         members = client.get("/v1/agent/members").json_objects()
         anonymous = _anonymous(client) if told["DebugConfig"].get("ACLsEnabled") and not why else []
         pools, notes = _gossip_keys(client, told)
-        warnings = client.request("GET", "/v1/operator/raft/configuration").warnings if not why else []
+        warnings = client.request("GET", "/v1/operator/raft/configuration", [("stale", "")] if why else []).warnings
     except StatusError as error:
         hint = "\nThis needs a token that may do everything (-token, CONSUL_HTTP_TOKEN)." if error.code == 403 else ""
         raise CommandError(f"Error querying agent: {error}{hint}") from error
@@ -220,9 +220,9 @@ COMMANDS = {
         sets="C",
         about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "
         "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
-        "keys, rights of everybody, different versions, a primary_datacenter that is not in force. If there is no "
-        "leader, it first says why, and what helps. A note says for how long, and for whom, former values of keys "
-        "stay readable. It changes nothing.\n\n"
+        "keys, rights of everybody, different versions, a primary_datacenter that is not in force, a cluster that is "
+        "mixed with one of Consul. If there is no leader, it first says why, and what helps. A note says for how long, "
+        "and for whom, former values of keys stay readable. It changes nothing.\n\n"
         "It exits with 0 when nothing is open, with 2 when something is or there is no leader, and with 1 when the "
         "agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),

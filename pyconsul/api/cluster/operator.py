@@ -46,6 +46,7 @@ async def raft_configuration(call: Call) -> Response:
     ]
     config = call.api.config
     warnings = [not_in_force(config)] if keeps_own_data(config, call.api.consensus.store) else []
+    warnings += call.api.backend.agent.gossip_warnings()
     return json_response({"Servers": servers, "Index": 0}, head=unlogged_head(warnings))  # Consul reports no index
 
 

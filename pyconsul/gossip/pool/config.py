@@ -13,15 +13,16 @@ import msgspec
 from pyconsul.codec.duration import parse_duration
 from pyconsul.errors import ConfigError, DecodeError
 from pyconsul.gossip.admission import MergeCheck
+from pyconsul.gossip.foreign import SERVER_ROLE as SERVER_ROLE
+from pyconsul.gossip.foreign import is_ours, server_refusal
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.member import FAILED, LEFT, Member, normal_address
-from pyconsul.gossip.serf_messages import encode_tags
 from pyconsul.gossip.timings import LAN, Timings
-from pyconsul.version import BUILD_MARK
 
-SERVER_ROLE = "consul"
 RECONNECT_TAG = "rc_tm"
+WAN_PORT_TAG = "wan_join_port"
 NANOSECONDS = 1_000_000_000
+_NOT_WAN = "this is a LAN port; join the WAN port of a server, 8302 by default"
 _BUILD = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
 
@@ -45,7 +46,7 @@ class GossipConfig(msgspec.Struct, kw_only=True):
     - ``default_port``: for addresses to join that have none; 0 for our own port.
     - ``keyring``: None for no encryption. ``save_keyring`` is called in a thread after the keys changed.
     - ``snapshot_path``: the file of known members; None to forget them at a restart.
-    - ``sentinel``: as in SwimConfig.
+    - ``keeps_apart``: as in SwimConfig.
     - ``allowed_networks``: in CIDR notation; empty allows all.
     """
 
@@ -65,7 +66,7 @@ class GossipConfig(msgspec.Struct, kw_only=True):
     snapshot_path: Path | None = None
     rejoin_after_leave: bool = False
     merge_check: MergeCheck | None = None
-    sentinel: tuple[str, bytes] | None = None
+    keeps_apart: bool = False
     reconnect_timeout_of: Callable[[Member, float], float] | None = reconnect_timeout_by_tag
     allowed_networks: Sequence[str] = ()
     save_keyring: Callable[[Sequence[bytes]], None] | None = None
@@ -94,15 +95,6 @@ def address_filter(networks: Sequence[str]) -> Callable[[bytes], bool] | None:
     return allowed
 
 
-def sentinel_member() -> tuple[str, bytes]:
-    """The sentinel member, which keeps Consul's servers from merging with this cluster.
-
-    Consul's client agents may join our servers, but the servers of the two cannot work together. Consul refuses to
-    merge with a cluster that has had a member in an admin partition.
-    """
-    return "pyconsul", encode_tags({"ap": "default"})
-
-
 def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
     """Consul's rules for the LAN pool: all members share the datacenter, none has a segment, and node IDs are unique.
 
@@ -112,6 +104,8 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
     def check(members: Sequence[Member]) -> str | None:
         by_id: dict[str, str] = {}
         for member in members:
+            if _is_of_wan_pool(member):
+                return f"Member '{member.name}' is in a WAN pool: join the LAN port, 8301 by default, or use -wan"
             node_id = member.tags.get("id", "")
             if node_id:
                 if member.status == LEFT:
@@ -126,10 +120,10 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
                 theirs = member.tags.get("dc", "")
                 if theirs != datacenter:
                     return f"Member '{member.name}' part of wrong datacenter '{theirs}'"
-            if member.status != FAILED and member.tags.get("role") == SERVER_ROLE and not is_ours(member):
+            if member.status != FAILED and member.tags.get("role") == SERVER_ROLE and not is_ours(member.tags):
                 # The two use different protocols between servers, so they cannot form a quorum. Failed ones do not
                 # enter our pool.
-                return f"Member '{member.name}' is a server of Consul, not of pyconsul"
+                return server_refusal(member.name)
             theirs = member.tags.get("segment", "")
             if theirs:
                 return f"Member '{member.name}' part of wrong segment '{theirs}' (expected '')"
@@ -138,21 +132,30 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
     return check
 
 
-def is_ours(member: Member) -> bool:
-    """Whether it is an agent of pyconsul rather than of Consul."""
-    return member.tags.get("build", "").endswith(BUILD_MARK)
-
-
 def wan_merge_check() -> MergeCheck:
-    """Consul's rule for the WAN pool: all members are servers."""
+    """Consul's rule for the WAN pool: all members are servers. In addition, all are called NODE.DATACENTER."""
 
     def check(members: Sequence[Member]) -> str | None:
         for member in members:
             if member.tags.get("role") != SERVER_ROLE:
-                return f"Member '{member.name}' is not a server"
+                return f"Member '{member.name}' is not a server: {_NOT_WAN}"
+            if not _has_wan_name(member) or WAN_PORT_TAG in member.tags:
+                return f"Member '{member.name}' is in a LAN pool: {_NOT_WAN}"
         return None
 
     return check
+
+
+def _has_wan_name(member: Member) -> bool:
+    return member.name.endswith(f".{member.tags.get('dc', '')}")
+
+
+def _is_of_wan_pool(member: Member) -> bool:
+    """A server in a LAN pool may have such a name, too. But then it has one of the tags that are for that pool only."""
+    tags = member.tags
+    if tags.get("role") != SERVER_ROLE or not _has_wan_name(member):
+        return False
+    return WAN_PORT_TAG not in tags and not (is_ours(tags) and "ft_fs" in tags)
 
 
 @lru_cache(maxsize=16)

@@ -9,16 +9,23 @@ from collections.abc import Callable
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import DecodeError, PeerError
 from pyconsul.gossip.context import OpenStream
-from pyconsul.gossip.core import GossipCore
+from pyconsul.gossip.core import NO_MEMBERS, GossipCore
+from pyconsul.gossip.foreign import Endpoint, has_servers
 from pyconsul.gossip.member import address_text
 from pyconsul.gossip.messages import Err, PushPull
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.streams import GossipStreams
-from pyconsul.gossip.stream_codec import StreamError
+from pyconsul.gossip.stream_codec import StreamError, StreamMessage
 from pyconsul.net.admission import peer_of
 from pyconsul.net.stream import exchange
 from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import TimeSlices
+
+HOLD_SHARE = 0.7
+"""The share of the stream timeout for which a doubtful join is held. The joining agent waits for all of it."""
+HOLD_POLL_SECONDS = 0.1
+HELD_MAX = 64
+"""Further joins are not held: they would use up the streams."""
 
 
 class Exchanges:
@@ -40,20 +47,27 @@ class Exchanges:
         self._log = log
         self._flush = flush
         self._time_slices = TimeSlices(clock)
+        self._held = 0
 
-    async def request(self, effect: OpenStream) -> None:
-        """Sends the message and passes the reply to the core. Raises PeerError."""
+    async def request(self, first: OpenStream) -> None:
+        """Sends the message and passes the reply to the core, which may have another to send. Raises PeerError."""
         core = self._core
-        try:
-            with self._streams.open(initiator=True) as stream:
-                data = await stream.encode(effect.message)
-                host = address_text(effect.address)
-                timeout = max(0.0, effect.deadline - self._clock.monotonic())
-                message = await exchange(host, effect.port, data, stream.read, timeout)
-                core.stream_reply(self._clock.monotonic(), effect.id, message)
-        finally:
-            core.stream_failed(self._clock.monotonic(), effect.id)  # no effect after a reply
-            self._flush()
+        effect: OpenStream | None = first
+        while effect is not None:
+            stream = effect.id
+            try:
+                reply = await self._exchange((effect.address, effect.port), effect.message, effect.deadline)
+                effect = core.stream_reply(self._clock.monotonic(), stream, reply)
+            finally:
+                core.stream_failed(self._clock.monotonic(), stream)  # no effect after a reply
+                self._flush()
+
+    async def _exchange(self, peer: Endpoint, message: bytes, deadline: float) -> StreamMessage:
+        """Raises PeerError."""
+        with self._streams.open(initiator=True) as stream:
+            data = await stream.encode(message)
+            timeout = max(0.0, deadline - self._clock.monotonic())
+            return await exchange(address_text(peer[0]), peer[1], data, stream.read, timeout)
 
     async def try_request(self, effect: OpenStream) -> None:
         """Like ``request``, but only logs a failure."""
@@ -78,6 +92,7 @@ class Exchanges:
                     try:
                         message = await stream.read(reader)
                         if isinstance(message, PushPull):
+                            message = await self._hold(message)
                             await self._time_slices.next()  # the reply has all members
                         reply = core.serve(self._clock.monotonic(), message)
                         self._flush()
@@ -91,3 +106,29 @@ class Exchanges:
             except (EOFError, OSError, TimeoutError, PeerError) as error:
                 if stream.started:
                     failed(str(error) or type(error).__name__)
+
+    async def _hold(self, join: PushPull) -> PushPull:
+        """Delays the join of a restarted agent of Consul until it has found its former servers, or had time for that.
+
+        It joins and rejoins at the same time. Returns its latest state, by which it is then judged. Raises DecodeError.
+        """
+        peer = self._core.doubtful_joiner(join)
+        if peer is None or self._held >= HELD_MAX:
+            return join
+        name = join.nodes[0].name
+        self._log.write(
+            "serf", logging.INFO, f"serf: Waiting to see whether {name} rejoins the cluster in its serf/local.snapshot"
+        )
+        deadline = self._clock.monotonic() + self._timeout * HOLD_SHARE
+        self._held += 1
+        try:
+            while self._clock.monotonic() + HOLD_POLL_SECONDS < deadline:
+                state = await self._exchange(peer, NO_MEMBERS, deadline)
+                if isinstance(state, PushPull) and has_servers(state.nodes):
+                    return PushPull(True, state.nodes, state.user_state)
+                await asyncio.sleep(HOLD_POLL_SECONDS)
+        except PeerError as error:
+            self._log.write("serf", logging.DEBUG, f"serf: Failed to read the members of {name}: {error}")
+        finally:
+            self._held -= 1
+        return join

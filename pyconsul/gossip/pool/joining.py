@@ -9,7 +9,6 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip.pool.config import is_ours
 from pyconsul.gossip.pool.exchanges import Exchanges
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.resolve import ResolvedAddress, resolve
@@ -79,26 +78,20 @@ class Joining:
                 targets = await resolve(address, self._port)
             except PeerError:
                 continue
-            if await self._join_one(targets[0], ignore_old_events=False, is_known=True) is None:
+            if await self._join_one(targets[0], ignore_old_events=False) is None:
                 self._write_log(logging.INFO, f"Re-joined to previously known node: {name}: {address}")
                 joined = True
         if core.restored_any and not joined:
             self._write_log(logging.WARNING, "Failed to re-join any previously known node")
         return joined
 
-    async def _join_one(self, target: ResolvedAddress, ignore_old_events: bool, is_known: bool = False) -> str | None:
+    async def _join_one(self, target: ResolvedAddress, ignore_old_events: bool) -> str | None:
         core = self._enter()
-        effect = core.open_join(self._clock.monotonic(), target.packed, target.port, ignore_old_events, is_known)
+        effect = core.open_join(self._clock.monotonic(), target.packed, target.port, ignore_old_events)
         try:
             await self._exchanges.request(effect)
         except PeerError as error:
             return str(error)
-        if not is_known and any(
-            member.status == ALIVE and not is_ours(member) for member in core.serf.members.values()
-        ):
-            # Consul's agents reject the sentinel member, so repeat without it. This cluster has no Consul servers, or
-            # our merge check would have rejected it.
-            return await self._join_one(target, ignore_old_events, is_known=True)
         return None
 
     def _write_log(self, level: int, text: str) -> None:

@@ -127,7 +127,7 @@ class GossipPool:
             security=self._security,
             compression=config.compression,
             allowed=address_filter(config.allowed_networks),
-            sentinel=config.sentinel,
+            keeps_apart=config.keeps_apart,
         )
         serf = SerfConfig(
             tags=dict(config.tags),
@@ -208,6 +208,11 @@ class GossipPool:
         in_use = set(addresses.values())
         found = {name: (addresses[name], other) for name, other in serf.name_conflicts.items() if other not in in_use}
         return {name: (self._short(one), self._short(other)) for name, (one, other) in found.items()}
+
+    def warnings(self) -> list[str]:
+        """What is wrong with the pool as a whole: each a sentence, followed by its remedy."""
+        mixed = "" if self._driver is None else self._driver.core.mixing.warning
+        return [mixed] if mixed else []
 
     @property
     def join_address(self) -> str:

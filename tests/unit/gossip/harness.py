@@ -30,7 +30,7 @@ class Bench:
     def __init__(self, timings: Timings = LAN, **options: Any) -> None:
         self.security = Security(nonce=bytes)
         serf_options = {key: options.pop(key) for key in ("merge_check",) if key in options}
-        swim_options = {key: options.pop(key) for key in ("allowed", "sentinel") if key in options}
+        swim_options = {key: options.pop(key) for key in ("allowed", "keeps_apart") if key in options}
         self.core = GossipCore(
             SwimConfig(
                 name="me", address=address_of(200), port=8301, timings=timings, security=self.security, **swim_options

@@ -12,6 +12,7 @@ import pytest
 
 from pyconsul.errors import ConfigError, PeerError
 from pyconsul.gossip.context import Record
+from pyconsul.gossip.foreign import server_refusal
 from pyconsul.gossip.member import FAILED, LEFT, NONE, Member
 from pyconsul.gossip.pool.config import address_filter, lan_merge_check, wan_merge_check
 from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
@@ -180,6 +181,9 @@ def test_networks_of_members() -> None:
         address_filter(["10.0.0.0/99"])
 
 
+WAN_MEMBER = "Member '{}' is in a WAN pool: join the LAN port, 8301 by default, or use -wan"
+
+
 def member(name: str, status: int = NONE, **tags: str) -> Member:
     return Member(name, b"\x0a\0\0\1", 8301, {"role": "node", "dc": "dc1", "build": "1.10.7:"} | tags, status)
 
@@ -197,7 +201,10 @@ def member(name: str, status: int = NONE, **tags: str) -> Member:
         ([member("a", role="plain", dc="dc2")], None),
         ([member("a", segment="x")], "Member 'a' part of wrong segment 'x' (expected '')"),
         ([member("a", role="consul", build=BUILD_TAG)], None),
-        ([member("a", role="consul", build="1.16.1:a0c2f1b5")], "Member 'a' is a server of Consul, not of pyconsul"),
+        ([member("a", role="consul", build="1.16.1:a0c2f1b5")], server_refusal("a")),
+        ([member("a.dc1", role="consul", build=BUILD_TAG, ft_fs="1")], None),
+        ([member("a.dc1", role="consul", build=BUILD_TAG)], WAN_MEMBER.format("a.dc1")),
+        ([member("a.dc2", role="consul", dc="dc2", ft_fs="1")], WAN_MEMBER.format("a.dc2")),
         ([member("a", role="consul", build="1.16.1:a0c2f1b5", status=FAILED)], None),
     ],
 )
@@ -207,4 +214,7 @@ def test_who_may_be_in_the_lan_pool(members: list[Member], reason: str | None) -
 
 def test_only_servers_may_be_in_the_wan_pool() -> None:
     assert wan_merge_check()([member("a.dc2", role="consul", dc="dc2")]) is None
-    assert wan_merge_check()([member("a")]) == "Member 'a' is not a server"
+    port = "this is a LAN port; join the WAN port of a server, 8302 by default"
+    assert wan_merge_check()([member("a")]) == f"Member 'a' is not a server: {port}"
+    for server in (member("a", role="consul"), member("a.dc1", role="consul", wan_join_port="8302")):
+        assert wan_merge_check()([server]) == f"Member '{server.name}' is in a LAN pool: {port}"

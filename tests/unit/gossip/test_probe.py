@@ -191,10 +191,13 @@ def test_a_ping_by_tcp_is_answered_for_us_only(bench: Bench) -> None:
     assert bench.core.serve(bench.now, Ping("other", 4)) is None
 
 
-def test_broadcasts_ride_on_acks(bench: Bench) -> None:
+def test_broadcasts_ride_on_acks_to_members_only(bench: Bench) -> None:
+    bench.meet(1)
     bench.core.serf.fire_event("hello", b"")
     bench.forget()
-    bench.hear(Ping("me", 1))
+    bench.hear(Ping("me", 1, address_of(2), "p2", 8301), source=2)
+    assert bench.sent(Ack) and not bench.sent(User)
+    bench.hear(Ping("me", 1, address_of(1), "p1", 8301))
     assert bench.sent(User)
 
 

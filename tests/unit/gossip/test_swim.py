@@ -222,33 +222,6 @@ def test_the_merge_hook_vetoes_joins_only() -> None:
     assert set(bench.core.swim.nodes) == {"me", "p1"}
 
 
-def test_who_may_be_of_another_cluster_is_told_of_a_member_that_never_was() -> None:
-    name = b"sentinel"
-    bench = Bench(
-        sentinel=(name.decode(), b"\xff\x80"),
-        merge_check=lambda members: "no" if any(member.name == "p2" for member in members) else None,
-    )
-    core = bench.core
-    assert name in core.open_join(bench.now, address_of(1), 8301, True).message
-    assert name not in core.open_join(bench.now, address_of(1), 8301, True, is_known=True).message
-    refused, taken = (core.serve(bench.now, PushPull(True, (state(number, 1, STATE_ALIVE),))) for number in (2, 1))
-    assert refused is not None and name in refused
-    assert taken is not None and name not in taken
-
-
-def test_who_is_told_of_it_has_no_member_more(bench: Bench) -> None:
-    told = NodeState("sentinel", address_of(1), 8301, b"\xff\x80", 1, STATE_LEFT, VERSIONS)
-    bench.core.serve(bench.now, PushPull(True, (state(1, 1, STATE_ALIVE), told)))
-    assert set(bench.core.swim.nodes) == set(bench.core.serf.members) == {"me", "p1"}
-
-
-def test_a_member_that_has_its_name_stays(bench: Bench) -> None:
-    told = Bench(sentinel=("p1", b"\xff\x80")).state(to_stranger=True)
-    bench.meet(1)
-    bench.core.serve(bench.now, told)
-    assert bench.node("p1").state == STATE_ALIVE
-
-
 def test_leaving_is_told_as_dead_by_ourselves(bench: Bench) -> None:
     bench.meet(1)
     bench.core.context.enter(bench.now)
