@@ -9,6 +9,7 @@ import signal
 from collections.abc import AsyncIterator, Mapping, Sequence
 
 from pyconsul.system.oserrors import exec_error
+from pyconsul.system.pipes import InputPipe, OutputPipe
 
 
 class StartError(Exception):
@@ -27,39 +28,41 @@ async def child_process(
     ``given``: its stdin. ``environ``: its environment, by default that of this process. Under ``sudo`` it belongs to
     another user and cannot be killed: it is then left running. Raises StartError.
     """
-    try:
-        reading, writing = os.pipe()
-    except OSError as error:  # too many open files
-        raise StartError(args[0], error) from error
-    # Our own pipe, so that we can close it: a child that leaves the process group may hold it open for ever.
-    transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: output, os.fdopen(reading, "rb", 0))
-    try:
-        starting = asyncio.ensure_future(
-            asyncio.create_subprocess_exec(
-                *args, stdin=asyncio.subprocess.PIPE if given else asyncio.subprocess.DEVNULL, stdout=writing,
-                stderr=writing, start_new_session=True, env=environ,
-            )
-        )  # fmt: skip
-        try:
-            process = await asyncio.shield(starting)
-        except asyncio.CancelledError:  # it may run already, and have children
-            with contextlib.suppress(OSError, ValueError):
-                await _kill(await starting)
-            raise
-        except (OSError, ValueError) as error:  # ValueError: a zero byte in an argument
-            raise StartError(args[0], error) from error
-        finally:
-            os.close(writing)
-        if process.stdin is not None and not process.stdin.is_closing():  # it may have exited already
-            process.stdin.write(given)
-            process.stdin.close()  # after the buffer is written; the child need not read it
+    with contextlib.ExitStack() as our_ends:  # a child that leaves the process group may hold its own open for ever
+        with contextlib.ExitStack() as its_ends:
+            try:
+                reading, stdout = os.pipe()
+                its_ends.callback(os.close, stdout)
+                our_ends.callback(OutputPipe(reading, output).close)
+                stdin = asyncio.subprocess.DEVNULL
+                if given:
+                    stdin, writing = os.pipe()
+                    its_ends.callback(os.close, stdin)
+                    our_ends.callback(InputPipe(writing, given).close)
+                process = await _start(args, stdin, stdout, environ)
+            except (OSError, ValueError) as error:  # ValueError: a zero byte in an argument
+                raise StartError(args[0], error) from error
         try:
             yield process
         except BaseException:
             await _kill(process)
             raise
-    finally:
-        transport.close()
+
+
+async def _start(
+    args: Sequence[str], stdin: int, stdout: int, environ: Mapping[str, str] | None
+) -> asyncio.subprocess.Process:
+    starting = asyncio.ensure_future(
+        asyncio.create_subprocess_exec(
+            *args, stdin=stdin, stdout=stdout, stderr=stdout, start_new_session=True, env=environ
+        )
+    )
+    try:
+        return await asyncio.shield(starting)
+    except asyncio.CancelledError:  # it may run already, and have children
+        with contextlib.suppress(OSError, ValueError):
+            await _kill(await starting)
+        raise
 
 
 async def _kill(process: asyncio.subprocess.Process) -> None:

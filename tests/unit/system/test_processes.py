@@ -70,18 +70,21 @@ async def test_a_program_that_ends_just_before_it_is_killed_is_waited_for(monkey
     assert process.returncode is not None
 
 
-def test_a_program_may_end_before_it_is_given_its_input(monkeypatch: pytest.MonkeyPatch) -> None:
-    start = asyncio.create_subprocess_exec
+@pytest.mark.parametrize(
+    ("script", "printed"),
+    [("true", b""), ("head -c 3", b"xxx"), ("exec <&-; echo closed", b"closed\n"), ("cat /dev/stdin", b"x" * 300_000)],
+    ids=["none of it", "some of it", "closes it", "all of it, by its path"],
+)
+def test_a_program_reads_as_much_of_its_input_as_it_likes(script: str, printed: bytes) -> None:
+    errors: list[object] = []
 
-    async def slow_start(*words: str, **options: Any) -> asyncio.subprocess.Process:
-        process = await start(*words, **options)
-        await until(process.stdin.is_closing)
-        return process
+    async def run() -> tuple[bytes, int]:
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+        output = asyncio.StreamReader()
+        protocol = asyncio.StreamReaderProtocol(output)
+        async with child_process(["/bin/sh", "-c", script], protocol, b"x" * 300_000) as process:
+            return await output.read(), await process.wait()
 
-    async def exit_code() -> int:
-        async with child_process(["true"], asyncio.Protocol(), b"news") as process:
-            return await process.wait()
-
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", slow_start)
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        assert runner.run(exit_code()) == 0
+        assert runner.run(run()) == (printed, 0)
+    assert errors == []
