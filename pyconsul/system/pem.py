@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 import ssl
+import stat
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -27,6 +28,12 @@ _WIDTH = 64
 _DER_START = re.compile(rb"0(?:\x82..|\x81.|[\0-\x7f])(?:0|\x02\x01([\0\1\3]))", re.DOTALL)
 """The start of a DER file. The group is the version number that keys have; 3 means PKCS #12."""
 _KEY_MISMATCH = ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
+
+SYSTEM_CA_BUNDLES = [
+    "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
+    "/etc/pki/tls/cacert.pem", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/ssl/cert.pem",
+]  # fmt: skip
+SYSTEM_CA_FOLDERS = "/etc/ssl/certs:/etc/pki/tls/certs"
 
 REMOVE_PASSPHRASE = "nobody can type it in when it is needed, so take it off: openssl pkey -in {} -out NEW_FILE"
 
@@ -100,18 +107,47 @@ def load_ca_file(context: ssl.SSLContext, path: str) -> None:
         raise ConfigError(f"Couldn't parse PEM in: {path}{_binary_hint('certificate', path)}")
 
 
+def load_system_cas(context: ssl.SSLContext) -> None:
+    """Trusts what OpenSSL finds by itself, and what Go finds: the first bundle that exists, and every file in the
+    folders, whatever its name. ``SSL_CERT_FILE`` replaces the bundles, and ``SSL_CERT_DIR`` the folders.
+    """
+    context.load_default_certs()
+    bundles = [os.environ["SSL_CERT_FILE"]] if os.environ.get("SSL_CERT_FILE") else SYSTEM_CA_BUNDLES
+    paths = [path for path in bundles if os.access(path, os.R_OK)][:1]
+    for folder in (os.environ.get("SSL_CERT_DIR") or SYSTEM_CA_FOLDERS).split(":"):
+        with suppress(OSError), os.scandir(folder) as entries:
+            paths += [entry.path for entry in entries]
+    # Most certificates are there three times, and OpenSSL takes a millisecond for each that it parses.
+    seen_files = set()
+    seen = set(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
+    for path in paths:
+        with suppress(OSError):
+            found = os.stat(path)  # noqa: PTH116 - commands start without pathlib
+            if not stat.S_ISREG(found.st_mode) or (found.st_dev, found.st_ino) in seen_files:
+                continue
+            seen_files.add((found.st_dev, found.st_ino))
+            for block in blocks(read_data(path)):
+                if block.is_certificate and block.text not in seen:
+                    seen.add(block.text)
+                    with suppress(ssl.SSLError):
+                        context.load_verify_locations(cadata=block.text)
+
+
 def verifying_context(ca_pem: str = "") -> ssl.SSLContext:
     """A client context for third-party servers that verifies certificate and host name. Reads files: some milliseconds.
 
-    ``ca_pem``: the CA's certificate; empty: the system's trust store. Raises ConfigError if it is not PEM. Private CAs
-    often issue certificates that the strict check of Python 3.13 rejects (no Authority Key Identifier), and that all
-    other programs accept.
+    ``ca_pem``: the CA's certificate; empty: the system's trust store. Raises ConfigError if it is not PEM. It is not
+    Python's default context: from 3.13 on, that rejects certificates without an Authority Key Identifier, which private
+    CAs often issue and all other programs accept.
     """
     ca_certs = "".join(block.text for block in blocks_in(ca_pem) if block.is_certificate)
     if ca_pem and not ca_certs:
         raise ConfigError("the certificate of the authority cannot be read")  # the system's CAs would trust too much
-    context = ssl.create_default_context(cadata=ca_certs or None)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if ca_certs:
+        context.load_verify_locations(cadata=ca_certs)
+    else:
+        load_system_cas(context)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an intermediate CA may be the trust anchor
     return context
 

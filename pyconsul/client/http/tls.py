@@ -64,7 +64,7 @@ def _load_ca_certificates(made: ssl.SSLContext, settings: Settings) -> None:
         except OSError as error:
             raise SettingsError(go_error("lstat", settings.ca_path, error)) from error
     else:
-        made.load_default_certs()
+        pem.load_system_cas(made)
     for path in files:
         try:
             pem.load_ca_file(made, path)

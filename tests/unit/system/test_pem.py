@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import pkcs12
 
 from pyconsul.errors import ConfigError
-from pyconsul.system.pem import load_ca_file, use_certificate
+from pyconsul.system.pem import load_ca_file, use_certificate, verifying_context
 from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
 
 
@@ -114,3 +115,21 @@ def test_a_damaged_certificate_among_others_is_left_out(authority: KeyPair, tmp_
     (tmp_path / "ca").write_bytes(pem.replace(b"MII", b"NII", 1))
     with pytest.raises(ConfigError, match="Couldn't parse PEM"):
         load_ca_file(context, str(tmp_path / "ca"))
+
+
+@pytest.mark.parametrize("place", ["SSL_CERT_DIR", "SSL_CERT_FILE", "folder", "bundle"])
+def test_the_authorities_of_the_system_may_have_any_file_name(
+    place: str, authority: KeyPair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "company.crt"
+    file.write_bytes(b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n" + authority.certificate_pem)
+    (tmp_path / "folder").mkdir()
+    (tmp_path / "dangling").symlink_to("nothing")
+    os.mkfifo(tmp_path / "pipe")
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda _: None)
+    monkeypatch.setattr("pyconsul.system.pem.SYSTEM_CA_FOLDERS", str(tmp_path) if place == "folder" else "")
+    monkeypatch.setattr("pyconsul.system.pem.SYSTEM_CA_BUNDLES", ["nothing", str(file)] if place == "bundle" else [])
+    for name, value in {"SSL_CERT_DIR": f"nothing:{tmp_path}", "SSL_CERT_FILE": str(file)}.items():
+        monkeypatch.setenv(name, value if place == name else "")
+    trusted = verifying_context().get_ca_certs(binary_form=True)
+    assert trusted == [ssl.PEM_cert_to_DER_cert(authority.certificate_pem.decode())]
