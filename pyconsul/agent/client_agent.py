@@ -169,6 +169,7 @@ class ClientAgent(MemberAgent):
         context = self.rpc.dialer.context
         if context is not None:
             use_pem(context, self._certificate.pem)
+        self.local.tls.use_issued(self._certificate.pem)
 
     def _configured(self, config: RuntimeConfig) -> None:
         self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds

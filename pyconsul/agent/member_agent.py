@@ -201,6 +201,8 @@ class MemberAgent(AgentOperations):
         config = self.config
         await self._start_core()
         await self._start_gossip()
+        await self.local.tls.configure(config)
+        self.local.state.discards_output = config.discard_check_output
         await self.local.load()
         await register_configured(self.local, config)
         await self._start_dns(config)
@@ -285,6 +287,7 @@ class MemberAgent(AgentOperations):
         config = await asyncio.to_thread(read_configuration)  # slow with many services
         await register_configured(self.local, config)
         try:
+            await self.local.tls.configure(config)
             self.http.configure_tls(config)
             self._configure_tls(config)
         except ConfigError as error:
@@ -292,6 +295,7 @@ class MemberAgent(AgentOperations):
         before, self.config = self.config, config
         self.http.configure(config)
         self.tokens.configure(agent_tokens(config))
+        self.local.state.discards_output = config.discard_check_output
         self.local.sync.schedule_full_sync()  # the new tokens may allow what the old ones did not
         self.telemetry.configure(config.telemetry)
         self.dns.configure(config)

@@ -6,15 +6,18 @@ import logging
 import os
 
 from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler
+from pyconsul.codec.url import without_password
 from pyconsul.codec.utf8 import to_text
-from pyconsul.local.check_http import reason, verifying
 from pyconsul.local.check_script import Output
 from pyconsul.local.definitions import OUTPUT_BYTES_MAX
-from pyconsul.net.proxy import proxy_for
-from pyconsul.system.lazy_import import import_in_thread
+from pyconsul.net.outbound.fetch import Request, fetch
+from pyconsul.net.outbound.message import with_defaults
+from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import exit_text
 from pyconsul.system.processes import StartError, child_process
+
+DEFAULT_HEADERS = [("User-Agent", "pyconsul"), ("Content-Type", "application/json")]
 
 
 async def handle(handler: ScriptHandler | HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
@@ -42,26 +45,18 @@ async def _run(script: ScriptHandler, payload: bytes, index: int, logger: loggin
 
 
 async def _send(handler: HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
-    await import_in_thread("aiohttp")
-    import aiohttp
-
-    headers = [("Content-Type", "application/json"), ("X-Consul-Index", str(index)), *handler.headers]
-    timeout = aiohttp.ClientTimeout(total=handler.timeout_s)
-    context, proxy = await verifying(handler.verifies), proxy_for(handler.url)
+    headers = [*with_defaults(handler.headers, DEFAULT_HEADERS), ("X-Consul-Index", str(index))]
+    request, url = (
+        Request(handler.method, handler.url, headers, payload, Tls(handler.verifies)),
+        without_password(handler.url),
+    )
     try:
-        async with (
-            aiohttp.ClientSession(timeout=timeout) as session,
-            session.request(
-                handler.method, handler.url, data=payload, headers=headers, ssl=context, proxy=proxy
-            ) as response,
-        ):
-            text = to_text(await response.content.read(OUTPUT_BYTES_MAX))
-    except (aiohttp.ClientError, OSError, ValueError) as error:
-        why = "context deadline exceeded" if isinstance(error, TimeoutError) else reason(error)
-        logger.error("Failed to invoke http watch handler", extra=pairs(watch=handler.url, error=why))
+        response = await fetch(request, handler.timeout_s, OUTPUT_BYTES_MAX)
+    except OSError as error:
+        logger.error("Failed to invoke http watch handler", extra=pairs(watch=url, error=str(error)))
         return
-    logged = pairs(watch=handler.url, status=f"{response.status} {response.reason}", output=text)
-    if 200 <= response.status < 300:
+    logged = pairs(watch=url, status=response.status, output=to_text(response.tail))
+    if 200 <= response.code < 300:
         logger.debug("http watch handler output", extra=logged)
     else:
         logger.error("http watch handler failed with output", extra=logged)

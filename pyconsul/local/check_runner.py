@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import NamedTuple
 
 from pyconsul.codec.duration import SECOND
@@ -18,6 +19,7 @@ from pyconsul.local.check_http import run_http
 from pyconsul.local.check_http2 import run_grpc, run_h2ping
 from pyconsul.local.check_script import run_script
 from pyconsul.local.check_sockets import run_tcp, run_udp
+from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.model.catalog import CRITICAL, WARNING
 from pyconsul.system.clock import Random
@@ -60,6 +62,12 @@ PROBES: Mapping[str, Probe] = {
     "docker": Probe(check_docker.run_docker, 30.0, check_docker.why_not, is_script=True),
     "os_service": Probe(check_os_service.run_os_service, 30.0, check_os_service.why_not),
 }
+
+
+def probes_with(tls: CheckTls) -> dict[str, Probe]:
+    """``PROBES``, of which those that speak TLS use these certificates."""
+    secured = {"http": run_http, "grpc": run_grpc, "h2ping": run_h2ping}
+    return {**PROBES, **{kind: Probe(partial(run, tls=tls)) for kind, run in secured.items()}}
 
 
 def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None:

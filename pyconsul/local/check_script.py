@@ -44,7 +44,8 @@ async def run_program(args: Sequence[str], timeout_s: float, output_bytes_max: i
     except TimeoutError:
         if process.returncode is None:
             _unkillable[key] = process
-        return CRITICAL, f"Timed out ({format_seconds(timeout_s)}) running check"
+        printed = output.text()
+        return CRITICAL, f"Timed out ({format_seconds(timeout_s)}) running check" + (printed and f"\n\n{printed}")
     return STATUSES.get(code, CRITICAL), output.text()
 
 

@@ -19,7 +19,8 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, PyconsulError, StorageError
 from pyconsul.local.anti_entropy import AntiEntropy
 from pyconsul.local.check_alias import alias_result
-from pyconsul.local.check_runner import PROBES, CheckRunner, Probe, must_be_runnable
+from pyconsul.local.check_runner import CheckRunner, Probe, must_be_runnable, probes_with
+from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, Result
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport
@@ -66,7 +67,9 @@ class LocalServices:
         """Persisted checks whose service may come from a configuration file. ``configure`` restores or drops them."""
         self._reports: dict[str, SavedReport] = {}
         """TTL updates from before the restart, until ``configure`` has determined which checks exist."""
-        self._runner = CheckRunner(self._report, random, logger, {**PROBES, "alias": Probe(self.run_alias)})
+        self.tls = CheckTls()
+        probes = {**probes_with(self.tls), "alias": Probe(self.run_alias)}
+        self._runner = CheckRunner(self._report, random, logger, probes)
         self._changing = asyncio.Lock()
         self._wake = asyncio.Event()
         self.sync = AntiEntropy(state, consensus, node, clock, random, logger, self._wake)

@@ -53,6 +53,8 @@ class LocalState:
         """Secrets of the tokens that registered services, by service ID. Anti-entropy syncs each service with its
         token.
         """
+        self.discards_output = False
+        """``discard_check_output``: from now on, checks have no output."""
         self.dirty_node = False
         self.dirty_services: set[str] = set()
         self.dirty_checks: set[str] = set()
@@ -147,7 +149,7 @@ class LocalState:
             name=definition.name,
             status=old.record.status if old is not None else definition.status or CRITICAL,
             notes=definition.notes,
-            output=old.record.output if old is not None else "",
+            output=old.record.output if old is not None and not self.discards_output else "",
             service_id=definition.service_id,
             service_name=service.service if service is not None else "",
             service_tags=service.tags if service is not None else [],
@@ -215,7 +217,7 @@ class LocalState:
             check.critical_since = None
         elif check.critical_since is None:
             check.critical_since = now
-        old = check.record
+        old, output = check.record, "" if self.discards_output else output
         if (old.status, old.output) == (status, output):
             return
         check.record = msgspec.structs.replace(old, status=status, output=output)
@@ -233,6 +235,7 @@ class LocalState:
         """Restores a status from before a restart or reload. It is no result, so it does not start
         ``critical_since``.
         """
+        output = "" if self.discards_output else output
         check.record = msgspec.structs.replace(check.record, status=status, output=output)
         self.dirty_checks.add(check.record.check_id)
         self._aliases.changed(check.record.service_id)

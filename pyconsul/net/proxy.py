@@ -22,6 +22,7 @@ def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
     address = None
     with suppress(ValueError):
         address = ip_address(host)
+        address = getattr(address, "ipv4_mapped", None) or address
     if address is not None and address.is_loopback:
         return None
     excluded = environ.get("NO_PROXY") or environ.get("no_proxy") or ""

@@ -21,6 +21,7 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.pattern import Pattern
+from pyconsul.codec.url import parse_url
 from pyconsul.codec.utf8 import to_text
 from pyconsul.dns.backend import LocalDnsBackend
 from pyconsul.dns.responder import DnsMetrics, Responder
@@ -40,6 +41,8 @@ from pyconsul.model.prepared_query import PREPARED_QUERY, PreparedQuery
 from pyconsul.model.user_event import EVENT_PREFIX
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL
 from pyconsul.net.http.protocol import HttpProtocol
+from pyconsul.net.outbound.http1 import ResponseReader
+from pyconsul.net.outbound.stream import PIECE_BYTES
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
@@ -332,6 +335,24 @@ def dns_answer(data: bytes, turn: Turn) -> None:
     read_records(data)
 
 
+def http_response(data: bytes, turn: Turn) -> None:
+    """What the target of an HTTP check sends."""
+    pieces = (data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES))
+
+    async def read() -> bytes:
+        turn()
+        return next(pieces, b"")
+
+    async def follow() -> None:
+        reader = ResponseReader(read)
+        head = await reader.head()
+        parse_url(head.first("location"), parse_url("http://web/a/b"))
+        async for _ in reader.body():
+            pass
+
+    asyncio.run(follow())
+
+
 def user_event(data: bytes, turn: Turn) -> None:
     """The payload of an event, for an agent with some services."""
     EventBuffer().receive(EVENT_PREFIX + "deploy", data, 1, "host-1", SERVICES)
@@ -339,6 +360,7 @@ def user_event(data: bytes, turn: Turn) -> None:
 
 TARGETS: dict[str, Target] = {
     "http": http,
+    "http-response": http_response,
     "json": json_body,
     "query": query,
     "pattern": pattern,

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from pyconsul.local import check_http, check_http2
+from pyconsul.net.outbound.tls import SYSTEM_CONTEXTS
 from pyconsul.system.pem import use_pem
 from pyconsul_cli.certificates import create_ca, create_certificate
 
@@ -43,11 +43,6 @@ def home_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ssl.S
     use_pem(context, (made.key_pem + plain.public_bytes(serialization.Encoding.PEM)).decode())
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
-    forget_authorities()
+    SYSTEM_CONTEXTS.forget()
     yield context
-    forget_authorities()
-
-
-def forget_authorities() -> None:
-    check_http._context.cache_clear()
-    check_http2._tls_context.cache_clear()
+    SYSTEM_CONTEXTS.forget()

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import pytest
 
 from pyconsul.local.check_http import run_http
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from tests.unit.local.listening import listening
 
 LONG_S = 60.0
 OK = b"HTTP/1.1 200 OK\r\n"
@@ -23,22 +25,15 @@ async def serving(
 ) -> AsyncIterator[tuple[str, list[bytes]]]:
     """The server's address, and the heads of the requests it got."""
     asked: list[bytes] = []
-    ended = asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         asked.append(await reader.readuntil(b"\r\n\r\n"))
         writer.write(answer)
         if not hang_up:
             await reader.read()
-        writer.close()
-        with suppress(ConnectionError):
-            await writer.wait_closed()
-        ended.set()
 
-    server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=context)
-    async with server:
-        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}", asked
-        await ended.wait()
+    async with listening(serve, context) as port:
+        yield f"127.0.0.1:{port}", asked
 
 
 @pytest.mark.parametrize(
@@ -78,7 +73,7 @@ async def test_a_url_without_a_host_is_on_this_machine() -> None:
         definition = CheckDefinition(http=f"http://:{address.partition(':')[2]}/up", method="POST", body="hello")
         assert (await run_http(definition, LONG_S))[0] == PASSING
     assert asked[0].startswith(b"POST /up ")
-    assert b"Encoding:" not in asked[0] and b"Content-Type:" not in asked[0], "nothing that nobody asked for"
+    assert b"Content-Type:" not in asked[0], "nothing that nobody asked for"
 
 
 async def test_a_given_authorization_counts_more_than_the_credentials_in_the_url() -> None:
@@ -100,3 +95,60 @@ async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) 
         assert status == CRITICAL and "certificate verify failed" in output
         trusting = CheckDefinition(http=f"https://{address}", tls_skip_verify=True)
         assert (await run_http(trusting, LONG_S))[0] == PASSING
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        b"HTTP/1.1  200 OK\nContent-Length: 2\nContent-Length: 2\nA b : c\n\td\n\nhi!",
+        b"HTTP/1.1 100 Continue\r\n\r\n" + OK + b"A: b\r\n" * 200 + b"\r\nhi",
+        OK + b"Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n1;a\r\nh\r\n1\r\ni\r\n0\r\n\r\n",
+        OK + b"Content-Encoding: gzip\r\n\r\n" + gzip.compress(b"h", mtime=0) + gzip.compress(b"i", mtime=0),
+    ],
+    ids=["sloppy", "many headers", "a length beside chunks", "gzip"],
+)
+async def test_odd_responses(response: bytes) -> None:
+    async with serving(response) as (address, _):
+        output = f"HTTP GET http://{address}: 200 OK Output: hi"
+        assert await run_http(CheckDefinition(http=f"http://{address}"), LONG_S) == (PASSING, output)
+
+
+@pytest.mark.parametrize(
+    ("response", "cause"),
+    [
+        (b"", "EOF: the server closed the connection without a response"),
+        (OK + b"Server: x\r\n", "unexpected EOF: the response ended within its head"),
+        (b"SSH-2.0\r\n", 'malformed HTTP response "SSH-2.0"'),
+        (b"HTTP/1.1 302 Found\r\nLocation: /\r\n\r\n", "stopped after 10 redirects"),
+    ],
+)
+async def test_the_output_names_the_cause_but_not_the_password(response: bytes, cause: str) -> None:
+    async with serving(response) as (address, _):
+        status, output = await run_http(CheckDefinition(http=f"http://u:secret@{address}/"), LONG_S)
+    assert status == CRITICAL and output.endswith(f'{address}/": {cause}') and "secret" not in output
+
+
+async def test_a_server_that_closes_in_the_handshake() -> None:
+    async with listening(lambda reader, _: reader.read(1)) as port:
+        _, output = await run_http(CheckDefinition(http=f"https://127.0.0.1:{port}", tls_skip_verify=True), LONG_S)
+    assert output.endswith("tls: the server closed the connection during the handshake")
+
+
+@pytest.mark.parametrize(("host", "code", "method"), [("127.0.0.1", 302, b"GET"), ("localhost", 307, b"PUT")])
+async def test_secrets_follow_a_redirect_on_the_same_host_only(host: str, code: int, method: bytes) -> None:
+    async with serving(OK + b"\r\n") as (there, asked):
+        there = there.replace("127.0.0.1", host)
+        async with serving(f"HTTP/1.1 {code} Moved\r\nLocation: http://{there}/\r\n\r\n".encode()) as (here, _):
+            header = {"Authorization": ["secret"], "Cookie": ["secret"], "Host": ["web"]}
+            definition = CheckDefinition(http=f"http://{here}", method="PUT", header=header)
+            assert (await run_http(definition, LONG_S))[0] == PASSING
+    assert asked[0].startswith(method + f" / HTTP/1.1\r\nHost: {there}\r\n".encode())
+    assert asked[0].count(b"secret") == (2 if host == "127.0.0.1" else 0)
+
+
+async def test_the_proxy_of_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving(OK + b"\r\n") as (proxy, asked):
+        monkeypatch.setenv("HTTP_PROXY", f"u:p@{proxy}")
+        monkeypatch.setenv("NO_PROXY", "other")
+        assert (await run_http(CheckDefinition(http="http://0.0.0.0:1/up"), LONG_S))[0] == PASSING
+    assert asked[0].startswith(b"GET http://0.0.0.0:1/up ") and b"Proxy-Authorization: Basic dTpw" in asked[0]

@@ -6,6 +6,7 @@ import asyncio
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 from h2.config import H2Configuration
@@ -16,13 +17,16 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.local.check_http2 import decode_response, encode_request, run_grpc, run_h2ping
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING
+from tests.unit.local.listening import Serve, listening
 
 LONG_S = 60.0
 SERVICES = {b"": 1, b"db": 1, b"cache": 2}
 """Serving statuses of the server below, by the name of the service."""
 
 
-async def health_server(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def health_server(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, authorities: list[str] | None = None
+) -> None:
     """Answers gRPC's health question, and pings."""
     h2 = H2Connection(H2Configuration(client_side=False, header_encoding="utf-8"))
     h2.initiate_connection()
@@ -32,6 +36,8 @@ async def health_server(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
         for event in h2.receive_data(data):
             if isinstance(event, RequestReceived):
                 path = next(str(value) for name, value in event.headers if str(name) == ":path")
+                if authorities is not None:
+                    authorities += [str(value) for name, value in event.headers if str(name) == ":authority"]
             elif isinstance(event, DataReceived):
                 asked += event.data
             elif isinstance(event, StreamEnded):
@@ -62,10 +68,9 @@ async def other_language(reader: asyncio.StreamReader, writer: asyncio.StreamWri
 
 
 @asynccontextmanager
-async def serving(kind: object = health_server, context: ssl.SSLContext | None = None) -> AsyncIterator[str]:
-    server = await asyncio.start_server(kind, "127.0.0.1", 0, ssl=context)  # type: ignore[arg-type]
-    async with server:
-        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+async def serving(kind: Serve = health_server, context: ssl.SSLContext | None = None) -> AsyncIterator[str]:
+    async with listening(kind, context) as port:
+        yield f"127.0.0.1:{port}"
 
 
 @pytest.mark.parametrize(
@@ -134,3 +139,14 @@ def test_messages() -> None:
     assert decode_response(bytes(5)) == "UNKNOWN"
     assert decode_response(b"") == "UNKNOWN"
     assert decode_response(b"\x00\x00\x00\x00\x02\x08\x09") == "9"
+
+
+async def test_the_authority_of_a_grpc_check(untrusted: ssl.SSLContext) -> None:
+    authorities: list[str] = []
+    serve = partial(health_server, authorities=authorities)
+    async with listening(serve) as port:
+        await run_grpc(CheckDefinition(grpc=f":{port}"), LONG_S)
+    async with serving(serve, untrusted) as address:
+        definition = CheckDefinition(grpc=address, grpc_use_tls=True, tls_skip_verify=True, tls_server_name="web")
+        await run_grpc(definition, LONG_S)
+    assert authorities == [f"localhost:{port}", "web"]

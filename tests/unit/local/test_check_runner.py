@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -14,23 +13,7 @@ from pyconsul.local.check_runner import CheckRunner, Probe, Threshold
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import seeded_random
-
-Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
-
-
-@asynccontextmanager
-async def listening(serve: Serve) -> AsyncIterator[int]:
-    """A server on loopback; its port."""
-
-    async def one(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
-            await serve(reader, writer)
-        finally:
-            writer.close()
-
-    server = await asyncio.start_server(one, "127.0.0.1", 0)
-    async with server:
-        yield server.sockets[0].getsockname()[1]
+from tests.unit.local.listening import Serve, listening
 
 
 def answering(head: bytes, body: bytes = b"", seen: list[bytes] | None = None) -> Serve:
@@ -69,9 +52,7 @@ async def test_http_statuses(runner: CheckRunner, head: bytes, status: str) -> N
         assert await runner.once(CheckDefinition(http=url)) == (status, f"HTTP GET {url}: {head.decode()} Output: ")
 
 
-@pytest.mark.parametrize(
-    "head", [b"503 Hors service, r\xe9essayez", b"302 Found\r\nLocation: ftp://r\xe9seau/", b"500 \xed\xa0\x80"]
-)
+@pytest.mark.parametrize("head", [b"503 Hors service, r\xe9essayez", b"500 \xed\xa0\x80"])
 async def test_bytes_that_are_no_utf_8_are_replaced_in_the_output(runner: CheckRunner, head: bytes) -> None:
     async with listening(answering(head)) as port:
         status, output = await runner.once(CheckDefinition(http=f"http://127.0.0.1:{port}/"))
@@ -107,9 +88,12 @@ async def test_nobody_answers_an_http_check(runner: CheckRunner) -> None:
     async with listening(nothing) as port:
         url = f"http://127.0.0.1:{port}/"
         late = await runner.once(CheckDefinition(http=url, timeout_ns=SECOND // 20))
-    assert late == (CRITICAL, f'Get "{url}": context deadline exceeded')
+    assert late == (
+        CRITICAL,
+        f'Get "{url}": context deadline exceeded (Client.Timeout exceeded while awaiting headers)',
+    )
     status, output = await runner.once(CheckDefinition(http=url))
-    assert status == CRITICAL and output == f'Get "{url}": connect: connection refused'
+    assert status == CRITICAL and output == f'Get "{url}": dial tcp 127.0.0.1:{port}: connect: connection refused'
     status, output = await runner.once(CheckDefinition(http="no url"))
     assert status == CRITICAL and output.startswith('Get "no url": ')
 

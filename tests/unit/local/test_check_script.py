@@ -192,3 +192,11 @@ def test_a_shell_that_cannot_start_a_script_from_windows(tmp_path: Path) -> None
         command = f"{script} now"
         code = subprocess.run(["/bin/sh", "-c", command], stderr=subprocess.DEVNULL, check=False).returncode
         assert exit_text(code, command) == why
+
+
+async def test_a_timeout_keeps_what_was_printed() -> None:
+    for timeout_s in (0.1, 1.0, LONG_S):  # with more time if it never began
+        status, output = await shell("echo waiting; exec sleep 100", timeout_s)
+        if not output.endswith("running check"):
+            break
+    assert status == CRITICAL and output.endswith(") running check\n\nwaiting\n")

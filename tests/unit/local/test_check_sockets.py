@@ -1,4 +1,4 @@
-"""UDP checks. (TCP checks: test_check_runner.py)"""
+"""UDP checks, and the addresses of TCP checks."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyconsul.local.check_sockets import run_udp
+from pyconsul.local.check_sockets import run_tcp, run_udp
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING
+from pyconsul.net.outbound import addresses
+from tests.unit.local.listening import listening
 
 FOR_EVER_S = 1e5
 
@@ -56,3 +58,26 @@ async def test_an_address_without_a_host_is_on_this_machine(listener: socket.soc
 async def test_bad_addresses_are_critical() -> None:
     assert (await run_udp(CheckDefinition(udp="no port"), FOR_EVER_S))[0] == CRITICAL
     assert (await run_udp(CheckDefinition(udp="127.0.0.1:99999"), FOR_EVER_S))[0] == CRITICAL
+
+
+async def test_a_port_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with listening(lambda reader, _: reader.read()) as port:
+        monkeypatch.setattr(socket, "getservbyname", lambda *asked: {("postgresql", "tcp"): port}[asked])
+        assert await run_tcp(CheckDefinition(tcp=":PostgreSQL"), 60) == (PASSING, "TCP connect :PostgreSQL: Success")
+
+
+async def test_a_silent_address_does_not_hide_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop = asyncio.get_running_loop()
+    connect = addresses._connect
+
+    async def look_up(*_: object, **__: object) -> list[tuple[object, ...]]:
+        return [(socket.AF_INET, 0, 0, "", (host, port)) for host in ("127.0.0.2", "127.0.0.3", "127.0.0.1")]
+
+    async def silent_first(connection: socket.socket, target: tuple[str, int]) -> None:
+        await (asyncio.Event().wait() if target[0] == "127.0.0.2" else connect(connection, target))
+
+    async with listening(lambda reader, _: reader.read()) as port:
+        monkeypatch.setattr(loop, "getaddrinfo", look_up)
+        monkeypatch.setattr(addresses, "_connect", silent_first)
+        monkeypatch.setattr(addresses, "NEXT_ADDRESS_SECONDS", 0.01)
+        assert (await run_tcp(CheckDefinition(tcp=f"web:{port}"), 60))[0] == PASSING

@@ -167,3 +167,14 @@ def test_scripts_are_off_unless_configured() -> None:
     with pytest.raises(CallerError, match="Scripts are disabled"):
         must_be_runnable(script, scripts_enabled=False)
     must_be_runnable(script, scripts_enabled=True)
+
+
+def test_discarded_output_causes_no_writes() -> None:
+    here = state()
+    here.discards_output = True
+    here.add_service(service(), [ttl(seconds=10)], 0)
+    here.restore_status(here.checks["c"], PASSING, "from before the restart")
+    here.forget_changes()
+    assert here.update_ttl("c", PASSING, "fine", 1).record.output == ""
+    assert not here.has_changes and here.checks["c"].output_due is None
+    assert [(each.record.status, each.record.output) for each in here.expire(11)] == [(CRITICAL, "")]

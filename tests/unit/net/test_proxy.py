@@ -25,6 +25,7 @@ PROXIES = {"HTTPS_PROXY": "http://proxy:3128", "http_proxy": "proxy:80"}
         ("https://a.example", "a.example:8443", "http://proxy:3128"),
         ("https://a.example", "*", None),
         ("https://localhost", "", None),
+        ("https://[::ffff:127.0.0.1]", "", None),
         ("https://127.0.0.1:6443", "", None),
     ],
 )

@@ -1,0 +1,136 @@
+"""Reads ``http://`` and ``https://`` URLs by Go's rules, which decide what a check or a watch handler requests."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+from urllib.parse import quote as percent_encode
+
+from pyconsul.codec.percent import is_malformed, unescape
+from pyconsul.codec.quote import quote
+from pyconsul.errors import DecodeError
+
+PORTS = {"http": "80", "https": "443"}
+URL_LENGTH_MAX = 65_536
+
+_parts = re.compile(r"(?:([A-Za-z][A-Za-z0-9+.-]*):)?(?://([^/?#]*))?([^?#]*)(\?[^#]*)?(?:#(.*))?", re.DOTALL).match
+_control = re.compile(r"[\x00-\x1f\x7f]").search
+_beyond_userinfo = re.compile(r"[^\w.:~!$&'()*+,;=%@-]", re.ASCII).search
+_beyond_path = re.compile(r"[^\w.:~!$&'()*+,;=%@/\[\]-]", re.ASCII).search
+_beyond_host = re.compile(r"[ \\^`{|}]").search
+_password = re.compile(r"^([^/]*//[^/?#:]*:)[^/?#]*@")
+
+
+class Url(NamedTuple):
+    """``host``: without brackets. ``port``: as given. ``path``: percent-encoded. ``query``: with its ``?``."""
+
+    scheme: str
+    userinfo: str | None
+    host: str
+    port: str
+    path: str
+    query: str
+
+    @property
+    def authority(self) -> str:
+        """Host and port for the ``Host`` header, which has no IPv6 zone."""
+        host = f"[{self.host.partition('%')[0]}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}" if self.port else host
+
+    @property
+    def address(self) -> str:
+        """``host:port`` to connect to."""
+        return f"{f'[{self.host}]' if ':' in self.host else self.host}:{self.port or PORTS.get(self.scheme, '1080')}"
+
+    @property
+    def credentials(self) -> tuple[bytes, bytes] | None:
+        """User name and password."""
+        if self.userinfo is None:
+            return None
+        user, _, password = self.userinfo.encode().partition(b":")
+        return unescape(user), unescape(password)
+
+    def __str__(self) -> str:
+        """Without credentials."""
+        return f"{self.scheme}://{self.authority}{self.path}{self.query}"
+
+
+def parse_url(text: str, base: Url | None = None, schemes: tuple[str, ...] = tuple(PORTS)) -> Url:
+    """The URL, or with ``base`` the target of a reference such as a ``Location``. Raises DecodeError."""
+    if len(text) > URL_LENGTH_MAX:
+        raise DecodeError(f"the URL is longer than {URL_LENGTH_MAX} characters")
+    parts = _parts(text)
+    if parts is None or _control(text):
+        raise DecodeError("invalid control character in URL")
+    given, authority, path, query, fragment = parts.groups()
+    scheme = (given or (base.scheme if base else "")).lower()
+    if scheme not in schemes:
+        raise DecodeError(f"unsupported protocol scheme {quote(scheme)}: the URL must begin with http:// or https://")
+    _unescaped(fragment or "")
+    decoded = _unescaped(path)
+    if _beyond_path(path):
+        path = percent_encode(decoded, safe="$&+,/:;=@")
+    if base is None or given or authority:
+        return Url(scheme, *_authority(authority or ""), _without_dots(path) if base else path, query or "")
+    if not path:
+        return base._replace(path=_without_dots(base.path), query=query or base.query)
+    if not path.startswith("/"):
+        path = f"{base.path.rpartition('/')[0]}/{path}"
+    return base._replace(path=_without_dots(path), query=query or "")
+
+
+def without_password(url: str) -> str:
+    """The text of a URL for messages."""
+    return _password.sub(r"\1***@", url)
+
+
+def _unescaped(text: str) -> bytes:
+    data = text.encode("utf-8", "surrogateescape")
+    if is_malformed(data):
+        raise DecodeError("invalid URL escape: write a percent sign as %25")
+    return unescape(data)
+
+
+def _authority(text: str) -> tuple[str | None, str, str]:
+    """Userinfo, host and port. A port alone is on this machine."""
+    userinfo, at, address = text.rpartition("@")
+    if _beyond_userinfo(userinfo):
+        raise DecodeError("invalid userinfo: percent-encode the special characters of user name and password")
+    _unescaped(userinfo)
+    if not address:
+        raise DecodeError("no Host in request URL")
+    host, colon, port = address.rpartition(":")
+    if not colon or (address.startswith("[") and address.endswith("]")):
+        host, port = address, ""
+    if port and not (port.isascii() and port.isdecimal()):
+        raise DecodeError(f"invalid port {quote(f':{port}')} after host")
+    if host.startswith("[") and host.endswith("]"):
+        host = host[1:-1]
+    elif ":" in host:
+        raise DecodeError("too many colons in address: an IPv6 address needs brackets")
+    host = _unescaped(host).decode("utf-8", "replace")
+    if found := _beyond_host(host) or _control(host):
+        raise DecodeError(f"invalid character {quote(found[0])} in host name")
+    return userinfo if at else None, ascii_host(host) or "127.0.0.1", port
+
+
+def ascii_host(host: str) -> str:
+    """An international name in Punycode. Raises DecodeError."""
+    try:
+        return host if host.isascii() else host.encode("idna").decode()
+    except UnicodeError as error:
+        raise DecodeError(f"invalid host name {quote(host)}") from error
+
+
+def _without_dots(path: str) -> str:
+    """Resolves the segments ``.`` and ``..`` of an absolute path."""
+    segments = path.split("/")[1:]
+    kept: list[str] = []
+    for segment in segments:
+        if segment == "..":
+            del kept[-1:]
+        elif segment != ".":
+            kept.append(segment)
+    if segments and segments[-1] in (".", ".."):
+        kept.append("")
+    return "/".join(["", *kept])

@@ -1,0 +1,64 @@
+"""The certificates and authorities that checks use: the system's, or the agent's (``enable_agent_tls_for_checks``)."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec.structs import replace
+
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import TlsProtocolConfig
+from pyconsul.config.tls_context import outgoing_context
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.net.outbound.tls import ANY_HTTP, ONLY_HTTP1, ONLY_HTTP2, SYSTEM_CONTEXTS, Contexts, Tls, accept_as_go
+from pyconsul.system.pem import load_system_cas, use_pem
+
+
+class CheckTls:
+    """Uses the system's authorities and no certificate until ``configure`` says otherwise."""
+
+    def __init__(self) -> None:
+        self._contexts: Contexts = {}
+        self._server_name = ""
+        self._issued_pem = ""
+
+    def of(self, definition: CheckDefinition, protocols: tuple[str, ...]) -> Tls:
+        name = definition.tls_server_name or self._server_name
+        return Tls(not definition.tls_skip_verify, name, protocols, self._contexts)
+
+    async def configure(self, config: RuntimeConfig) -> None:
+        """Reads the files again, for the next run of each check. Raises ConfigError, with nothing changed."""
+        if config.enable_agent_tls_for_checks:
+            self._contexts = await asyncio.to_thread(_agent_contexts, config.tls.internal_rpc)
+            self._server_name = config.tls.server_name or config.node_name
+            if self._issued_pem:
+                self.use_issued(self._issued_pem)
+        else:
+            self._contexts, self._server_name = {}, ""
+        SYSTEM_CONTEXTS.forget()
+
+    def use_issued(self, pem: str) -> None:
+        """Presents the certificate and key from ``auto_encrypt`` instead of the configured ones."""
+        self._issued_pem = pem
+        for context in self._contexts.values():
+            use_pem(context, pem)
+
+
+WITHOUT_AGENT_TLS = CheckTls()
+
+
+def _agent_contexts(part: TlsProtocolConfig) -> Contexts:
+    """The agent's authorities replace the system's, if it has any."""
+    has_cas = bool(part.ca_file or part.ca_path)
+    contexts: Contexts = {}
+    for verifies in (True, False):
+        for protocols in (ANY_HTTP, ONLY_HTTP1, ONLY_HTTP2):
+            context = contexts[verifies, protocols] = outgoing_context(
+                replace(part, verify_outgoing=verifies and has_cas)
+            )
+            context.set_alpn_protocols(protocols)
+            configured = [cipher["name"] for cipher in context.get_ciphers()] if part.tls_cipher_suites else []
+            accept_as_go(context, verifies, ":".join(configured))
+            if verifies and not has_cas:
+                load_system_cas(context)
+    return contexts

@@ -1,0 +1,126 @@
+"""Resolves ``host:port`` and opens TCP connections."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from contextlib import suppress
+from ipaddress import ip_address
+from itertools import zip_longest
+from typing import Any
+
+from pyconsul.net.outbound.stream import Stream
+from pyconsul.system.oserrors import errno_text
+
+NEXT_ADDRESS_SECONDS = 0.3
+"""How long an address of a host may stay silent before the next one is tried as well (RFC 8305)."""
+
+KNOWN_PORTS = {
+    "tcp": {
+        "ftp": 21, "ssh": 22, "telnet": 23, "smtp": 25, "gopher": 70, "http": 80, "pop3": 110, "imap2": 143,
+        "imap3": 220, "https": 443, "submissions": 465, "ftps": 990, "imaps": 993, "pop3s": 995,
+    },
+    "udp": {"domain": 53},
+}  # fmt: skip
+"""The names that Consul knows even without ``/etc/services``."""
+
+Target = tuple[socket.AddressFamily, tuple[Any, ...]]
+
+
+def split_address(address: str, network: str = "tcp") -> tuple[str, int]:
+    """Host and port. The default host is loopback, and the port may be a service's name. Raises OSError."""
+    host, colon, port = address.rpartition(":")
+    failed = f"dial {network}: address {address}"
+    if not colon or address.endswith("]"):
+        raise OSError(f"{failed}: missing port in address")
+    if "://" in address:
+        raise OSError(f"{failed}: expected host:port, not a URL")
+    if host.startswith("[") and host.endswith("]"):
+        host = host[1:-1]
+    elif ":" in host:
+        raise OSError(f"{failed}: too many colons in address: an IPv6 address needs brackets")
+    digits = port.lstrip().removeprefix("+") or "0"
+    if digits.isascii() and digits.isdecimal():
+        if len(digits.lstrip("0")) > 5 or int(digits) > 65_535:
+            raise OSError(f"{failed}: invalid port")
+        return host or "127.0.0.1", int(digits)
+    try:
+        number = KNOWN_PORTS[network].get(port.lower()) or socket.getservbyname(port.lower(), network)
+    except (OSError, ValueError) as error:
+        raise OSError(f"dial {network}: lookup {network}/{port}: unknown port") from error
+    return host or "127.0.0.1", number
+
+
+async def resolve(address: str, network: str = "tcp") -> list[Target]:
+    """The socket addresses, in the resolver's order but with alternating families. Raises OSError."""
+    host, port = split_address(address, network)
+    with suppress(ValueError):
+        if ip_address(host).version == 4:
+            return [(socket.AF_INET, (host, port))]
+    try:
+        name = host.encode("idna")
+        found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
+    except (OSError, ValueError) as error:  # ValueError: an empty label, for one
+        is_unknown = not isinstance(error, OSError) or error.errno == socket.EAI_NONAME
+        why = "no such host" if is_unknown else str(error.args[-1]).lower()
+        raise OSError(f"dial {network}: lookup {host}: {why}") from error
+    targets: list[Target] = [(family, target) for family, _, _, _, target in found]
+    if host == "::":  # a service that reports this address may listen on IPv4 only
+        targets.append((socket.AF_INET, ("127.0.0.1", port)))
+    first = [each for each in targets if each[0] == targets[0][0]]
+    others = [each for each in targets if each[0] != targets[0][0]]
+    return [each for pair in zip_longest(first, others) for each in pair if each is not None]
+
+
+async def dial(address: str) -> Stream:
+    """A connection to the first address of the host that accepts one. Raises OSError."""
+    targets = await resolve(address)
+    attempts: list[asyncio.Task[socket.socket | OSError]] = []
+    chosen = None
+    try:
+        while chosen is None:
+            if targets:
+                attempts.append(asyncio.create_task(_attempt(*targets.pop(0))))
+            if running := [each for each in attempts if not each.done()]:
+                pause = NEXT_ADDRESS_SECONDS if targets else None
+                await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
+            results = [each.result() for each in attempts if each.done()]
+            chosen = next((each for each in results if isinstance(each, socket.socket)), None)
+            if not targets and chosen is None and len(results) == len(attempts) and isinstance(results[0], OSError):
+                raise OSError(f"dial tcp {address}: connect: {errno_text(results[0])}")
+    finally:
+        for each in attempts:
+            if not each.cancel() and isinstance(spare := each.result(), socket.socket) and spare is not chosen:
+                spare.close()
+    transport, stream = await asyncio.get_running_loop().create_connection(Stream, sock=chosen)
+    stream.transports.append(transport)
+    return stream
+
+
+async def _attempt(family: socket.AddressFamily, target: tuple[Any, ...]) -> socket.socket | OSError:
+    try:
+        connection = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        try:
+            connection.setblocking(False)
+            await _connect(connection, target)
+        except BaseException:
+            connection.close()
+            raise
+    except OSError as error:
+        return error
+    return connection
+
+
+async def _connect(connection: socket.socket, target: tuple[Any, ...]) -> None:
+    """uvloop's ``sock_connect`` resolves the address again, behind all slow lookups, and loses its IPv6 zone."""
+    with suppress(BlockingIOError):
+        connection.connect(target)
+    loop, is_over = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_writer(connection.fileno(), is_over.set)
+    try:
+        await is_over.wait()
+    finally:
+        loop.remove_writer(connection.fileno())
+    if number := connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        raise OSError(number, os.strerror(number))

@@ -1,0 +1,124 @@
+"""Opens a connection: directly or through a proxy, with or without TLS."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager, closing
+from ipaddress import ip_address
+
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.codec.url import Url, parse_url
+from pyconsul.errors import DecodeError
+from pyconsul.net.outbound.addresses import dial, split_address
+from pyconsul.net.outbound.http1 import ResponseReader, encode_head
+from pyconsul.net.outbound.message import Headers
+from pyconsul.net.outbound.stream import Stream
+from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls, secure
+from pyconsul.net.proxy import proxy_for
+
+SOCKS = ("socks5", "socks5h")
+SOCKS_NO_LOGIN, SOCKS_PASSWORD = 0, 2
+SOCKS_IPV4, SOCKS_NAME, SOCKS_IPV6 = 1, 3, 4
+SOCKS_ERRORS = {
+    1: "general SOCKS server failure", 2: "connection not allowed by ruleset", 3: "network unreachable",
+    4: "host unreachable", 5: "connection refused", 6: "TTL expired",
+}  # fmt: skip
+
+
+def proxy_of(scheme: str, address: str) -> Url | None:
+    """The proxy that the environment names for ``host:port``. Raises OSError."""
+    host, port = split_address(address)
+    try:
+        proxy = proxy_for(f"{scheme}://{join_host_port(host, port)}")
+        return parse_url(proxy, schemes=("http", "https", *SOCKS)) if proxy else None
+    except (DecodeError, ValueError) as error:
+        raise OSError(f"cannot use {scheme.upper()}_PROXY for {address}: {error}") from error
+
+
+def basic_authorization(header: str, url: Url) -> Headers:
+    """The header for the URL's credentials, if it has any."""
+    credentials = url.credentials
+    return [(header, f"Basic {b64encode(b':'.join(credentials)).decode()}")] if credentials else []
+
+
+@asynccontextmanager
+async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[Stream]:
+    """A connection to ``host:port``, through a tunnel if there is a proxy. Raises OSError."""
+    host, port = split_address(address)
+    with closing(await (dial(address) if proxy is None else dial_proxy(proxy, tls or Tls()))) as stream:
+        if proxy is not None:
+            try:
+                await (_socks if proxy.scheme in SOCKS else _connect)(stream, proxy, host, port)
+            except (OSError, DecodeError) as error:
+                raise ConnectionError(f"proxy {proxy.address}: {error}") from error
+        if tls is not None:
+            await secure(stream, host, tls)
+        yield stream
+
+
+async def dial_proxy(proxy: Url, tls: Tls) -> Stream:
+    """``tls`` applies if the proxy itself speaks TLS. Raises OSError."""
+    try:
+        with ExitStack() as on_failure:
+            stream = on_failure.enter_context(closing(await dial(proxy.address)))
+            if proxy.scheme == "https":
+                await secure(stream, proxy.host, tls._replace(protocols=ONLY_HTTP1))
+            on_failure.pop_all()
+    except OSError as error:
+        raise ConnectionError(f"proxyconnect tcp: {error}") from error
+    return stream
+
+
+async def _connect(stream: Stream, proxy: Url, host: str, port: int) -> None:
+    """Asks an HTTP proxy for a tunnel."""
+    address = join_host_port(host, port)
+    stream.write(
+        encode_head("CONNECT", address, [("Host", address), *basic_authorization("Proxy-Authorization", proxy)])
+    )
+    # Byte by byte: what follows the head belongs to the tunnel.
+    head = await ResponseReader(lambda: stream.read(1)).head()
+    if head.code != 200:
+        raise ConnectionError(head.status)
+
+
+async def _socks(stream: Stream, proxy: Url, host: str, port: int) -> None:
+    """Asks a SOCKS5 proxy for a tunnel (RFC 1928, 1929)."""
+    credentials = proxy.credentials
+    stream.write(b"\x05" + _counted(bytes([SOCKS_NO_LOGIN, SOCKS_PASSWORD] if credentials else [SOCKS_NO_LOGIN])))
+    version, method = await _exactly(stream, 2)
+    if version != 5:
+        raise ConnectionError("it does not speak SOCKS5")
+    if method == SOCKS_PASSWORD and credentials:
+        stream.write(b"\x01" + b"".join(map(_counted, credentials)))
+        if (await _exactly(stream, 2))[1]:
+            raise ConnectionError("username/password authentication failed")
+    elif method != SOCKS_NO_LOGIN:
+        raise ConnectionError("no acceptable authentication methods")
+    try:
+        packed = ip_address(host).packed
+        target = bytes([SOCKS_IPV4 if len(packed) == 4 else SOCKS_IPV6]) + packed
+    except ValueError:
+        target = bytes([SOCKS_NAME]) + _counted(host.encode())
+    stream.write(b"\x05\x01\x00" + target + port.to_bytes(2))
+    _, code, _, kind = await _exactly(stream, 4)
+    if code:
+        raise ConnectionError(SOCKS_ERRORS.get(code, f"SOCKS error {code}"))
+    length = {SOCKS_IPV4: 4, SOCKS_IPV6: 16}.get(kind) or (await _exactly(stream, 1))[0]
+    await _exactly(stream, length + 2)  # the proxy's own address and port
+
+
+def _counted(data: bytes) -> bytes:
+    if len(data) > 255:
+        raise ConnectionError("SOCKS5 allows names and passwords of 255 bytes at most")
+    return bytes([len(data)]) + data
+
+
+async def _exactly(stream: Stream, count: int) -> bytes:
+    data = b""
+    while len(data) < count:
+        piece = await stream.read(count - len(data))
+        if not piece:
+            raise ConnectionError("unexpected EOF")
+        data += piece
+    return data

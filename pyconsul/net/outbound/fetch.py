@@ -1,0 +1,200 @@
+"""Sends an HTTP request on a connection of its own, and follows redirects."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import zlib
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing, suppress
+from typing import NamedTuple
+
+from pyconsul.codec.quote import quote
+from pyconsul.codec.url import Url, ascii_host, parse_url, without_password
+from pyconsul.errors import DecodeError
+from pyconsul.net.outbound.connect import SOCKS, basic_authorization, connected, dial_proxy, proxy_of
+from pyconsul.net.outbound.http1 import ResponseReader, encode_head
+from pyconsul.net.outbound.http2 import Http2Connection
+from pyconsul.net.outbound.message import Body, Head, Headers
+from pyconsul.net.outbound.tls import Tls
+from pyconsul.system.lazy_import import import_in_thread
+
+REQUESTS_MAX = 10
+BODY_BYTES_MAX = 16 * 1024 * 1024
+"""No more of a body is read, or decompressed."""
+PIECE_COST_BYTES = 256
+"""What a piece of a body counts at least, so that the limit bounds the work, too."""
+INFLATED_BYTES_MAX = 262_144
+"""The most that is decompressed in one turn of the event loop."""
+TIMED_OUT = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+
+REDIRECTS_TO_GET = (301, 302, 303)
+REDIRECTS = (*REDIRECTS_TO_GET, 307, 308)
+
+_SECRET = ("authorization", "www-authenticate", "cookie", "cookie2", "proxy-authorization", "proxy-authenticate")
+_ABOUT_BODY = ("content-encoding", "content-language", "content-location", "content-type")
+_FRAMING = ("host", "content-length", "transfer-encoding", "trailer")
+_is_token = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII).fullmatch
+_control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
+
+
+class Request(NamedTuple):
+    method: str
+    url: str
+    headers: Sequence[tuple[str, str]] = ()
+    body: bytes = b""
+    tls: Tls = Tls()
+    follows_redirects: bool = True
+
+
+class Response(NamedTuple):
+    """``status``: the code with its reason. ``tail``: the end of the body, as far as it came in time."""
+
+    code: int
+    status: str
+    tail: bytes
+
+
+class _Hop(NamedTuple):
+    """The first request, or one after a redirect."""
+
+    method: str
+    url: Url
+    headers: Headers
+    body: bytes
+    referer: str = ""
+
+
+async def fetch(request: Request, timeout_s: float, tail_bytes: int) -> Response:
+    """Once the head of the response is there, nothing that happens to its body is an error.
+
+    Raises OSError with a text such as ``Get "http://web/": stopped after 10 redirects``.
+    """
+    shown, head, tail = without_password(request.url), None, bytearray()
+    try:
+        async with asyncio.timeout(timeout_s):
+            first = hop = _first_hop(request)
+            for _ in range(REQUESTS_MAX):
+                async with _exchange(hop, request.tls) as (found, body):
+                    if not (request.follows_redirects and found.code in REDIRECTS and found.first("location")):
+                        head = found
+                        if hop.method != "HEAD":
+                            await _keep_tail(head, body, tail, tail_bytes)
+                        break
+                hop = _redirected(hop, found, first.url)
+                shown = str(hop.url)
+        why = f"stopped after {REQUESTS_MAX} redirects"
+    except (OSError, DecodeError) as error:
+        why = TIMED_OUT if isinstance(error, TimeoutError) else str(error)
+    if head is None:
+        raise ConnectionError(f"{request.method.capitalize()} {quote(shown)}: {why}")
+    return Response(head.code, head.status, bytes(tail))
+
+
+def _first_hop(request: Request) -> _Hop:
+    if not _is_token(request.method):
+        raise DecodeError(f"invalid method {quote(request.method)}")
+    for name, value in request.headers:
+        if not _is_token(name):
+            raise DecodeError(f"invalid header field name {quote(name)}")
+        if _control(value):
+            raise DecodeError(f"invalid header field value for {quote(name)}: it has a line end or control character")
+    headers = [(name, value.strip(" \t")) for name, value in request.headers]
+    return _Hop(request.method, parse_url(request.url), headers, request.body)
+
+
+def _redirected(hop: _Hop, head: Head, origin: Url) -> _Hop:
+    """The next request. Secrets go to the first host and its subdomains only, on any port."""
+    location = head.first("location")
+    try:
+        url = parse_url(location, hop.url)
+    except DecodeError as error:
+        raise DecodeError(f"failed to follow Location header {quote(location[:200])}: {error}") from error
+    method, body = hop.method, hop.body
+    dropped: list[str] = []
+    if head.code in REDIRECTS_TO_GET:
+        method, body = "HEAD" if method == "HEAD" else "GET", b""
+        dropped += _ABOUT_BODY
+    host, first_host = url.host.lower(), origin.host.lower()
+    if host != first_host and (":" in host or not host.endswith(f".{first_host}")):
+        dropped += _SECRET
+    if location.lower().startswith(("http:", "https:")):
+        dropped.append("host")
+    headers = [each for each in hop.headers if each[0].lower() not in dropped]
+    return _Hop(method, url, headers, body, "" if (hop.url.scheme, url.scheme) == ("https", "http") else str(hop.url))
+
+
+@asynccontextmanager
+async def _exchange(hop: _Hop, tls: Tls) -> AsyncIterator[tuple[Head, Body]]:
+    url = hop.url
+    host = next((_ascii_authority(value) for name, value in hop.headers if name.lower() == "host"), "") or url.authority
+    target, headers = (url.path or "/") + url.query, _headers(hop)
+    proxy = proxy_of(url.scheme, url.address)
+    async with AsyncExitStack() as stack:
+        if proxy is None or url.scheme == "https" or proxy.scheme in SOCKS:
+            security = tls if url.scheme == "https" else None
+            stream = await stack.enter_async_context(connected(url.address, security, proxy))
+        else:
+            stream = stack.enter_context(closing(await dial_proxy(proxy, tls)))
+            target = f"http://{host}{target}"
+            headers += basic_authorization("Proxy-Authorization", proxy)
+        reader: Http2Connection | ResponseReader
+        if stream.protocol == "h2":
+            await import_in_thread("h2.connection")
+            reader = Http2Connection(stream)
+            head = await reader.request(hop.method, url.scheme, host, target, headers, hop.body)
+        else:
+            stream.write(encode_head(hop.method, target, [("Host", host), *headers]) + hop.body)
+            reader = ResponseReader(stream.read)
+            head = await reader.head()
+        yield head, await stack.enter_async_context(aclosing(reader.body()))
+
+
+def _ascii_authority(text: str) -> str:
+    host, colon, port = text.partition(":")
+    return ascii_host(host) + colon + port
+
+
+def _headers(hop: _Hop) -> Headers:
+    """All but ``Host``."""
+    headers = [each for each in hop.headers if each[0].lower() not in _FRAMING]
+    given = {name.lower() for name, value in headers if value}
+    if hop.body or hop.method in ("POST", "PUT", "PATCH"):
+        headers.append(("Content-Length", str(len(hop.body))))
+    if "authorization" not in given:
+        headers += basic_authorization("Authorization", hop.url)
+    if hop.referer and "referer" not in given:
+        headers.append(("Referer", hop.referer))
+    if hop.method != "HEAD" and not given & {"accept-encoding", "range"}:
+        headers.append(("Accept-Encoding", "gzip"))
+    options = ",".join(value.lower() for name, value in headers if name.lower() == "connection")
+    if "close" not in options and not ("upgrade" in options and "upgrade" in given):
+        headers.append(("Connection", "close"))
+    return headers
+
+
+async def _keep_tail(head: Head, body: Body, tail: bytearray, tail_bytes: int) -> None:
+    """Reads the body into ``tail``, which is right whenever this is cancelled or fails."""
+    bytes_left = BODY_BYTES_MAX
+    async with aclosing(_inflated(body) if head.first("content-encoding").lower() == "gzip" else body) as pieces:
+        async for piece in pieces:
+            tail += piece[-tail_bytes:]
+            del tail[:-tail_bytes]
+            bytes_left -= max(len(piece), PIECE_COST_BYTES)
+            if bytes_left <= 0:
+                return
+
+
+async def _inflated(body: Body) -> Body:
+    """Decompresses gzip, up to the first damage."""
+    gzip = zlib.decompressobj(zlib.MAX_WBITS | 16)
+    with suppress(zlib.error):
+        async for piece in body:
+            data = piece
+            while data:
+                yield gzip.decompress(data, INFLATED_BYTES_MAX)
+                data = gzip.unused_data or gzip.unconsumed_tail
+                if gzip.eof:  # another member may follow
+                    gzip = zlib.decompressobj(zlib.MAX_WBITS | 16)
+                if data:
+                    await asyncio.sleep(0)

@@ -1,0 +1,79 @@
+"""A connection that is read piece by piece."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+
+from pyconsul.system.oserrors import errno_text
+
+PIECE_BYTES = 16_384
+"""The most that is parsed in one turn of the event loop."""
+BUFFER_BYTES_MAX = 262_144
+
+
+def cause_of(error: BaseException) -> str:
+    """Why a connection broke, without OpenSSL's codes and file names."""
+    if isinstance(error, ssl.SSLError):
+        return f"tls: {(error.reason or 'connection closed').lower().replace('_', ' ')}"
+    return errno_text(error) if isinstance(error, OSError) else str(error)
+
+
+class Stream(asyncio.Protocol):
+    """Unlike asyncio's streams, it hands out what arrived before a reset: many servers reset right after a response."""
+
+    def __init__(self) -> None:
+        self.transports: list[asyncio.Transport] = []
+        """The socket's, then one for each layer of TLS."""
+        self.protocol = ""
+        """What the TLS handshake has chosen by ALPN."""
+        self._buffer = bytearray()
+        self._changed = asyncio.Event()
+        self._paused: asyncio.Transport | None = None
+        self._has_ended = False
+        self._error: Exception | None = None
+
+    def data_received(self, data: bytes) -> None:
+        self._buffer += data
+        self._changed.set()
+        if len(self._buffer) > BUFFER_BYTES_MAX and self.transports and self._paused is None and not self.has_ended:
+            self._paused = self.transports[-1]
+            self._paused.pause_reading()
+
+    def eof_received(self) -> None:
+        self.connection_lost(None)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._has_ended, self._error = True, self._error or error
+        self._changed.set()
+
+    @property
+    def has_ended(self) -> bool:
+        return self._has_ended or any(transport.is_closing() for transport in self.transports)
+
+    async def read(self, bytes_max: int = PIECE_BYTES) -> bytes:
+        """The next piece; empty at the end. Raises OSError."""
+        await asyncio.sleep(0)
+        while not self._buffer and not self._has_ended:
+            if self._paused is not None and not self._paused.is_closing():
+                paused, self._paused = self._paused, None
+                paused.resume_reading()
+                continue
+            self._changed.clear()
+            await self._changed.wait()
+        if not self._buffer and self._error is not None:
+            raise ConnectionError(f"read: {cause_of(self._error)}")
+        piece = bytes(self._buffer[:bytes_max])
+        del self._buffer[:bytes_max]
+        return piece
+
+    def write(self, data: bytes) -> None:
+        """Does not wait, nor fail: a server may respond without reading. The next ``read`` tells of a failure."""
+        if data and not self.has_ended:
+            self.transports[-1].write(data)
+
+    def close(self) -> None:
+        """Announces the end of TLS, and closes the socket without waiting for the other side."""
+        for transport in reversed(self.transports[1:]):
+            transport.close()
+        self.transports[0].abort()

@@ -1,0 +1,35 @@
+"""HTTP handlers of watches send their requests as HTTP checks do."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+import pytest
+
+from pyconsul.agent.watch_handlers import handle
+from pyconsul.agent.watch_plans import HttpHandler
+from tests.unit.local.listening import listening
+
+LOGGER = logging.getLogger("watch")
+
+
+async def test_an_odd_url(caplog: pytest.LogCaptureFixture) -> None:
+    requests: list[bytes] = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        requests.append(await reader.readuntil(b"null"))
+        writer.write(b"HTTP/1.1 204 None\r\n\r\n")
+
+    async with listening(serve) as port:
+        handler = HttpHandler(f"http://u:p@:{port}/a b?c=%2F", headers=(("Authorization", "Bearer x"),), timeout_s=60)
+        await handle(handler, b"null", 7, LOGGER)
+    assert requests[0].startswith(b"POST /a%20b?c=%2F HTTP/1.1\r\n")
+    assert requests[0].count(b"Authorization: ") == 1 and b"Bearer x" in requests[0]
+    assert [record for record in caplog.records if record.levelno > logging.DEBUG] == []
+
+
+async def test_a_missing_scheme_is_named(caplog: pytest.LogCaptureFixture) -> None:
+    await handle(HttpHandler("127.0.0.1:9000/x"), b"null", 7, LOGGER)
+    (record,) = caplog.records
+    assert "must begin with http://" in vars(record)["pairs"]["error"] and record.exc_info is None

@@ -1,0 +1,65 @@
+"""URLs mean what they mean to Go."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyconsul.codec.url import parse_url, without_password
+from pyconsul.errors import DecodeError
+
+
+@pytest.mark.parametrize(
+    ("given", "requested", "address"),
+    [
+        ("HTTP://web", "http://web", "web:80"),
+        ("https://u:p@web/a#b", "https://web/a", "web:443"),
+        ("http://:9000/", "http://127.0.0.1:9000/", "127.0.0.1:9000"),
+        ("http://[fe80::1%25eth0]:81?", "http://[fe80::1]:81?", "[fe80::1%eth0]:81"),
+        ("http://grün.test/my grün/{a}|", "http://xn--grn-ioa.test/my%20gr%C3%BCn/%7Ba%7D%7C", "xn--grn-ioa.test:80"),
+        ("http://web//a/../%2f?b=%2F|%zz", "http://web//a/../%2f?b=%2F|%zz", "web:80"),
+    ],
+)
+def test_what_is_requested(given: str, requested: str, address: str) -> None:
+    url = parse_url(given)
+    assert (str(url), url.address) == (requested, address)
+
+
+@pytest.mark.parametrize(
+    ("location", "target"),
+    [
+        ("c", "http://web/a/c"),
+        ("../../c/.", "http://web/c/"),
+        ("?r", "http://web/a/b?r"),
+        ("#top", "http://web/a/b?q"),
+        ("//other:81/x/../y", "http://other:81/y"),
+        ("https://other", "https://other"),
+    ],
+)
+def test_references(location: str, target: str) -> None:
+    assert str(parse_url(location, parse_url("http://web/a/b?q"))) == target
+
+
+@pytest.mark.parametrize(
+    ("given", "cause"),
+    [
+        ("127.0.0.1:9000/x", "must begin with http://"),
+        ("web:9000/x", "must begin with http://"),
+        ("http:///x", "no Host"),
+        ("http://web:http/", "invalid port"),
+        ("http://::1/", "brackets"),
+        ("http://a b/", "in host name"),
+        ("http://a%0d%0aX/", "in host name"),
+        ("http://u:ü@web/", "percent-encode"),
+        ("http://web/100%", "%25"),
+        ("http://web/\r\n", "control character"),
+    ],
+)
+def test_mistakes_are_named(given: str, cause: str) -> None:
+    with pytest.raises(DecodeError, match=cause):
+        parse_url(given)
+
+
+def test_passwords() -> None:
+    assert parse_url("http://u:gr%C3%BCn:a@b@web").credentials == (b"u", "grün:a@b".encode())
+    assert without_password("http://u:a@b@web:80/x@y") == "http://u:***@web:80/x@y"
+    assert without_password("http://web:80/x@y") == "http://web:80/x@y"

@@ -1,0 +1,63 @@
+"""``enable_agent_tls_for_checks``: checks present the agent's certificate, and trust its authority."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from pathlib import Path
+
+import pytest
+
+from pyconsul.errors import ConfigError
+from pyconsul.local.check_http import run_http
+from pyconsul.local.check_tls import CheckTls
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.system.pem import use_pem
+from pyconsul.testing.config import agent_config
+from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
+from tests.unit.local.listening import listening
+
+
+def issue(authority: KeyPair, name: str) -> str:
+    made = create_certificate(authority.certificate_pem, authority.key_pem, 1, [name, name], [], True)
+    return (made.certificate_pem + made.key_pem).decode()
+
+
+async def tell_the_client_its_name(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    await reader.readuntil(b"\r\n\r\n")
+    writer.write(b"HTTP/1.1 200 OK\r\n\r\n" + writer.get_extra_info("peercert")["subjectAltName"][0][1].encode())
+
+
+async def test_the_certificate_follows_reloads_and_renewals(tmp_path: Path) -> None:
+    authority, ca, own = create_ca(1, "consul", "", "", []), tmp_path / "ca.pem", tmp_path / "own.pem"
+    ca.write_bytes(authority.certificate_pem)
+    own.write_text(issue(authority, "first"))
+    files = {"ca_file": str(ca), "cert_file": str(own), "key_file": str(own)}
+    config = agent_config(enable_agent_tls_for_checks=True, tls={"internal_rpc": files})
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_verify_locations(ca)
+    use_pem(context, issue(authority, config.node_name))
+    tls = CheckTls()
+
+    async def output(name: str = "") -> str:
+        definition = CheckDefinition(http=f"https://127.0.0.1:{port}", tls_server_name=name)
+        return (await run_http(definition, 60, tls))[1]
+
+    async with listening(tell_the_client_its_name, context) as port:
+        await tls.configure(config)
+        assert (await output()).endswith("Output: first")
+        assert (await output("web")).endswith(f"the certificate is valid for {config.node_name}, not web")
+        own.write_text("half written")
+        with pytest.raises(ConfigError):
+            await tls.configure(config)
+        assert (await output()).endswith("Output: first")
+        own.write_text(issue(authority, "second"))
+        await tls.configure(config)
+        assert (await output()).endswith("Output: second")
+        tls.use_issued(issue(authority, "issued"))
+        assert (await output()).endswith("Output: issued")
+        await tls.configure(config)
+        assert (await output()).endswith("Output: issued")
+        await tls.configure(agent_config(tls={"internal_rpc": files}))
+        assert "certificate verify failed" in await output(config.node_name)
