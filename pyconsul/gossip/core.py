@@ -241,7 +241,7 @@ class GossipCore:
         """
         config = self.swim.config
         node = restarted_alone(message) if message.join and config.keeps_apart else None
-        if node is None or self.serf.expects(node.name) or len(node.address) not in (4, 16):
+        if node is None or self.serf.remembers(node.name) or len(node.address) not in (4, 16):
             return None
         return endpoint_of(node) if config.allowed is None or config.allowed(node.address) else None
 

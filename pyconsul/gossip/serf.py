@@ -98,10 +98,9 @@ class Serf:
     def me(self) -> str:
         return self.swim.me
 
-    def expects(self, name: str) -> bool:
-        """Whether it is a member that has not left, or was one before our restart."""
-        member = self.members.get(name)
-        return self._reconnect.misses(name) if member is None else member.status != LEFT
+    def remembers(self, name: str) -> bool:
+        """Whether it is a member, in any status, or was one before our restart."""
+        return name in self.members or self._reconnect.misses(name)
 
     # --- local operations --------------------------------------------------------------------------------------
 

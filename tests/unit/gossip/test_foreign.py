@@ -79,7 +79,7 @@ def test_a_push_pull_with_servers_of_consul_teaches_neither_side() -> None:
         (join(agent(1, build=BUILD_TAG), clock=5), False),
         (join(agent(2), clock=5), False),  # a member
         (join(agent(3), clock=5), False),  # a member before our restart
-        (join(agent(4), clock=5), True),  # it has left
+        (join(agent(4), clock=5), False),  # it has left, as at every ordinary restart
         (join(agent(9), clock=5), False),  # its address is not allowed
     ],
 )
