@@ -97,9 +97,11 @@ class MemberAgent(AgentOperations):
         self._read_configuration = read_configuration
         self._configuring = asyncio.Lock()
         self._data_dir = data_dir
+        state = LocalState(
+            self.node_name, self._random, config.check_update_interval_seconds, config.check_output_max_bytes
+        )
         self.local = LocalServices(
-            LocalState(self.node_name, self._random, config.check_update_interval_seconds),
-            lambda: self.consensus, lambda: own_node(self.config, node_id), self._clock, self._random, logger,
+            state, lambda: self.consensus, lambda: own_node(self.config, node_id), self._clock, self._random, logger,
             None if config.dev else LocalFiles(data_dir), config.enable_script_checks, self._consensus_for_node,
         )  # fmt: skip
         persists = config.acl.enable_token_persistence and not config.dev

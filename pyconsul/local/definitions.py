@@ -86,7 +86,7 @@ class CheckDefinition(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def output_limit(self) -> int:
-        return min(self.output_max_bytes or OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX)
+        return self.output_max_bytes or OUTPUT_BYTES_MAX
 
 
 EMPTY_CHECK = CheckDefinition()

@@ -316,7 +316,7 @@ class LocalServices:
         if self._task is not None:
             async for check_id in in_steps(check_ids):
                 check = self.state.checks.get(check_id)
-                self._runner.follow(check_id, None if check is None else check.definition)
+                self._runner.follow(check_id, None if check is None else self.state.limited(check.definition))
 
     async def _run(self) -> None:
         await self._update_runners(list(self.state.checks))

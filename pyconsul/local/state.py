@@ -17,6 +17,7 @@ from pyconsul.local.aliases import AliasTracker
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.definitions import (
     DEREGISTER_AFTER_MIN_NS,
+    OUTPUT_BYTES_MAX,
     STATUSES,
     CheckDefinition,
     LocalCheck,
@@ -41,7 +42,13 @@ NO_REASON = "Maintenance mode is enabled for this {what}, but no reason was prov
 class LocalState:
     """The agent's own services and checks, and which of them are out of sync with the catalog."""
 
-    def __init__(self, node: str, random: Random, check_update_interval_s: float = 300.0) -> None:
+    def __init__(
+        self,
+        node: str,
+        random: Random,
+        check_update_interval_s: float = 300.0,
+        output_bytes_max: int = OUTPUT_BYTES_MAX,
+    ) -> None:
         self.node = node
         self.services: dict[str, Service] = {}
         self.checks: dict[str, LocalCheck] = {}
@@ -62,6 +69,7 @@ class LocalState:
         self.removed_checks: set[str] = set()
         self._random = random
         self._check_update_interval_s = check_update_interval_s
+        self._output_bytes_max = output_bytes_max
         self._watches = Watches()
 
     # Services
@@ -195,6 +203,13 @@ class LocalState:
         self.removed_checks.add(check_id)
         return True
 
+    def limited(self, definition: CheckDefinition) -> CheckDefinition:
+        """The definition with the output limit that applies: the agent's, or its own if that is less."""
+        limit = min(definition.output_max_bytes or self._output_bytes_max, self._output_bytes_max)
+        if limit == definition.output_limit:
+            return definition
+        return msgspec.structs.replace(definition, output_max_bytes=limit)
+
     def update_ttl(self, check_id: str, status: str, output: str, now: float) -> LocalCheck:
         """Sets the status of a TTL check. Raises CallerError if there is no such check (404), or if it is not a TTL
         check (500).
@@ -206,7 +221,7 @@ class LocalState:
             raise CallerError(f'CheckID "{check_id}" does not have associated TTL', 500)
         check.deadline = now + check.definition.ttl_ns / SECOND
         self._timers.set(check_id, check.deadline)
-        self.set_status(check, status, cut_output(output, check.definition.output_limit), now)
+        self.set_status(check, status, cut_output(output, self.limited(check.definition).output_limit), now)
         return check
 
     def set_status(self, check: LocalCheck, status: str, output: str, now: float) -> None:
@@ -257,7 +272,7 @@ class LocalState:
                     alias = check.definition
                     records = [each.record for name in ("", alias.alias_service) for each in self.checks_of(name)]
                     status, output = alias_result(alias, alias.alias_service in self.services, records)
-                    self.set_status(check, status, cut_output(output, alias.output_limit), now)
+                    self.set_status(check, status, cut_output(output, self.limited(alias).output_limit), now)
                     yield
 
     # Maintenance

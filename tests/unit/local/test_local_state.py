@@ -7,8 +7,9 @@ import pytest
 from pyconsul.errors import CallerError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules, cut_output
-from pyconsul.local.state import NODE_MAINTENANCE
+from pyconsul.local.state import NODE_MAINTENANCE, LocalState
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.system.clock import seeded_random
 from tests.unit.local.harness import service, state, ttl
 
 
@@ -25,6 +26,17 @@ def test_a_ttl_check_becomes_critical_when_it_is_not_renewed() -> None:
     assert (record.status, record.output) == (CRITICAL, "TTL expired (last output before timeout follows): fine")
     here.update_ttl("c", PASSING, "", now=20.0)
     assert here.checks["c"].record.status == PASSING
+
+
+@pytest.mark.parametrize(
+    ("agents", "own", "kept"), [(10, 0, 10), (10, 20, 10), (10, 5, 5), (5000, 0, 5000), (4096, 5000, 4096)]
+)
+def test_the_smaller_limit_of_agent_and_check_applies_to_output(agents: int, own: int, kept: int) -> None:
+    here = LocalState("here", seeded_random(1), output_bytes_max=agents)
+    here.add_service(service(), [ttl(output_max_bytes=own)], 0.0)
+    check = here.update_ttl("c", PASSING, "x" * 6000, 1.0)
+    assert check.record.output == "x" * kept + f" ... (captured {kept} of 6000 bytes)"
+    assert check.definition.output_max_bytes == own, "it is stored as registered"
 
 
 def test_a_check_that_is_registered_again_keeps_its_status() -> None:
