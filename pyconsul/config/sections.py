@@ -15,7 +15,7 @@ from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.setting import default, setting
 from pyconsul.model.autopilot import DEFAULTS as AUTOPILOT
 
-NO_GRPC = "There is no public gRPC port: it serves Envoy, dataplanes and cluster peering."
+NO_GRPC = "There is no public gRPC port, which Envoy, dataplanes and cluster peering need."
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):

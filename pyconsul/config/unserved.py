@@ -56,7 +56,7 @@ UNSERVED = (
             "limits.request_limits.mode",
             STRING,
             "disabled",
-            "enforcing, permissive (only told in the log) or disabled.",
+            "That holds for `enforcing`; `permissive` and `disabled` have no effect.",
             effect=REFUSED,
             moot=REQUEST_LIMITS_MODES[:2],
         ),
