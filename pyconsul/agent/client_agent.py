@@ -19,7 +19,7 @@ from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.dns.backend import DnsBackend
+from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsBackend
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, FAILED
@@ -101,7 +101,8 @@ class ClientAgent(MemberAgent):
         return given or tokens.own
 
     def _directory(self) -> DnsBackend:
-        return RemoteDirectory(self.rpc, self.node_name, lambda: self.tokens.default)
+        servers = RemoteDirectory(self.rpc, self.node_name, lambda: self.tokens.default)
+        return CachingDnsBackend(servers, self._cached_lookup, Answerer(self.datacenter, self._clock, self._random))
 
     async def _start_core(self) -> None:
         self._started.append(self._stop_core)

@@ -75,6 +75,8 @@ def dns_settings(config: RuntimeConfig) -> DnsSettings:
         service_ttl={name.lower(): _seconds(seconds) for name, seconds in dns.service_ttl.items()},
         a_record_limit=max(0, dns.a_record_limit),
         max_stale=dns.max_stale_seconds,
+        translate_wan_addrs=config.translate_wan_addrs,
+        cache_max_age=dns.cache_max_age_seconds,
         soa_refresh=_seconds(dns.soa_refresh),
         soa_retry=_seconds(dns.soa_retry),
         soa_expire=_seconds(dns.soa_expire),

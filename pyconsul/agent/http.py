@@ -53,4 +53,5 @@ class AgentHttp:
     async def stop(self) -> None:
         self._logger.info("Waiting for endpoints to shut down")
         await self._server.close(GRACE_SECONDS)
+        await self.app.cache.stop()
         self._logger.info("Endpoints down")

@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 
 from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.acl.resolver import Resolver
+from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.agent.certificate_expiry import warn_of_expiry
 from pyconsul.agent.coordinates import send_coordinates
 from pyconsul.agent.definitions import register_configured
@@ -29,7 +30,8 @@ from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls import files_of_tls
-from pyconsul.dns.backend import DnsBackend
+from pyconsul.dns.backend import DnsBackend, DnsRequest
+from pyconsul.dns.names import ParsedName
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.pool import GossipPool
@@ -43,6 +45,7 @@ from pyconsul.model.catalog import Coordinate
 from pyconsul.server.backend import ConsensusApi, OperatorApi
 from pyconsul.server.ca import CaApi
 from pyconsul.server.membership import NEW_LEADER, server_of
+from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Clock, Random, SystemClock, system_random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
@@ -207,8 +210,9 @@ class MemberAgent(AgentOperations):
         self.local.state.discards_output = config.discard_check_output
         await self.local.load()
         await register_configured(self.local, config)
+        self._make_http(config)  # DNS uses its cache
         await self._start_dns(config)
-        await self._start_http(config)
+        await self.http.start(config)
         self._watches = Watches(self.http.app, self._logger.getChild("watch"))
         self._started.append(self._watches.stop)
         self._watches.configure(config.watches)
@@ -240,7 +244,10 @@ class MemberAgent(AgentOperations):
         self._started.append(self.dns.stop)
         await self.dns.start(config)
 
-    async def _start_http(self, config: RuntimeConfig) -> None:
+    def _cached_lookup(self, wanted: ParsedName, request: DnsRequest) -> Awaitable[LookupResult]:
+        return cached_lookup(self.http.app.cache, self.datacenter, self.tokens.default, wanted, request)
+
+    def _make_http(self, config: RuntimeConfig) -> None:
         self.http = AgentHttp(
             self, self._routes(), self._events.buffer, config, self._clock, self._random, self.metrics, self._logger
         )
@@ -249,7 +256,6 @@ class MemberAgent(AgentOperations):
         self._started.append(self.http.stop)
         if config.acl.enabled:
             self._enable_acls()
-        await self.http.start(config)
 
     def _enable_acls(self) -> AgentResolver:
         """Enables ACLs for the HTTP API. Raises StorageError."""

@@ -24,7 +24,7 @@ from pyconsul.agent.wan import Wan
 from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.dns.backend import DnsBackend, LocalDnsBackend
+from pyconsul.dns.backend import CachedLookup, DnsBackend, LocalDnsBackend
 from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.keys import KeyOperation
@@ -74,9 +74,7 @@ class ServerAgent(MemberAgent):
             self.metrics,
         )
         self.wan_router.timeout_seconds = self.config.limits.rpc_client_timeout_seconds
-        self.remote_datacenters = RemoteSearch(
-            self.wan_router, self.datacenters, lambda: self.config.translate_wan_addrs, self._part_logger
-        )
+        self.remote_datacenters = RemoteSearch(self.wan_router, self.datacenters, self._part_logger)
         self._gauges: ServerGauges
         self._port: ServerPort
         self._wan: Wan | None = None
@@ -119,9 +117,9 @@ class ServerAgent(MemberAgent):
         return self._server.ca
 
     def _directory(self) -> DnsBackend:
-        return self._directory_for(lambda: self.tokens.default)
+        return self._directory_for(lambda: self.tokens.default, self._cached_lookup)
 
-    def _directory_for(self, default: Callable[[], str]) -> DnsBackend:
+    def _directory_for(self, default: Callable[[], str], cached: CachedLookup | None = None) -> DnsBackend:
         """Creates a directory for DNS. ``default`` returns the token for questions without one."""
         resolver = self._token_resolver if self.config.acl.enabled else None
 
@@ -132,7 +130,7 @@ class ServerAgent(MemberAgent):
         learn = resolver.prefetch if resolver is not None else None
         return LocalDnsBackend(
             self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
-            self.remote_datacenters,
+            self.remote_datacenters, cached,
         )  # fmt: skip
 
     async def _start_core(self) -> None:
@@ -272,8 +270,8 @@ class ServerAgent(MemberAgent):
             self._server.connections.redial()
             self.wan_router.redial()
 
-    async def _start_http(self, config: RuntimeConfig) -> None:
-        await super()._start_http(config)
+    def _make_http(self, config: RuntimeConfig) -> None:
+        super()._make_http(config)
         self.http.api.forward_dc = DatacenterForwarder(self.wan_router)
         self.http.api.remote_datacenters = self.remote_datacenters
 

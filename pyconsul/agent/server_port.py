@@ -60,7 +60,7 @@ class ServerPort:
             self._certificates,
             TokenHandlers(rpc, server.consensus, resolver),
         )
-        register_dns_handler(rpc, directory)
+        register_dns_handler(rpc, directory, config.translate_wan_addrs)
         http = HttpService(self.http.serve, listener.time_slices)
         http.register(rpc)
         FirstReleaseHandlers(rpc, http, clients)

@@ -6,11 +6,16 @@ import math
 import posixpath
 import re
 from collections.abc import Iterable
+from copy import copy
 from functools import partial
 from urllib.parse import quote
 
+import msgspec
+
+from pyconsul.api.agent_cache import AgentCache
 from pyconsul.api.blocking import respond_after
-from pyconsul.api.call import token_of
+from pyconsul.api.cached_requests import serve_cached
+from pyconsul.api.call import Call, token_of
 from pyconsul.api.context import Api
 from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
@@ -37,6 +42,10 @@ NO_ENDPOINT = "Invalid URL path: not a recognized HTTP API endpoint\n"
 NO_API_PATH = "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"
 NO_UI = "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart."
 BLOCKED = "Endpoint is blocked by agent configuration"
+NO_COORDINATES = "Coordinate support disabled"
+DISCOVERY = (b"/v1/catalog/", b"/v1/health/")
+MODES = frozenset(("stale", "consistent", "leader", "max_stale"))
+"""``discovery_max_stale`` applies to reads of these paths that have none of these parameters."""
 RESTRICTED = "Access is restricted"
 ASTERISK = ord("*")
 PATH_SAFE = "/$&+,:;=@~-._"
@@ -47,10 +56,12 @@ _is_unclean = re.compile(rb"/[/.]").search
 
 
 class App:
-    """Shared by all connections of an agent."""
+    """Shared by all connections of an agent. ``caches``: False for requests that another agent has received."""
 
-    def __init__(self, api: Api, routes: Iterable[Route] = ROUTES) -> None:
+    def __init__(self, api: Api, routes: Iterable[Route] = ROUTES, *, caches: bool = True) -> None:
         self.api = api
+        self.cache = AgentCache(api, self._serve_for_cache)
+        self._caches = caches
         self.clock = api.clock
         self.encoder = ResponseEncoder(api.clock)
         self.measure = RequestMetrics(api.metrics).take
@@ -76,7 +87,9 @@ class App:
         self._rate: RateLimit | None = None
         if not math.isinf(limits.rpc_rate):
             self._rate = RateLimit(limits.rpc_rate, limits.rpc_max_burst, self.api.clock.monotonic())
-        self._is_restricted = bool(self._blocked or self._networks or self._rate)
+        self._is_restricted = bool(self._blocked or self._networks or self._rate or settings.disable_coordinates)
+        self._max_stale = b"%dms" % math.ceil(settings.discovery_max_stale_seconds * 1000)
+        self._is_restricted |= settings.discovery_max_stale_seconds > 0
         self.head_bytes_max = self.settings.head_bytes_max
         self.body_max = body_max(limits, self.api.other_body_max)
         always = header_lines(http.response_headers)
@@ -105,7 +118,7 @@ class App:
             request.style = self._style
             query = self._query(request, raw_query) if raw_query else NO_QUERY
             endpoint = request.subject = route.endpoints.get(request.method)
-            if endpoint is None or self._is_restricted or request.from_page:
+            if endpoint is None or self._is_restricted or request.from_page or query.cached:
                 return self._restricted(request, path, route, endpoint, argument, query)
             return endpoint.serve(self.api, request, argument, query)
         except Exception as error:
@@ -130,6 +143,34 @@ class App:
             request.style = self._pretty
         return query
 
+    def _serve(self, request: Request, path: bytes, endpoint: Endpoint, argument: bytes, query: Query) -> Answer:
+        """Applies the settings and the cache of the agent that received the request."""
+        api, config = self.api, self.api.config
+        if config.disable_coordinates and path.startswith(b"/v1/coordinate/"):
+            return text_response(401, NO_COORDINATES)
+        if query.cached and config.http.use_cache:
+            is_remote = endpoint.forwarded_to_server or query.datacenter not in ("", api.backend.datacenter)
+            if self._caches and is_remote and "cached" in endpoint.parameters:
+                call = Call(api, endpoint, argument, query, headers=request.headers, peer=request.peer)
+                answer = serve_cached(self.cache, call, path, endpoint.parameters)
+                if answer is not None:
+                    return answer
+        elif config.discovery_max_stale_seconds > 0 and path.startswith(DISCOVERY) and MODES.isdisjoint(query.names):
+            request.target += (b"&" if b"?" in request.target else b"?") + b"max_stale=" + self._max_stale
+            query = Query([*query.pairs, (b"max_stale", self._max_stale)])
+        return endpoint.serve(api, request, argument, query)
+
+    def _serve_for_cache(self, request: Request, untranslated: bool) -> Answer:
+        """Handles a request of the cache, to which no restriction of HTTP clients applies."""
+        path, _, raw_query = request.target.partition(b"?")
+        found = self._router.find(unescape(path))
+        assert found is not None
+        api = self.api
+        if untranslated and api.config.translate_wan_addrs:
+            api = copy(api)
+            api.config = msgspec.structs.replace(api.config, translate_wan_addrs=False)
+        return found[0].endpoints[b"GET"].serve(api, request, found[1], Query.parse(raw_query))
+
     # Access restrictions
 
     def _restricted(
@@ -142,7 +183,7 @@ class App:
             return text_response(403, BLOCKED)
         if endpoint is None:
             return route.without_endpoint(request.method)
-        serve = partial(endpoint.serve, self.api, request, argument, query)
+        serve = partial(self._serve, request, path, endpoint, argument, query)
         if not request.from_page:
             return self._rejection(request, endpoint) or serve()
         token = token_of(query, request.headers)

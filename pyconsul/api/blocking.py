@@ -14,7 +14,7 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
-from pyconsul.net.http.response import Answer, Deferred
+from pyconsul.net.http.response import Answer, Deferred, Response
 from pyconsul.system.time_slices import TimeSlices
 
 Wake = Callable[[], None]
@@ -155,6 +155,19 @@ def respond_after(
 
     prepare(on_result)
     return deferred
+
+
+async def response_of(answer: Answer) -> Response:
+    """Awaits a deferred response. Cancelling the caller cancels the request."""
+    if isinstance(answer, Response):
+        return answer
+    future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
+    answer.then(lambda response: None if future.done() else future.set_result(response))
+    try:
+        return await future
+    except asyncio.CancelledError:
+        answer.cancel()
+        raise
 
 
 def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:

@@ -1,17 +1,49 @@
-"""Agent caching: reads with ``?cached``. HTTP reference, "Parameters of reads".
+"""Reads with ``?cached``: the headers, and what a server does for its own datacenter. HTTP reference, "Cached reads".
 
 A server has the whole state in memory, and replication keeps it fresh: that is its cache. A repeated request is served
 from it as a stale read, and ``X-Cache`` reports a hit. Only for prepared queries are the responses themselves cached.
+For all that comes from elsewhere there is agent_cache.py.
 """
 
 from __future__ import annotations
 
+import math
+import re
 from collections.abc import Hashable
+from typing import NamedTuple
 
+from pyconsul.errors import CallerError
 from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Clock
 
 REQUESTS_MAX = 10_000
+AGE_SECONDS_MAX = 3 * 24 * 3600.0
+"""Of a response that is not refreshed."""
+
+_is_integer = re.compile(r"[+-]?[0-9]+").fullmatch
+
+
+class CacheControl(NamedTuple):
+    """The oldest acceptable cached response, in seconds: in general (0: revalidate), and if the fetch fails."""
+
+    max_age: float = math.inf
+    stale_if_error: float = 0.0
+
+
+def parse_cache_control(header: str) -> CacheControl:
+    """Raises CallerError for a bad number."""
+    max_age, stale_if_error = CacheControl()
+    for directive in header.lower().split(","):
+        name, has_value, number = directive.strip().partition("=")
+        if has_value and name in ("max-age", "stale-if-error") and not _is_integer(number):
+            raise CallerError("Invalid Cache-Control header.")
+        if name == "must-revalidate":
+            max_age = 0
+        elif has_value and name == "max-age":
+            max_age = min(max_age, float(number))
+        elif has_value and name == "stale-if-error":
+            stale_if_error = float(number)
+    return CacheControl(max_age, stale_if_error)
 
 
 class SeenRequests:
@@ -37,20 +69,19 @@ class ResponseCache:
     """Response bodies with their creation time, by request and permissions."""
 
     BYTES_MAX = 2 * 1024 * 1024
-    SECONDS_MAX = 3 * 24 * 3600.0
 
     def __init__(self, clock: Clock) -> None:
         self._now = clock.monotonic
-        self._cache: Cache[tuple[bytes, float]] = Cache(self.BYTES_MAX)
+        self._cache: Cache[tuple[bytes, float, bool]] = Cache(self.BYTES_MAX)
 
-    def find(self, key: Hashable, version: Hashable, max_age: float) -> tuple[bytes, float] | None:
-        """The body and its age in seconds."""
-        body, created = self._cache.find(key, version) or (b"", 0.0)
+    def find(self, key: Hashable, version: Hashable) -> tuple[bytes, float, bool] | None:
+        """The body, its age in seconds, and whether it came from a remote datacenter."""
+        body, created, is_remote = self._cache.find(key, version) or (b"", 0.0, False)
         age = self._now() - created
-        return (body, age) if body and age < min(max_age, self.SECONDS_MAX) else None
+        return (body, age, is_remote) if body and age < AGE_SECONDS_MAX else None
 
-    def put(self, key: Hashable, version: Hashable, body: bytes) -> None:
-        self._cache.put(key, version, (body, self._now()), len(body) + len(repr(key)))
+    def put(self, key: Hashable, version: Hashable, body: bytes, is_remote: bool) -> None:
+        self._cache.put(key, version, (body, self._now(), is_remote), len(body) + len(repr(key)))
 
 
 def cache_head(hit: bool, age_ms: int) -> bytes:

@@ -45,6 +45,9 @@ class AccessRules:
     error_head = b""
     """Header lines for error responses."""
 
+    bounds_staleness = False
+    """``max_stale`` is enforced; otherwise it just allows a stale read."""
+
     keeps_permissions = False
     """A blocking query is filtered with the permissions it had on arrival, as in Consul; by default, with current
     ones.

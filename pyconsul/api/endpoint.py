@@ -48,6 +48,8 @@ BYTES = "bytes"
 NAMESPACED = ("key:", "session:", "node:", "service:", "query:")
 """Permissions on resources that Consul Enterprise keeps in namespaces and partitions."""
 
+DISCOVERY = ("node:", "service:", "query:", "intention:")
+
 STREAM = "stream"
 """A streamed body of any length, read with ``Call.pieces``."""
 
@@ -116,6 +118,7 @@ class Endpoint(AccessRules):
         self.parameters = [*self.PARAMETERS.split(), *parameters.split(), *(["filter"] if filters else [])]
         self.guard = guard or guard_for(permission, resource, self.authorizes_late)
         self.skips_acl_filter = all(each.partition(":")[0] in UNNAMED for each in permission.split())
+        self.bounds_staleness = permission.startswith(DISCOVERY)
         self.response_schema = response_schema
         self.body = body
         self.statuses = statuses or {}

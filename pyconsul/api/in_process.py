@@ -2,24 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from pyconsul.api.app import App
+from pyconsul.api.blocking import response_of
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Answer, Response, StreamedResponse
-
-
-async def response_of(answer: Answer) -> Response:
-    """Awaits a deferred response. Cancelling the caller cancels the request."""
-    if isinstance(answer, Response):
-        return answer
-    future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
-    answer.then(lambda response: None if future.done() else future.set_result(response))
-    try:
-        return await future
-    except asyncio.CancelledError:
-        answer.cancel()
-        raise
+from pyconsul.net.http.response import Response, StreamedResponse
 
 
 async def read(app: App, target: str, token: str) -> tuple[Response, list[bytes]]:

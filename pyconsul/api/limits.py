@@ -80,6 +80,7 @@ class RateLimit:
 
     def __init__(self, rate: float, burst: int, now: float) -> None:
         self._rate = rate
+        self.seconds_per_token = 1 / rate if rate else math.inf
         self._burst = burst
         self._tokens = float(burst)
         self._filled = now

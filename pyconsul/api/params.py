@@ -5,10 +5,9 @@ HTTP reference, "Parameters of reads".
 
 from __future__ import annotations
 
-import math
-import re
 from collections.abc import Hashable
 
+from pyconsul.api.cached import parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.query import DEFAULT_OPTIONS, Query, ReadOptions
 from pyconsul.codec import numbers
@@ -17,8 +16,6 @@ from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.server.backend import ReadMode
-
-_is_integer = re.compile(r"[+-]?[0-9]+").fullmatch
 
 TENANTS = (
     ("ns", "X-Consul-Namespace", b"x-consul-namespace", "Namespaces"),
@@ -42,10 +39,10 @@ def read_options(call: Call) -> ReadOptions:
             return DEFAULT_OPTIONS
     mode = consistency(call)
     if cache_control is not None:
-        parse_max_age(to_text(cache_control))
+        parse_cache_control(to_text(cache_control))
     index, wait_ns = blocking_options(query)
     options = ReadOptions(mode, index, wait_ns)
-    if cache_control is None and "cached" not in query:
+    if cache_control is None and not query.cached and "max_stale" not in query:
         query.options = options
     return options
 
@@ -55,18 +52,27 @@ def consistency(call: Call) -> ReadMode:
     query = call.query
     stale, consistent = "stale" in query, "consistent" in query
     max_stale = query.get("max_stale")
-    if max_stale:
-        try:
-            stale = parse_duration(max_stale) > 0 or stale
-        except DecodeError as error:
-            raise CallerError(f"Invalid max_stale value {quote(max_stale)}") from error
+    try:
+        max_stale_ns = parse_duration(max_stale) if max_stale else 0
+    except DecodeError as error:
+        raise CallerError(f"Invalid max_stale value {quote(max_stale)}") from error
+    stale = stale or max_stale_ns > 0
     if stale and consistent:
         raise CallerError(STALE_AND_CONSISTENT)
-    if consistent and call.api.config.http.use_cache and "cached" in query:
+    if consistent and call.api.config.http.use_cache and query.cached:
         raise CallerError(CACHED_AND_CONSISTENT)
-    if stale:
+    if stale and not (max_stale_ns > 0 and _is_too_stale(call, max_stale_ns)):
         return ReadMode.STALE
     return ReadMode.CONSISTENT if consistent else ReadMode.DEFAULT
+
+
+def _is_too_stale(call: Call, max_stale_ns: int) -> bool:
+    """Whether the leader must respond instead of this server. As in Consul, keys and sessions have no such bound."""
+    api = call.api
+    if not call.access_rules.bounds_staleness or call.datacenter not in ("", api.backend.datacenter):
+        return False
+    meta = api.consensus.read_now(ReadMode.STALE)
+    return meta is None or meta.last_contact_ms * 1_000_000 > max_stale_ns
 
 
 def blocking_options(query: Query) -> tuple[int, int]:
@@ -97,20 +103,6 @@ def reject_tenancy(call: Call) -> None:
             raise CallerError(f'Invalid header: "{header}" - {name} are a Consul Enterprise feature')
         if query.raw(parameter):
             raise CallerError(f'Invalid query parameter: "{parameter}" - {name} are a Consul Enterprise feature')
-
-
-def parse_max_age(cache_control: str) -> float:
-    """The oldest acceptable cached response, in seconds; 0: revalidate. Raises CallerError for a bad number."""
-    allowed = math.inf
-    for directive in cache_control.lower().split(","):
-        name, has_value, number = directive.strip().partition("=")
-        if has_value and name in ("max-age", "stale-if-error") and not _is_integer(number):
-            raise CallerError("Invalid Cache-Control header.")
-        if name == "must-revalidate":
-            allowed = 0
-        elif has_value and name == "max-age":
-            allowed = min(allowed, float(number))
-    return allowed
 
 
 def agent_cache_key(call: Call) -> Hashable:

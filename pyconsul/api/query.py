@@ -19,7 +19,7 @@ from pyconsul.server.backend import ReadMode
 PARAMETERS_MAX = 10_000
 
 OPTION_PARAMETERS = frozenset(
-    (b"cached", b"consistent", b"index", b"max_stale", b"pretty", b"stale", b"token", b"wait")
+    (b"cached", b"consistent", b"index", b"leader", b"max_stale", b"pretty", b"stale", b"token", b"wait")
 )
 """Parameters that say how to respond, not which data to select."""
 
@@ -38,7 +38,7 @@ DEFAULT_OPTIONS = ReadOptions()
 class Query:
     """A parsed query string. If a parameter is repeated, the first value counts."""
 
-    __slots__ = ("_first", "datacenter", "options", "pairs", "pretty", "selectors")
+    __slots__ = ("_first", "cached", "datacenter", "options", "pairs", "pretty", "selectors")
 
     def __init__(self, pairs: list[tuple[bytes, bytes]], options: ReadOptions | None = None) -> None:
         self.pairs = pairs
@@ -52,6 +52,7 @@ class Query:
         self.datacenter = self.get("datacenter") or self.get("dc")
         """Empty for the local datacenter."""
         self.pretty = "pretty" in self._first
+        self.cached = "cached" in self._first
 
     @classmethod
     def parse(cls, raw: bytes) -> Query:

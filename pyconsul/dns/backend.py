@@ -2,34 +2,31 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterator
+from collections.abc import Awaitable, Callable, Hashable
+from functools import partial
 from typing import Protocol
 
 import msgspec
 
 from pyconsul.acl.resolver import Prefetch
+from pyconsul.dns import wire
+from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, after
 from pyconsul.dns.names import CONNECT, NODE, QUERY, ParsedName
-from pyconsul.dns.search import (
-    FailoverNeededError,
-    IncrementalSearches,
-    InstanceCache,
-    Lookups,
-    QueryResult,
-    SearchPending,
-    is_healthy,
-)
+from pyconsul.dns.search import InstanceCache, is_healthy, search
 from pyconsul.dns.settings import DnsSettings
-from pyconsul.dns.zone import RemoteDatacenterError, Reply, Zone
+from pyconsul.dns.zone import Reply, Zone
 from pyconsul.errors import PyconsulError
-from pyconsul.model.catalog import Node, Service
-from pyconsul.model.prepared_query import Failover
-from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
-from pyconsul.server.remote_datacenters import RemoteDatacenters, RemoteResult
+from pyconsul.model.catalog import Health, Service
+from pyconsul.model.prepared_query import Failover, PreparedQuery
+from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode, result_of
+from pyconsul.server.remote_datacenters import LookupResult, RemoteDatacenters
 from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, sort_instances
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
-from pyconsul.system.tasks import Tasks
+from pyconsul.system.tasks import Tasks, in_steps
+
+NO_SERVICE = Service("", "", "")
+NO_FAILOVER = Failover()
 
 Done = Callable[[Reply | PyconsulError], None]
 
@@ -51,13 +48,14 @@ class DnsRequest(msgspec.Struct, array_like=True, frozen=True):
     node: str = ""
     most: int = 4096
 
+    @property
+    def needs_catalog(self) -> bool:
+        """Whether it asks for name servers or a reverse name, which lookups cannot answer."""
+        return not self.domain or self.type in (wire.SOA, wire.NS)
 
-class _TokenNotCachedError(Exception):
-    """The token of a prepared query has to be fetched first."""
 
-    def __init__(self, ask: Callable[[Callable[[PyconsulError | None], None]], None]) -> None:
-        super().__init__()
-        self.ask = ask
+CachedLookup = Callable[[ParsedName, DnsRequest], Awaitable[LookupResult]]
+"""A lookup through the agent's cache, for ``dns_config.use_cache``. Raises PyconsulError."""
 
 
 class DnsBackend(Protocol):
@@ -68,11 +66,40 @@ class DnsBackend(Protocol):
         """Calls ``done`` once, perhaps at once."""
 
 
+class Answerer:
+    """Answers questions with the results of lookups. ``datacenter``: the agent's."""
+
+    def __init__(self, datacenter: str, clock: Clock, random: Random) -> None:
+        self._datacenter = datacenter
+        self._clock = clock
+        self._random = random
+        self._tasks = Tasks()
+
+    def zone(self, request: DnsRequest, lookups: Lookups) -> Zone:
+        domain = request.domain or request.settings.domain
+        return Zone(request.settings, self._datacenter, domain, self._clock.wall(), lookups.find, request.most)
+
+    def lookups(self, lookup: Lookup) -> Lookups:
+        return Lookups(lookup, self._random, self._tasks)
+
+    def answer(self, request: DnsRequest, lookups: Lookups, done: Done) -> None:
+        reply: Reply | PyconsulError
+        try:
+            reply = self.zone(request, lookups).answer(request.name, request.type)
+        except PyconsulError as error:
+            reply = error
+        if lookups.pending:
+            lookups.then(partial(self.answer, request, lookups, done))
+        else:
+            done(reply)
+
+
 class LocalDnsBackend:
     """Answers from this server's state. ``node``: its own node.
 
     ``see`` returns the store filtered for a token's secret, and may raise PyconsulError. ``default``: the secret for
-    questions without one. ``learn``: fetches a remote token, as for a ``Resolver``.
+    questions without one. ``prefetch``: fetches a remote token, as for a ``Resolver``. ``cached``: for remote
+    datacenters, if the question's settings want the cache.
     """
 
     def __init__(
@@ -86,6 +113,7 @@ class LocalDnsBackend:
         default: Callable[[], str] = str,
         prefetch: Prefetch | None = None,
         others: RemoteDatacenters | None = None,
+        cached: CachedLookup | None = None,
     ) -> None:
         self._consensus = consensus
         self._node = node
@@ -93,11 +121,11 @@ class LocalDnsBackend:
         self._default = default
         self._fetch_token: Prefetch = prefetch or (lambda secret: None)
         self._datacenter = datacenter
-        self._clock = clock
         self._random = random
         self._services = InstanceCache()
         self._remote = others
-        self._tasks = Tasks()
+        self._cached = cached
+        self._answerer = Answerer(datacenter, clock, random)
 
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
         secret = self._default()
@@ -124,151 +152,96 @@ class LocalDnsBackend:
 
     def _ask(self, request: DnsRequest, done: Done) -> None:
         if self._is_fresh_enough(request.settings):
-            self._answer(request, done, IncrementalSearches())
+            self._answer(request, done)
             return
 
         def allowed(result: ReadMeta | PyconsulError) -> None:
             if isinstance(result, PyconsulError):
                 done(result)
             else:
-                self._answer(request, done, IncrementalSearches())
+                self._answer(request, done)
 
         self._consensus.read_then(ReadMode.DEFAULT, allowed)
-
-    def _answer(self, request: DnsRequest, done: Done, searches: IncrementalSearches) -> None:
-        try:
-            reply = self._reply(request, searches)
-        except SearchPending as search:
-            self._run_steps(search.steps, lambda: self._answer(request, done, searches))
-        except _TokenNotCachedError as missing:
-            missing.ask(lambda error: self._answer(request, done, searches) if error is None else done(error))
-        except RemoteDatacenterError as error:
-            others, wanted = self._remote, error.wanted
-            if others is None or not others.knows(wanted.datacenter):
-                done(error.missing)
-            else:
-                self._tasks.start(
-                    self._answer_from_remote(request, _remote_lookup(others, wanted, self._secret(request)), done)
-                )
-        except FailoverNeededError as error:
-            assert self._remote is not None
-            failing_over = self._remote.fail_over(error.query, self._secret(request), request.most)
-            self._tasks.start(self._answer_from_remote(request, failing_over, done))
-        else:
-            done(reply)
 
     def _secret(self, request: DnsRequest) -> str:
         return request.secret or self._default()
 
-    async def _answer_from_remote(
-        self, request: DnsRequest, search: Awaitable[RemoteResult | None], done: Done
-    ) -> None:
-        """Answers with the result from a remote datacenter."""
+    def _answer(self, request: DnsRequest, done: Done) -> None:
         try:
-            found = await search
+            store = self._filtered_store(self._secret(request))
         except PyconsulError as error:
             done(error)
             return
-        if found is None:
-            found = RemoteResult([], self._datacenter)
-        only_passing = request.settings.only_passing
-        found = found._replace(instances=[each for each in found.instances if is_healthy(each.checks, only_passing)])
-        zone = Zone(
-            RemoteCatalog(found),
-            request.settings,
-            found.datacenter,
-            request.domain,
-            self._random,
-            self._clock.wall(),
-            Lookups(
-                lambda wanted: found.instances, lambda name: QueryResult(found.instances, found.service, found.ttl)
-            ),
-            request.most,
-        )
-        # Not cacheable: a remote change would not invalidate it.
-        done(msgspec.structs.replace(zone.answer_remote(request.name, request.type), is_of_node=False))
-
-    def _run_steps(self, steps: Iterator[bytes], then: Callable[[], None]) -> None:
-        """Runs one step per iteration of the event loop."""
-        loop = asyncio.get_running_loop()
-        if next(steps, None) is None:
-            loop.call_soon(then)
+        lookups = self._answerer.lookups(partial(self._lookup, request, store))
+        if not request.needs_catalog:
+            self._answerer.answer(request, lookups, done)
+        elif request.domain:
+            done(self._answerer.zone(request, lookups).soa_or_ns(request.type, store.catalog, self._random))
         else:
-            loop.call_soon(self._run_steps, steps, then)
+            done(self._answerer.zone(request, lookups).reverse(request.name, store.catalog))
 
-    def _reply(self, request: DnsRequest, searches: IncrementalSearches) -> Reply | PyconsulError:
-        domain = request.domain or request.settings.domain
+    def _lookup(self, request: DnsRequest, store: Store, wanted: ParsedName) -> LookupResult | Fetch:
+        if wanted.datacenter:
+            if self._cached is not None and request.settings.use_cache:
+                return partial(self._cached, wanted, request)
+            if self._remote is None or not self._remote.knows(wanted.datacenter):
+                return NOTHING
+            return partial(self._remote_lookup, self._remote, wanted, request)
+        if wanted.kind == NODE:
+            node = store.catalog.node(wanted.name)
+            return NOTHING if node is None else LookupResult([Health(node, NO_SERVICE, [])], self._datacenter)
+        if wanted.kind == QUERY:
+            query = self._consensus.store.prepared_queries.resolve(wanted.name)
+            if query is None:
+                return NOTHING
+            fetch_token = self._fetch_token(query.token) if query.token else None
+            return after(fetch_token and partial(result_of, fetch_token), lambda _: self._execute(query, request))
+        healthy = self._services.healthy(store, wanted, request.settings.only_passing)
+        return after(healthy, lambda found: LookupResult(found, self._datacenter))
+
+    async def _remote_lookup(self, others: RemoteDatacenters, wanted: ParsedName, request: DnsRequest) -> LookupResult:
         secret = self._secret(request)
-        try:
-            store = self._filtered_store(secret)
-            zone = Zone(
-                store.catalog,
-                request.settings,
-                self._datacenter,
-                domain,
-                self._random,
-                self._clock.wall(),
-                Lookups(
-                    lambda wanted: self._services.healthy(store, wanted, request.settings.only_passing, searches),
-                    lambda name: self._execute(name, request, secret, searches),
-                ),
-                request.most,
-            )
-            return zone.answer(request.name, request.type) if request.domain else zone.reverse(request.name)
-        except PyconsulError as error:
-            return error
+        if wanted.kind == NODE:
+            return await others.node(wanted.datacenter, wanted.name, secret)
+        if wanted.kind == QUERY:
+            return await others.execute(wanted.datacenter, wanted.name, secret)
+        found = await others.service(wanted.datacenter, wanted.name, wanted.tag, wanted.kind == CONNECT, secret)
+        only_passing = request.settings.only_passing
+        healthy = [each async for each in in_steps(found.instances) if is_healthy(each.checks, only_passing)]
+        return found._replace(instances=healthy)
 
-    def _execute(
-        self, name: str, request: DnsRequest, secret: str, searches: IncrementalSearches
-    ) -> QueryResult | None:
-        """Executes a prepared query; None if there is none of this name."""
-        query = self._consensus.store.prepared_queries.resolve(name)
-        if query is None:
-            return None
-        if query.token and query.token not in searches.learned:
-            searches.learned.add(query.token)
-            if (ask := self._fetch_token(query.token)) is not None:
-                raise _TokenNotCachedError(ask)
+    def _execute(self, query: PreparedQuery, request: DnsRequest) -> LookupResult | Fetch:
+        secret, service, others = self._secret(request), query.service, self._remote
+        catalog = self._filtered_store(query.token or secret).catalog
         asker = QuerySource(request.node or self._node, request.client)
-        catalog, service = self._filtered_store(query.token or secret).catalog, query.service
-        _, found = searches.search(
-            name,
-            None,
-            lambda: candidates(catalog, service),
+        searched = search(
+            candidates(catalog, service),
             lambda part: matching_instances(catalog, service, part),
             lambda found: sort_instances(catalog, service, asker, self._random.random, found),
         )
-        failover = service.failover
-        if not found and self._remote is not None and failover != NO_FAILOVER:
-            raise FailoverNeededError(query)
-        return QueryResult(found, service.service, query.dns.ttl)
+
+        def finish(found: list[Health]) -> LookupResult | Fetch:
+            if found or others is None or service.failover == NO_FAILOVER:
+                return LookupResult(found, self._datacenter, service.service, query.dns.ttl)
+            return after(partial(others.fail_over, query, secret, request.most), lambda remote: remote or NOTHING)
+
+        return after(searched, finish)
 
 
-NO_FAILOVER = Failover()
+class CachingDnsBackend:
+    """A client agent's: with ``dns_config.use_cache`` it answers from its cache, otherwise ``servers`` does."""
 
+    def __init__(self, servers: DnsBackend, cached: CachedLookup, answerer: Answerer) -> None:
+        self._servers = servers
+        self._cached = cached
+        self._answerer = answerer
 
-class RemoteCatalog:
-    """Stands in for the catalog of a remote datacenter, with only the nodes that it returned."""
+    def version_of_nodes(self, settings: DnsSettings) -> None:
+        return None
 
-    def __init__(self, found: RemoteResult) -> None:
-        self._found = found
-
-    def node(self, name: str) -> Node | None:
-        return next((each.node for each in self._found.instances if each.node.node.lower() == name.lower()), None)
-
-    def instances(self, name: str) -> list[Service]:
-        return []
-
-    def nodes_at(self, address: str) -> list[Node]:
-        return []
-
-    def services_at(self, address: str) -> list[Service]:
-        return []
-
-
-def _remote_lookup(others: RemoteDatacenters, wanted: ParsedName, secret: str) -> Awaitable[RemoteResult]:
-    if wanted.kind == NODE:
-        return others.node(wanted.datacenter, wanted.name, secret)
-    if wanted.kind == QUERY:
-        return others.execute(wanted.datacenter, wanted.name, secret)
-    return others.service(wanted.datacenter, wanted.name, wanted.tag, wanted.kind == CONNECT, secret)
+    def ask(self, request: DnsRequest, done: Done) -> None:
+        if not request.settings.use_cache or request.needs_catalog:
+            self._servers.ask(request, done)
+        else:
+            lookups = self._answerer.lookups(lambda wanted: partial(self._cached, wanted, request))
+            self._answerer.answer(request, lookups, done)

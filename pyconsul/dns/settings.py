@@ -42,6 +42,10 @@ class DnsSettings(msgspec.Struct, frozen=True):
     """As ``host:port``."""
     recursor_timeout: float = DEFAULTS.recursor_timeout_seconds
     random_recursor: bool = False
+    translate_wan_addrs: bool | None = None
+    """Format 4. None from older client agents, for which the server's setting applies."""
+    use_cache: bool = False
+    cache_max_age: float = 0.0
 
     @property
     def domains(self) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ The caller still has to resolve external names through the recursors, and to tru
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Protocol
 
@@ -13,10 +13,12 @@ import msgspec
 
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.dns import names, wire
-from pyconsul.dns.search import Lookups
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Record
+from pyconsul.errors import PyconsulError
+from pyconsul.model.addresses import ANY_FAMILY, IPV4, IPV6, choose_address, wan_port
 from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, Health, Node, Service
+from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Random
 
 CNAMES_MAX = 3
@@ -25,10 +27,8 @@ ADDRESS_DIGITS = (8, 32)
 RAW_METADATA = "rfc1035-"
 NODE_TYPES = frozenset((wire.A, wire.AAAA, wire.ANY, wire.TXT))
 ADDRESS_TYPES = frozenset((wire.A, wire.AAAA))
-TAGS = {wire.A: "lan_ipv4", wire.AAAA: "lan_ipv6"}
-"""The tagged address for each family. A host with both has only one of them as its main address."""
-
-NO_SERVICE = Service("", "", "")
+FAMILIES = {wire.A: (IPV4,), wire.AAAA: (IPV6,)}
+LOOKED_UP = frozenset((names.NODE, names.SERVICE, names.CONNECT, names.QUERY))
 
 
 class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -62,17 +62,8 @@ class Reply(msgspec.Struct, array_like=True, frozen=True, gc=False):
 EMPTY = Reply()
 
 
-class RemoteDatacenterError(Exception):
-    """The name is in a remote datacenter. ``missing``: the reply if that datacenter is unknown."""
-
-    def __init__(self, wanted: names.ParsedName, missing: Reply) -> None:
-        super().__init__()
-        self.wanted = wanted
-        self.missing = missing
-
-
 class CatalogView(Protocol):
-    """The part of the catalog that is used here."""
+    """The part of the catalog that questions for name servers and reverse names need."""
 
     def node(self, name: str) -> Node | None: ...
 
@@ -84,59 +75,51 @@ class CatalogView(Protocol):
 
 
 class Zone:
-    """The zone for one question. ``domain``: as the question spells it. ``now``: seconds since 1970. ``most``: the
-    maximum number of answers needed.
+    """The zone for one question. ``domain``: as the question spells it. ``now``: seconds since 1970. ``find``: looks a
+    name up, and may raise PyconsulError. ``most``: the maximum number of answers needed.
     """
 
     def __init__(
         self,
-        catalog: CatalogView,
         settings: DnsSettings,
         datacenter: str,
         domain: str,
-        random: Random,
         now: float,
-        search: Lookups,
+        find: Callable[[names.ParsedName], LookupResult],
         most: int,
     ) -> None:
-        self._catalog = catalog
         self._settings = settings
         self._datacenter = datacenter
         self._domain = domain
-        self._random = random
         self._now = int(now)
-        self._search = search
+        self._find = find
         self._most = most
 
     def answer(self, name: str, kind: int) -> Reply:
-        """``name``: the full name, as the question spells it. Raises ``RemoteDatacenterError``."""
+        """``name``: the full name, as the question spells it. Raises PyconsulError."""
         if kind == wire.AXFR:
             return Reply(wire.NOTIMP)
-        if kind in (wire.SOA, wire.NS):
-            return self._soa_or_ns(kind)
         wanted = names.parse_name(name.lower()[: -len(self._domain) - 1], kind == wire.SRV)
-        if wanted is None:
-            return self._nxdomain()
+        return self._nxdomain() if wanted is None else self._records(wanted, name, kind, 0)
+
+    def _records(self, wanted: names.ParsedName, name: str, kind: int, depth: int) -> Reply:
+        """``depth``: the number of CNAME or SRV records that led to the name."""
         if wanted.kind == names.ADDRESS:
             return self._address(name.lower(), wanted.name, kind)
-        if wanted.datacenter not in ("", self._datacenter.lower()):
-            raise RemoteDatacenterError(wanted, self._nxdomain())
-        return self._found(wanted, name, kind)
-
-    def answer_remote(self, name: str, kind: int) -> Reply:
-        """Like ``answer``, but ignores the datacenter in the name: for results that came from there."""
-        wanted = names.parse_name(name.lower()[: -len(self._domain) - 1], kind == wire.SRV)
-        return self._nxdomain() if wanted is None else self._found(wanted, name, kind)
-
-    def _found(self, wanted: names.ParsedName, name: str, kind: int) -> Reply:
-        if wanted.kind == names.NODE:
-            return self._node(wanted.name, kind)
-        if wanted.kind == names.QUERY:
-            return self._query(wanted.name, name, kind)
-        found = self._search.instances(wanted)
-        if not found:
+        if wanted.kind not in LOOKED_UP:
             return self._nxdomain()
-        return self.services(self._shuffled(found), name, kind, self._settings.ttl_of(wanted.name))
+        if wanted.datacenter == self._datacenter.lower():
+            wanted = wanted._replace(datacenter="")
+        if wanted.kind == names.NODE:
+            return self._node(wanted, name, kind, depth)
+        found = self._find(wanted)
+        if wanted.kind != names.QUERY:
+            return self._instances(found, name, kind, self._settings.ttl_of(wanted.name), depth)
+        ttl = parse_duration(found.ttl) // SECOND if found.ttl else self._settings.ttl_of(found.service)
+        return msgspec.structs.replace(self._instances(found, name, kind, ttl, depth), is_for_client=True)
+
+    def _translates(self, found: LookupResult) -> bool:
+        return bool(self._settings.translate_wan_addrs) and found.datacenter != self._datacenter
 
     # SOA and NS
 
@@ -149,41 +132,40 @@ class Zone:
     def _nxdomain(self) -> Reply:
         return Reply(wire.NXDOMAIN, authority=[self._soa()])
 
-    def _soa_or_ns(self, kind: int) -> Reply:
+    def soa_or_ns(self, kind: int, catalog: CatalogView, random: Random) -> Reply:
         ttl = self._settings.node_ttl
         servers, addresses = [], []
-        nodes = {each.node: self._catalog.node(each.node) for each in self._catalog.instances(CONSUL_SERVICE)}
+        nodes = {each.node: catalog.node(each.node) for each in catalog.instances(CONSUL_SERVICE)}
         found = [node for node in nodes.values() if node is not None and _is_host_name(node.node)]
-        for node in self._random.sample(found, min(NAME_SERVERS_MAX, len(found))):
-            target = self._name_of(node)
+        for node in random.sample(found, min(NAME_SERVERS_MAX, len(found))):
+            target = self._name_of(node, self._datacenter)
             servers.append(Record(self._domain, wire.NS, ttl, target=target))
             addresses += _present(wire.address_record(target, ttl, node.address))
         if kind == wire.NS:
             return Reply(items=[Item(server) for server in servers], additional=addresses)
         return Reply(items=[Item(self._soa())], authority=servers, additional=addresses)
 
-    def _name_of(self, node: Node) -> str:
-        return f"{node.node}.node.{self._datacenter}.{self._domain}"
+    def _name_of(self, node: Node, datacenter: str) -> str:
+        return f"{node.node}.node.{datacenter}.{self._domain}"
 
     # Nodes and addresses
 
-    def _node(self, name: str, kind: int, owner: str = "", depth: int = 0) -> Reply:
+    def _node(self, wanted: names.ParsedName, name: str, kind: int, depth: int) -> Reply:
         if kind not in NODE_TYPES:
             return EMPTY
-        node = self._catalog.node(name)
-        if node is None:
+        found = self._find(wanted)
+        if not found.instances:
             return self._nxdomain()
-        ttl = self._settings.node_ttl
-        items = []
-        if kind != wire.TXT:
-            items = self._addresses([Health(node, NO_SERVICE, [])], name, owner, kind, ttl, depth)
+        [(node, _, _)] = found.instances
+        owner, ttl = name if depth else "", self._settings.node_ttl
+        items = [] if kind == wire.TXT else self._addresses(found, name, kind, ttl, depth)
         texts = [wire.txt_record(owner, ttl, text) for text in _metadata(node)]
         if kind in ADDRESS_TYPES:
             more = texts if self._settings.enable_additional_node_meta_txt else []
-            return Reply(
-                items=items, additional=more, is_of_node=all(item.record.type in ADDRESS_TYPES for item in items)
-            )
-        return Reply(items=items + [Item(text) for text in texts])
+            # No local change announces one in a remote datacenter, or at the target of a CNAME.
+            is_of_node = not wanted.datacenter and all(item.record.type in ADDRESS_TYPES for item in items)
+            return Reply(items=items, additional=more, is_of_node=is_of_node)
+        return Reply(items=items if depth else items + [Item(text) for text in texts])
 
     def _address(self, name: str, digits: str, kind: int) -> Reply:
         """An address in hexadecimal digits, which SRV records point to."""
@@ -196,57 +178,42 @@ class Zone:
         record = Record(name, wire.A if len(packed) == 4 else wire.AAAA, self._settings.node_ttl, packed)
         return Reply(items=[Item(record)]) if kind in (record.type, wire.ANY) else Reply(additional=[record])
 
-    def reverse(self, name: str) -> Reply:
+    def reverse(self, name: str, catalog: CatalogView) -> Reply:
         """The PTR record for a name below ``arpa``: the first node, or else service, with that address."""
         address = names.reversed_address(name.lower())
-        for node in self._catalog.nodes_at(address):
-            return Reply(items=[Item(Record("", wire.PTR, 0, target=self._name_of(node)))])
-        for service in self._catalog.services_at(address):
+        for node in catalog.nodes_at(address):
+            return Reply(items=[Item(Record("", wire.PTR, 0, target=self._name_of(node, self._datacenter)))])
+        for service in catalog.services_at(address):
             target = f"{service.service}.service.{self._datacenter}.{self._domain}"
             return Reply(items=[Item(Record("", wire.PTR, 0, target=target))])
         return Reply(wire.NXDOMAIN, is_known=False)
 
     # Services
 
-    def _shuffled(self, found: Iterable[Health]) -> Iterator[Health]:
-        """Shuffles lazily, because usually only a few of many instances are needed."""
-        rest, random = list(found), self._random.random
-        while rest:
-            at = int(random() * len(rest))
-            rest[at], rest[-1] = rest[-1], rest[at]
-            yield rest.pop()
-
-    def _query(self, query: str, name: str, kind: int) -> Reply:
-        """Answers from a prepared query. The result may depend on the client's address."""
-        found = self._search.execute(query)
-        if found is None or not found.instances:
-            return msgspec.structs.replace(self._nxdomain(), is_for_client=True)
-        ttl = parse_duration(found.ttl) // SECOND if found.ttl else self._settings.ttl_of(found.service)
-        return msgspec.structs.replace(self.services(found.instances, name, kind, ttl), is_for_client=True)
-
-    def services(self, found: Iterable[Health], name: str, kind: int, ttl: int, depth: int = 0) -> Reply:
-        """The records of instances, in the given order. ``name``: of the question."""
-        owner = name if depth else ""
+    def _instances(self, found: LookupResult, name: str, kind: int, ttl: int, depth: int) -> Reply:
+        """The records of instances, in the given order."""
+        if not found.instances:
+            return self._nxdomain()
         if kind == wire.SRV:
-            items = list(islice(_unique(self._srv(health, ttl) for health in found), self._most))
+            wan = self._translates(found)
+            all_items = (self._srv(health, name, found.datacenter, ttl, wan) for health in found.instances)
+            items = list(islice(_unique(all_items), self._most))
         else:
-            items = self._addresses(found, name, owner, kind, ttl, depth)
+            items = self._addresses(found, name, kind, ttl, depth)
         return Reply(items=items, authority=[] if items else [self._soa()], outside_ttl=ttl)
 
-    def _addresses(self, found: Iterable[Health], name: str, owner: str, kind: int, ttl: int, depth: int) -> list[Item]:
+    def _addresses(self, found: LookupResult, name: str, kind: int, ttl: int, depth: int) -> list[Item]:
+        owner, wan = name if depth else "", self._translates(found)
         wanted = {wire.A: {wire.A}, wire.AAAA: {wire.AAAA}, wire.ANY: ADDRESS_TYPES, wire.TXT: ADDRESS_TYPES}.get(
             kind, frozenset()
         )
         limit = min(self._most, self._settings.a_record_limit or self._most)
         records: dict[Record, None] = {}
         alias, seen = "", set[str]()
-        for node, address in (
-            (each.node, _address(each, family)) for each in found for family in wanted or ADDRESS_TYPES
-        ):
+        families = [FAMILIES[each] for each in wanted or ADDRESS_TYPES]
+        for address in (_address(each, name, family, wan) for each in found.instances for family in families):
             if address in seen:  # many instances may be on the same nodes
                 continue
-            if address.rstrip(".").lower() == name.lower():
-                address = node.address
             seen.add(address)
             record = wire.address_record(owner, ttl, address)
             if record is None:
@@ -259,21 +226,22 @@ class Zone:
             return list(map(Item, records))
         return list(self._cname(owner, ttl, alias, kind, depth))
 
-    def _srv(self, health: Health, ttl: int) -> Item:
+    def _srv(self, health: Health, name: str, datacenter: str, ttl: int, wan: bool) -> Item:
         node, service, checks = health
-        of_node = self._name_of(node)
+        of_node = self._name_of(node, datacenter)
         is_passing = all(check.status == PASSING for check in checks)
         weight = service.weights_passing if is_passing else service.weights_warning
-        address = service.address or node.address
+        address = _address(health, name, ANY_FAMILY if wan else (), wan)
         packed = wire.packed_address(address)
         texts, target = [], of_node
         if packed is None:
             target = address.rstrip(".")
-        elif service.address:
-            target = f"{packed.hex()}.addr.{self._datacenter}.{self._domain}"
+        elif address != node.address or address == service.address:
+            target = f"{packed.hex()}.addr.{datacenter}.{self._domain}"
         if self._settings.enable_additional_node_meta_txt:
             texts = [wire.txt_record(of_node, ttl, text) for text in _metadata(node)]
-        record = wire.srv_record("", ttl, weight, service.port, target)
+        port = wan_port(service.port, service.tagged_addresses) if wan else service.port
+        record = wire.srv_record("", ttl, weight, port, target)
         if packed is not None:
             return Item(record, _present(wire.address_record(target, ttl, address)), texts)
         inside = self._records_in_zone(target, wire.ANY, 1)
@@ -298,20 +266,21 @@ class Zone:
         if domain is None:
             return None
         wanted = names.parse_name(lower[: -len(domain) - 1], False)
-        if depth > CNAMES_MAX or wanted is None or wanted.datacenter not in ("", self._datacenter.lower()):
+        if depth > CNAMES_MAX or wanted is None:
             return []
-        if wanted.kind == names.NODE:
-            return self._node(wanted.name, kind, name, depth).items
-        found = self._shuffled(self._search.instances(wanted))
-        return self.services(found, name, kind, self._settings.ttl_of(wanted.name), depth).items
+        try:
+            return self._records(wanted, name, kind, depth).items
+        except PyconsulError:
+            return []  # the client will ask for the target, and get the error then
 
 
-def _address(health: Health, family: int) -> str:
-    """An instance's address of this family; if it has none, its main address."""
+def _address(health: Health, name: str, families: tuple[str, ...], wan: bool) -> str:
+    """An instance's address, or else its node's. ``name``: what was asked for, which cannot be its own alias."""
     node, service, _ = health
-    tag = TAGS[family]
-    own: str = (service.tagged_addresses or {}).get(tag, {}).get("Address", "")
-    return own or service.address or (node.tagged_addresses or {}).get(tag) or node.address
+    own = choose_address(service.address, service.tagged_addresses, families, wan=wan)
+    if own and own.rstrip(".").lower() != name.lower():
+        return own
+    return choose_address(node.address, node.tagged_addresses, families, wan=wan)
 
 
 def _present(record: Record | None) -> list[Record]:

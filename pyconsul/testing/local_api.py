@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any
 
-from pyconsul.api import in_process
+from pyconsul.api import blocking
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.codec import json
@@ -19,7 +19,7 @@ from pyconsul.testing.local_backend import LocalBackend
 
 async def response_of(answer: Answer | Coroutine[Any, Any, Answer]) -> Response:
     """Waits for it if necessary."""
-    return await in_process.response_of(await answer if isinstance(answer, Coroutine) else answer)
+    return await blocking.response_of(await answer if isinstance(answer, Coroutine) else answer)
 
 
 class LocalApi:

@@ -16,9 +16,8 @@ from functools import cached_property
 from typing import Any, NamedTuple, TypeVar
 
 from pyconsul.api.app import App
-from pyconsul.api.blocking import in_task
+from pyconsul.api.blocking import in_task, response_of
 from pyconsul.api.context import Api
-from pyconsul.api.in_process import response_of
 from pyconsul.client.blocking import Client
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, text_response

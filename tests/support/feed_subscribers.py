@@ -10,7 +10,7 @@ import msgspec
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.acl.rules import parse_rules
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec.protobuf import integer, read, sized, text
 from pyconsul.model.acl import Policy
@@ -50,7 +50,7 @@ class FeedServer:
             resolver=None if resolver is None else resolver(self, local),
         )  # fmt: skip
         self.endpoints, self.time_slices = Endpoints(http, "dc1"), TimeSlices(self.clock)
-        self.publisher = self.endpoints.publisher(self.time_slices)
+        self.publisher = self.endpoints.publisher
 
     def count(self, metric: Metric) -> int:
         return int(self.metrics.count(metric).total)

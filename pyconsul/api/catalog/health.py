@@ -8,6 +8,7 @@ from pyconsul.acl.resolver import PERMISSION_DENIED
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import CHECK_FORMS, HEALTH_FORMS
+from pyconsul.api.catalog.health_stream import StreamQuery, is_subscription
 from pyconsul.api.catalog.queries import (
     CachedRead,
     CatalogQuery,
@@ -52,13 +53,13 @@ def state(call: Call) -> CatalogQuery:
     return _checks(call, rows=lambda store: store.catalog.checks_in_state(status), watch=watch_tables("checks"))
 
 
-def service(call: Call) -> CatalogQuery:
+def service(call: Call) -> CatalogQuery | StreamQuery:
     name, tags = call.argument_text, call.query.all("tag")
 
     def index(store: Store) -> int:
         return store.catalog.service_index(name)
 
-    return _instances(
+    query = _instances(
         call,
         rows=lambda store: store.catalog.instances(name),
         matches=lambda instance: has_tags(instance, tags),
@@ -66,6 +67,7 @@ def service(call: Call) -> CatalogQuery:
         watch=lambda store, wake: store.watches.service(name, wake),
         version=index,
     )
+    return StreamQuery(call, query, connect=False) if is_subscription(call) else query
 
 
 def _may_read(call: Call) -> None:
@@ -74,19 +76,20 @@ def _may_read(call: Call) -> None:
         raise CallerError(PERMISSION_DENIED, 403)
 
 
-def connect(call: Call) -> CatalogQuery:
+def connect(call: Call) -> CatalogQuery | StreamQuery:
     """The proxies of a service, and its instances that use Connect natively."""
     name = call.argument_text
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
         return store.watches.connect(name, wake)
 
-    return _instances(
+    query = _instances(
         call,
         rows=lambda store: store.catalog.connect_instances(name),
         index=lambda store: store.catalog.connect_index(name),
         watch=watch,
     )
+    return StreamQuery(call, query, connect=True) if is_subscription(call) else query
 
 
 def service_dump(call: Call) -> CatalogQuery:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Coroutine
 from ipaddress import ip_address
 from typing import Any
@@ -12,7 +13,7 @@ from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
-from pyconsul.api.cached import cache_head
+from pyconsul.api.cached import cache_head, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
 from pyconsul.api.catalog.queries import consistency_head
@@ -28,7 +29,7 @@ from pyconsul.api.endpoint import BlockingRead, Endpoint, Read, Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import by_handler, filtered
 from pyconsul.api.keys.txn import serialize_stored_service
-from pyconsul.api.params import agent_cache_key, parse_max_age
+from pyconsul.api.params import agent_cache_key
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, list_of, ref
 from pyconsul.api.state_query import read_head, run_query
 from pyconsul.codec import json
@@ -39,10 +40,12 @@ from pyconsul.codec.go_numbers import parse_bool, parse_int
 from pyconsul.codec.utf8 import to_text
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.model.addresses import translated
 from pyconsul.model.catalog import HEALTH, Health
 from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response, text_response
-from pyconsul.server.backend import ReadMeta
+from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.server.tokens import resolve_token
 from pyconsul.state.fsm.commands import PreparedQueryDelete, PreparedQuerySet
 from pyconsul.state.metadata import meta_filter_error
@@ -51,6 +54,7 @@ from pyconsul.state.query_execution import QuerySource, candidates, matching_ins
 from pyconsul.state.query_templates import render_template
 from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
+from pyconsul.system.tasks import in_steps
 from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.names import PREPARED_QUERY_EXECUTE, PREPARED_QUERY_EXPLAIN
 
@@ -265,23 +269,27 @@ class ExecuteQuery(ExplainQuery):
             raise CallerError(NOT_FOUND, 404)
         if query.token and self._api.resolver is not None:
             access = await resolve_token(self._api.resolver, query.token)
-        if "cached" not in call.query or not self._api.config.http.use_cache:
+        if not call.query.cached or not self._api.config.http.use_cache:
             return (await self._execute(query, access, meta, head))[0]
         key = agent_cache_key(call), call.access.authorizer
         version = self._api.consensus.store.epoch, access.authorizer
-        found = kept.find(key, version, parse_max_age(call.header(b"cache-control")))
-        if found is not None:
-            body, age = found
-            return Response(200, body, JSON_HEAD + head + cache_head(True, int(age * 1000)), True)
-        response, failovers = await self._execute(query, access, meta, head + cache_head(False, 0))
-        if not failovers:  # a change of permissions in a remote datacenter would not invalidate it
-            kept.put(key, version, response.body)
+        body, age, is_remote = kept.find(key, version) or (b"", math.inf, False)
+        control = parse_cache_control(call.header(b"cache-control"))
+        hit = Response(200, body, JSON_HEAD + head + cache_head(True, int(age * 1000) if body else 0), True)
+        # A change of permissions in a remote datacenter shows only when it is asked again.
+        is_due = is_remote and self._api.resolver is not None and age >= self._api.config.acl.token_ttl_seconds
+        if age < control.max_age and not is_due:
+            return hit
+        response, remote = await self._execute(query, access, meta, head + cache_head(False, 0))
+        if remote is not None and not remote.datacenter:  # none has replied
+            return hit if is_remote and age < max(control.max_age, control.stale_if_error) else response
+        kept.put(key, version, response.body, remote is not None)
         return response
 
     async def _execute(
         self, query: PreparedQuery, access: ResolvedToken, meta: ReadMeta, head: bytes
-    ) -> tuple[Response, int]:
-        """Executes the query with these permissions. Also returns the number of failovers."""
+    ) -> tuple[Response, LookupResult | None]:
+        """Executes the query with these permissions. Also returns the result of its failover, if there was one."""
         api, call, store = self._api, self._call, self._api.consensus.store
         acl_filter = AclFilter(access)
         visible = store if acl_filter.allows_all else FilteredStore(store, acl_filter)
@@ -298,12 +306,13 @@ class ExecuteQuery(ExplainQuery):
         if len(found) > BATCH_ROWS:
             await api.time_slices.next()
         found = sort_instances(catalog, wanted, asker, api.random.random, found)
-        datacenter, failovers = api.backend.datacenter, 0
+        datacenter, failovers, remote = api.backend.datacenter, 0, None
         if not found and self._may_fail_over and api.remote_datacenters is not None:
             failover_query = msgspec.structs.replace(query, service=wanted)
             remote = await api.remote_datacenters.fail_over(failover_query, call.effective_token, self._limit)
             if remote is not None:
-                found, datacenter, failovers = remote.instances, remote.datacenter, remote.tried
+                datacenter, failovers, wan = remote.datacenter, remote.tried, api.config.translate_wan_addrs
+                found = [translated(each) if wan else each async for each in in_steps(remote.instances)]
         if self._limit > 0:
             del found[self._limit :]
         result = {
@@ -317,7 +326,7 @@ class ExecuteQuery(ExplainQuery):
         }
         return chunked_object_response(
             json.encode(result), b"Nodes", encode_rows(found, _serialize), head + acl_filter.head
-        ), failovers
+        ), remote
 
 
 class ExecuteRemoteQuery(ExecuteQuery):
@@ -374,6 +383,10 @@ class PreparedRead(BlockingRead):
         def respond(call: Call) -> Answer:
             query = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
+            if call.query.cached and call.api.config.http.use_cache:
+                is_repeated = call.api.seen_requests.is_repeated(agent_cache_key(call))
+                if is_repeated and not call.api.consensus.leader_address():
+                    call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
             return run_query(call, query)
 
         return respond

@@ -194,7 +194,7 @@ class CachedRead(BlockingRead):
 
         def respond(call: Call) -> Answer:
             query = make_query(call)
-            if "cached" in call.query and call.api.config.http.use_cache:
+            if call.query.cached and call.api.config.http.use_cache:
                 query.hit = call.api.seen_requests.is_repeated(agent_cache_key(call))
                 if query.hit:
                     call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
@@ -217,7 +217,7 @@ def has_meta(node: Node, wanted: dict[str, str]) -> bool:
     return all(meta.get(key) == value for key, value in wanted.items())
 
 
-def has_tags(service: Service, tags: list[str]) -> bool:
+def has_tags(service: Service, tags: Sequence[str]) -> bool:
     """Whether the service has all of the tags, ignoring case."""
     if not tags:
         return True

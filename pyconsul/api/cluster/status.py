@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from pyconsul.api.cached import cache_head
+from pyconsul.api.cached import cache_head, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import GlobalEndpoint, Read, Route
-from pyconsul.api.params import agent_cache_key, consistency, parse_max_age
+from pyconsul.api.params import agent_cache_key, consistency
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, TEXTS
 from pyconsul.codec import json
 from pyconsul.errors import CallerError
@@ -31,10 +31,10 @@ def datacenters(call: Call) -> Response:
     names, control = json.encode(call.api.backend.datacenters()), call.header(b"cache-control")
     try:
         consistency(call)
-        must_fetch = parse_max_age(control) <= 0
+        must_fetch = parse_cache_control(control).max_age <= 0
     except CallerError as error:
         return text_response(error.status, str(error) + names.decode())
-    if "cached" not in call.query or not call.api.config.http.use_cache:
+    if not call.query.cached or not call.api.config.http.use_cache:
         return json_bytes(names)
     hit = call.api.seen_requests.is_repeated(agent_cache_key(call)) and not must_fetch
     return json_bytes(names, cache_head(hit, 0))

@@ -6,7 +6,7 @@ from typing import Any
 
 from pyconsul.api.bodies import Body, read_body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.guards import argument
@@ -67,12 +67,16 @@ def trust_domain(api: Api) -> str:
     return authority.trust_domain
 
 
+class ChainRead(RootRead, CachedRead):
+    """A ``RootRead`` that supports ``?cached``."""
+
+
 _MISSING = require_argument("Missing chain name")
 
 ROUTES = (
     Route(
         "/v1/discovery-chain/{service}",
-        GET=RootRead(
+        GET=ChainRead(
             chain,
             "Where a proxy finds a service",
             "service:read",

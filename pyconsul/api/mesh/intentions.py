@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, PrimaryWrite, Route
 from pyconsul.api.guards import body_field
@@ -396,7 +396,7 @@ ROUTES = (
     ),
     Route(
         "/v1/connect/intentions/match",
-        GET=BlockingRead(
+        GET=CachedRead(
             match, "The intentions that concern services", "intention:read", "by name", ANY_OBJECT, guard=_may_match
         ),
     ),

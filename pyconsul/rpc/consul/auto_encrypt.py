@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.auto_config import AutoConfigRequest, decode_auto_config_request, initial_configuration

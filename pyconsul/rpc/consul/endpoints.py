@@ -13,7 +13,6 @@ import msgspec
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.context import Api
 from pyconsul.api.errors import FORWARDED_PREFIX
-from pyconsul.api.publisher import Publisher
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.json import encode
@@ -82,16 +81,10 @@ class Endpoints:
         """Forwards calls for remote datacenters."""
         self._http = http
         self._datacenter = datacenter.encode()
-        self._publisher: Publisher | None = None
+        self.publisher = http.publisher
 
     def is_local(self, datacenter: bytes) -> bool:
         return datacenter in (b"", self._datacenter)
-
-    def publisher(self, time_slices: TimeSlices) -> Publisher:
-        """The one publisher that all connections share."""
-        if self._publisher is None:
-            self._publisher = Publisher(self.api(time_slices))
-        return self._publisher
 
     def api(self, time_slices: TimeSlices) -> Api:
         return self._http.api(time_slices)

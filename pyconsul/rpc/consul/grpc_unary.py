@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.numbers import parse_uint

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any, get_args
 
 from pyconsul.api.agent.events import check_size
+from pyconsul.api.blocking import response_of
 from pyconsul.api.context import Api
-from pyconsul.api.in_process import response_of
 from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation

@@ -7,7 +7,7 @@ from contextlib import aclosing
 
 import msgspec
 
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.api.subscriber import ResetError
 from pyconsul.codec.duration import SECOND

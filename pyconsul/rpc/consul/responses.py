@@ -14,6 +14,7 @@ from pyconsul.codec.fields import ANY, SparseMap
 from pyconsul.codec.json import encode
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.model import acl, autopilot, ca, catalog, replies
+from pyconsul.model.addresses import ANY_FAMILY, choose_address, wan_port
 from pyconsul.model.catalog import Health, Instance
 from pyconsul.model.common import ZERO_TIME, named_fields, time_to_json
 from pyconsul.model.kv import KV_ENTRY, serialize_entry
@@ -44,8 +45,11 @@ def over_wan(value: Any) -> Any:
     found = {name: over_wan(item) for name, item in value.items()}
     for prefix in ("", "Service"):
         tagged = value.get(f"{prefix}TaggedAddresses")
-        if tagged:
-            _translate(found, tagged, f"{prefix}Address", f"{prefix}Port")
+        if tagged and isinstance(tagged, dict):
+            address, port = f"{prefix}Address", f"{prefix}Port"
+            found[address] = choose_address(found.get(address) or "", tagged, ANY_FAMILY, wan=True)
+            if port in found:
+                found[port] = wan_port(found[port], tagged)
     return found
 
 
@@ -57,17 +61,6 @@ async def all_over_wan(result: Any) -> Any:
         name: [over_wan(item) async for item in in_steps(value)] if isinstance(value, list) else over_wan(value)
         for name, value in result.items()
     }
-
-
-def _translate(found: dict[str, Any], tagged: dict[str, Any], address: str, port: str) -> None:
-    """Those of a family win over others, as in Consul. A service has a port with each."""
-    names = ("wan_ipv6", "lan_ipv6", "wan_ipv4", "lan_ipv4", "wan")
-    chosen = next((tagged[name] for name in names if tagged.get(name)), None)
-    if isinstance(chosen, dict):
-        found[address] = chosen.get("Address") or found.get(address)
-        found[port] = (tagged.get("wan") or {}).get("Port") or found.get(port)
-    elif chosen:
-        found[address] = chosen
 
 
 def duration(value: Any) -> Any:

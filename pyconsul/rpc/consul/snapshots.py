@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
 from typing import cast
 
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.api.warning_head import warnings_in
 from pyconsul.errors import DecodeError
 from pyconsul.net.connection import USER_TIMEOUT_SECONDS

@@ -23,7 +23,7 @@ def subscribe(endpoints: Endpoints, time_slices: TimeSlices, request: bytes, str
         send_in_task(stream, remote_events(endpoints, time_slices, asked))
         return
     subject = HealthSubject(asked.name, asked.topic == SERVICE_HEALTH_CONNECT, bool(asked.peer))
-    subscription = endpoints.publisher(time_slices).subscribe(
+    subscription = endpoints.publisher.subscribe(
         Subscriber(subject, HEALTH_EVENTS, to_text(asked.secret), asked.index, stream, partial(_end, stream))
     )
     stream.on_drain, stream.on_close = subscription.drained, subscription.cancel

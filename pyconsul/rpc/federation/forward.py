@@ -131,10 +131,17 @@ class _ForwardedCall(Deferred):
             self.resolve(self._binding.on_error(self._call, reply))
         elif isinstance(reply, PyconsulError):
             self.resolve(self._call.failed(reply))
-        elif self._call.api.config.translate_wan_addrs and self._binding.method in WITH_ADDRESSES:
+        elif self._needs_translation(reply):
             self.follow(in_task(self._translated(reply)))
         else:
             self.resolve(self._response(reply))
+
+    def _needs_translation(self, reply: Any) -> bool:
+        api = self._call.api
+        if not api.config.translate_wan_addrs or self._binding.method not in WITH_ADDRESSES:
+            return False
+        # A prepared query may have failed over to this datacenter.
+        return not isinstance(reply, dict) or reply.get("Datacenter") != api.backend.datacenter
 
     async def _translated(self, reply: Any) -> Response:
         return self._response(await responses.all_over_wan(reply))

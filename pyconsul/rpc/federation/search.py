@@ -16,7 +16,7 @@ from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.rpc.consul import responses
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import KeyringResponse
-from pyconsul.server.remote_datacenters import RemoteResult
+from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 
@@ -27,18 +27,9 @@ SEARCH_SECONDS = 4.0
 
 
 class RemoteSearch:
-    """Implements ``RemoteDatacenters``. ``nearest``: all datacenters by distance, the own one first.
+    """Implements ``RemoteDatacenters``. ``nearest``: all datacenters by distance, the own one first."""
 
-    ``translates``: whether their WAN addresses are wanted."""
-
-    def __init__(
-        self,
-        router: WanRouter,
-        nearest: Callable[[], list[str]],
-        translates: Callable[[], bool],
-        logger: logging.Logger,
-    ) -> None:
-        self._translates = translates
+    def __init__(self, router: WanRouter, nearest: Callable[[], list[str]], logger: logging.Logger) -> None:
         self._router = router
         self._nearest = nearest
         self._logger = logger
@@ -51,26 +42,26 @@ class RemoteSearch:
         found = await self._router.call(datacenter, method, argument, SEARCH_SECONDS)
         if not isinstance(found, dict):
             raise DecodeError(f"unreadable answer to {method} from datacenter {datacenter}")
-        return await responses.all_over_wan(found) if self._translates() else found
+        return found
 
-    async def node(self, datacenter: str, name: str, secret: str) -> RemoteResult:
+    async def node(self, datacenter: str, name: str, secret: str) -> LookupResult:
         found = (await self._call(datacenter, "Catalog.NodeServices", secret, Node=name)).get("NodeServices")
         if not found or not found.get("Node"):
-            return RemoteResult([], datacenter)
+            return LookupResult([], datacenter)
         health = _health({"Node": found["Node"], "Service": {}, "Checks": []})
-        return RemoteResult([health._replace(service=Service(health.node.node, "", ""))], datacenter)
+        return LookupResult([health._replace(service=Service(health.node.node, "", ""))], datacenter)
 
-    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> RemoteResult:
+    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> LookupResult:
         tags = {"TagFilter": True, "ServiceTags": [tag]} if tag else {}
         result = await self._call(datacenter, "Health.ServiceNodes", secret, ServiceName=name, Connect=connect, **tags)
-        return RemoteResult(await _instances(result), datacenter)
+        return LookupResult(await _instances(result), datacenter)
 
-    async def execute(self, datacenter: str, name: str, secret: str) -> RemoteResult:
+    async def execute(self, datacenter: str, name: str, secret: str) -> LookupResult:
         try:
             result = await self._call(datacenter, "PreparedQuery.Execute", secret, QueryIDOrName=name)
         except CallerError as error:
             if NOT_FOUND in str(error):
-                return RemoteResult([], datacenter)
+                return LookupResult([], datacenter)
             raise
         return await _executed(result, datacenter)
 
@@ -99,7 +90,7 @@ class RemoteSearch:
             name: found for result in results for name, found in (responses.readable(result)["Usage"] or {}).items()
         }
 
-    async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> RemoteResult | None:
+    async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> LookupResult | None:
         found, tried = None, 0
         for datacenter in self._candidates(query):
             tried += 1
@@ -118,7 +109,7 @@ class RemoteSearch:
                 break
         if not tried:
             return None
-        return (found or RemoteResult([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
+        return (found or LookupResult([], "", query.service.service, query.dns.ttl))._replace(tried=tried)
 
     def _candidates(self, query: PreparedQuery) -> Iterator[str]:
         """The nearest ones first, then those that the query names. None twice, and no unknown ones."""
@@ -139,7 +130,7 @@ def _health(value: Any) -> Health:
         raise DecodeError(f"unreadable instance: {error!r}") from error
 
 
-async def _executed(result: Any, datacenter: str) -> RemoteResult:
+async def _executed(result: Any, datacenter: str) -> LookupResult:
     ttl = (result.get("DNS") or {}).get("TTL") or ""
     instances = await _instances(result)
-    return RemoteResult(instances, result.get("Datacenter") or datacenter, result.get("Service") or "", ttl)
+    return LookupResult(instances, result.get("Datacenter") or datacenter, result.get("Service") or "", ttl)

@@ -12,6 +12,7 @@ from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply
 from pyconsul.formats import SECOND
 from pyconsul.net.method import Method
+from pyconsul.net.rpc import Reply as RpcReply
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
 from pyconsul.server.rpc_replies import send_reply
@@ -35,6 +36,13 @@ class RemoteDirectory:
         call_server(self._rpc, CLIENT_DNS, asked, done)
 
 
-def register_dns_handler(server: RpcServer, directory: DnsBackend) -> None:
-    """Registers the method on a server."""
-    server.register_for_clients(CLIENT_DNS, lambda asked, reply: directory.ask(asked, partial(send_reply, reply)))
+def register_dns_handler(server: RpcServer, directory: DnsBackend, translates: bool) -> None:
+    """Registers the method on a server. ``translates``: its own ``translate_wan_addrs``, for older client agents."""
+
+    def on_question(asked: DnsRequest, reply: RpcReply) -> None:
+        if asked.settings.translate_wan_addrs is None:
+            settings = msgspec.structs.replace(asked.settings, translate_wan_addrs=translates)
+            asked = msgspec.structs.replace(asked, settings=settings)
+        directory.ask(asked, partial(send_reply, reply))
+
+    server.register_for_clients(CLIENT_DNS, on_question)

@@ -18,6 +18,7 @@ from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
+from pyconsul.rpc.forwarding.request_settings import SETTINGS_HEADER, RequestSettings
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 
 
@@ -82,6 +83,8 @@ class ForwardedEndpoint(Endpoint):
         super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
         self.error_head = endpoint.error_head
         self.body = endpoint.body
+        self.parameters = endpoint.parameters
+        self.bounds_staleness = False
         self._forward = forward
 
     def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
@@ -96,10 +99,11 @@ def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Ro
     """The routes of a client agent, whose node is named ``node``."""
 
     def forward(api: Api, request: Request, query: Query) -> Answer:
+        request.headers = {**request.headers, SETTINGS_HEADER: RequestSettings.of(api.config).encode()}
         if api.tokens.default and not token_of(query, request.headers):
-            request.headers = {**request.headers, b"x-consul-token": api.tokens.default.encode()}
+            request.headers[b"x-consul-token"] = api.tokens.default.encode()
         if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
-            request.headers = {b"x-forwarded-for": request.peer.encode(), **request.headers}
+            request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
         blocks = request.method == b"GET" and query.get("index") not in ("", "0")
         return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, node, request)
 

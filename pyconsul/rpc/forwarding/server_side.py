@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from functools import lru_cache
 from typing import Any, TypeVar, cast
 
 import msgspec
@@ -12,6 +13,7 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.api.app import App
 from pyconsul.api.context import AgentBackend, Api
 from pyconsul.api.endpoint import Read, Route
+from pyconsul.api.publisher import Publisher
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoLeaderError, PyconsulError
@@ -25,6 +27,7 @@ from pyconsul.net.http.response import Answer, Deferred, Response, StreamedRespo
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.http_service import Done
+from pyconsul.rpc.forwarding.request_settings import ALREADY_APPLIED, SETTINGS_HEADER, RequestSettings
 from pyconsul.server.backend import AgentApi, ConsensusApi, OperatorApi, RaftPeer, ReadMeta, ReadMode
 from pyconsul.server.ca import CaApi
 from pyconsul.server.remote_datacenters import RemoteDatacenters
@@ -36,6 +39,9 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_QUERY
 
 T = TypeVar("T")
+
+SETTINGS_MAX = 64
+"""Different settings of client agents whose configuration is kept."""
 
 
 class ForwardedConsensus:
@@ -156,8 +162,8 @@ class ForwardedApi(Api):
 class ForwardedHttp:
     """``serve`` handles a request for the HttpService.
 
-    The client agent has already checked blocked endpoints, networks and its rate limit. Size limits and tokens are
-    checked here. Agent-local endpoints are not served.
+    The client agent has already checked blocked endpoints, networks and its rate limit. Tokens are checked here, and
+    sizes by the client agent's limits. Agent-local endpoints are not served.
     """
 
     def __init__(
@@ -178,7 +184,9 @@ class ForwardedHttp:
         api.resolver = resolver
         api.prefetch = resolver.prefetch if resolver is not None else None
         served = [route for route in routes if not any(each.agent_local for each in route.endpoints.values())]
-        self._app = App(api, served)
+        self.publisher = Publisher(api)
+        api.subscribe = self.publisher.subscribe
+        self._app = App(api, served, caches=False)
         """Shared by all client agents. Each request gets a shallow copy, so nothing is stored per connection."""
         self.configure(config)
 
@@ -190,8 +198,18 @@ class ForwardedHttp:
             http=change(config.http, block_endpoints=(), allow_write_http_from=(), response_headers={}),
             limits=change(config.limits, rpc_rate=math.inf),
             ui=change(config.ui, enabled=False, dir=""),
+            disable_coordinates=False,
+            discovery_max_stale_seconds=0.0,
         )
         self._app.configure(forwarded)
+        self._rpc_config = ALREADY_APPLIED.applied_to(forwarded)
+
+        @lru_cache(SETTINGS_MAX)
+        def config_for(header: bytes | None) -> RuntimeConfig:
+            """Older client agents send no settings, and get this server's."""
+            return forwarded if header is None else RequestSettings.decode(header).applied_to(forwarded)
+
+        self._config_for = config_for
 
     def serve(
         self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done
@@ -202,6 +220,7 @@ class ForwardedHttp:
         request.stream = body
         app = _shallow_copy(self._app)
         app.api = self.api(time_slices, call.node)
+        app.api.config = self._config_for(call.headers.get(SETTINGS_HEADER))
         serving = ForwardedRequest(app, request, done)
         if isinstance(request.subject, Read):
             self._queries.total += 1
@@ -210,7 +229,7 @@ class ForwardedHttp:
     def api(self, time_slices: TimeSlices, node: str = "") -> Api:
         """The context of one request. ``time_slices``: of its connection. ``node``: what ``_agent`` stands for."""
         api = _shallow_copy(self._app.api)
-        api.time_slices, api.forward_dc = time_slices, self.forwarder
+        api.time_slices, api.forward_dc, api.config = time_slices, self.forwarder, self._rpc_config
         api.remote_datacenters = self.remote_datacenters
         if node:
             backend = api.backend = _shallow_copy(cast(ForwardedBackend, api.backend))

@@ -10,9 +10,8 @@ from collections.abc import Callable
 import pytest
 
 from pyconsul.api.app import App
-from pyconsul.api.blocking import BlockedRequest
+from pyconsul.api.blocking import BlockedRequest, response_of
 from pyconsul.api.context import Api
-from pyconsul.api.in_process import response_of
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from pyconsul.api.blocking import response_of
 from pyconsul.api.endpoint import Endpoint
-from pyconsul.api.in_process import response_of
 from pyconsul.api.query import ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.response import Deferred

@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from pyconsul.api.blocking import response_of
 from pyconsul.api.call import token_of
-from pyconsul.api.in_process import response_of
 from pyconsul.api.query import Query, QueryCache
 from pyconsul.codec.filters import Filters
 from pyconsul.config.runtime_config import RuntimeConfig

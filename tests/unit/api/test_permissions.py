@@ -12,7 +12,7 @@ import pytest
 from pyconsul.acl.authorizer import DENY_ALL, MANAGE_ALL, Authorizer
 from pyconsul.acl.resolver import ANONYMOUS_ID, ResolvedToken, UnknownTokenError
 from pyconsul.acl.rules import parse_rules
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response

@@ -7,9 +7,10 @@ from typing import Any
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
-from pyconsul.server.remote_datacenters import RemoteResult
+from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
-from tests.unit.api.test_permissions import guarded_site
+from tests.unit.api.test_permissions import SomeTokens, guarded_site
 
 ADMIN = "managing"
 
@@ -107,18 +108,27 @@ async def test_a_cached_result_goes_with_the_token_of_its_query() -> None:
     await site.ask("GET", "/v1/query/q/execute?cached", status=403)
 
 
-async def test_what_another_datacenter_has_found_is_not_cached() -> None:
+async def test_what_another_datacenter_has_found_is_checked_again_and_outlasts_its_outage() -> None:
     class Far:
-        instances = (Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), []),)
+        result = LookupResult(
+            [Health(Node("", "far", "10.1.0.1", "dc2"), Service("far", "db", "db"), [])], "dc2", tried=1
+        )
 
-        async def fail_over(self, *arguments: Any) -> RemoteResult:
-            return RemoteResult(list(self.instances), "dc2", tried=1)
+        async def fail_over(self, *arguments: Any) -> LookupResult:
+            return self.result
 
-    site = LocalApi()
+    site = LocalApi(agent_config(acl={"token_ttl": "0s"}))
     site.api.remote_datacenters = far = Far()
     await created(site, "q")
     assert await found(site, "q/execute?cached") == ["far"]
-    far.instances = ()
+    far.result = LookupResult([], "dc2", tried=1)
+    assert await found(site, "q/execute?cached") == ["far"], "without ACLs it stays as it was fetched"
+    site.api.resolver = SomeTokens(anonymous="")
+    far.result = Far.result
+    assert await found(site, "q/execute?cached") == ["far"]
+    far.result = LookupResult([], "", tried=1)
+    assert await found(site, "q/execute?cached") == ["far"], "no datacenter has replied"
+    far.result = LookupResult([], "dc2", tried=1)
     assert await found(site, "q/execute?cached") == []
 
 

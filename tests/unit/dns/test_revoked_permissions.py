@@ -15,7 +15,7 @@ from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
-from pyconsul.server.remote_datacenters import RemoteResult
+from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.state.fsm.commands import PreparedQuerySet, Register
 from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
@@ -50,8 +50,8 @@ class Secondary:
     def knows(self, datacenter: str) -> bool:
         return True
 
-    async def node(self, datacenter: str, name: str, secret: str) -> RemoteResult:
-        return RemoteResult([Health(Node("", name, self.far, datacenter), Service(name, "", ""), [])], datacenter)
+    async def node(self, datacenter: str, name: str, secret: str) -> LookupResult:
+        return LookupResult([Health(Node("", name, self.far, datacenter), Service(name, "", ""), [])], datacenter)
 
     async def answer(self, name: str) -> str:
         """The address, or the code. It is asked twice, so that a cache has it."""

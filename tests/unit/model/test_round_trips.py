@@ -12,8 +12,8 @@ import pytest
 from msgspec.structs import replace
 
 from pyconsul.api.app import App
+from pyconsul.api.blocking import response_of
 from pyconsul.api.catalog.as_json import serialize_health
-from pyconsul.api.in_process import response_of
 from pyconsul.codec.duration import HOUR
 from pyconsul.codec.field_table import NOT_IN_PROTOBUF
 from pyconsul.codec.fields import Field

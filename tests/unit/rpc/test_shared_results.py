@@ -13,8 +13,8 @@ import pytest
 from pyconsul.acl.resolver import Resolver
 from pyconsul.api import shared_results
 from pyconsul.api.app import App
+from pyconsul.api.blocking import response_of
 from pyconsul.api.context import Api
-from pyconsul.api.in_process import response_of
 from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import Node, Service
 from pyconsul.net.http.request import Request

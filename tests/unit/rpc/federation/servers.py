@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from pyconsul.api.app import App
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.gossip.member import ALIVE
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request

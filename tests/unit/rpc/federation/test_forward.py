@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator
 import msgspec
 import pytest
 
+from pyconsul.api.blocking import response_of
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import GlobalEndpoint
-from pyconsul.api.in_process import response_of
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred, StreamedResponse

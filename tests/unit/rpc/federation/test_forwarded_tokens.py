@@ -13,7 +13,7 @@ import pytest
 
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.acl.rules import parse_rules
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.codec.protobuf import text
 from pyconsul.errors import CallerError
 from pyconsul.gossip.member import ALIVE
@@ -157,7 +157,7 @@ async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: 
         await client.call("ConfigEntry.Apply", packed_argument(entry))
     await client.close()
 
-    search = RemoteSearch(federation.wan_router, lambda: ["dc1", "dc2"], bool, logging.getLogger("test"))
+    search = RemoteSearch(federation.wan_router, lambda: ["dc1", "dc2"], logging.getLogger("test"))
     assert len((await search.service("dc2", "public", "", False, LOCAL)).instances) == 1
     query = PreparedQuery(service=ServiceQuery("public", failover=Failover(nearest_n=1)))
     assert len((await search.fail_over(query, LOCAL)).instances) == 1

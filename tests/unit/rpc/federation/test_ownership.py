@@ -12,7 +12,7 @@ import msgpack
 import pytest
 
 from pyconsul.api.app import App
-from pyconsul.api.in_process import response_of
+from pyconsul.api.blocking import response_of
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.acl import Token
 from pyconsul.net.dial import Dialer

@@ -34,9 +34,9 @@ class Answered(WanRouter):
         return self._answer(datacenter, method)
 
 
-def searching(answer: Answer, translates: bool = False) -> tuple[RemoteSearch, Answered]:
+def searching(answer: Answer) -> tuple[RemoteSearch, Answered]:
     wan_router = Answered(answer)
-    return RemoteSearch(wan_router, lambda: NEAREST, lambda: translates, logging.getLogger("test")), wan_router
+    return RemoteSearch(wan_router, lambda: NEAREST, logging.getLogger("test")), wan_router
 
 
 @pytest.mark.parametrize(
@@ -73,10 +73,3 @@ async def test_an_answer_that_is_none_is_an_error_and_no_crash(nonsense: Any) ->
     far, _ = searching(lambda datacenter, method: nonsense)
     with pytest.raises(DecodeError):
         await far.service("dc2", "web", "", False, "")
-
-
-async def test_addresses_are_translated() -> None:
-    for translates, address in ((False, "10.0.0.1"), (True, "192.0.2.1")):
-        far, _ = searching(lambda datacenter, method: {"NodeServices": {"Node": NODE}}, translates)
-        (found,) = (await far.node("dc2", "n", "")).instances
-        assert found.node.address == address

@@ -49,7 +49,7 @@ async def test_servers_learn_who_writes() -> None:
     rpc = Passed()
     app = App(LocalApi().api, client_routes(ROUTES, cast(ClientRpc, rpc), "c1"))
     app.handle(Request(b"PUT", b"/v1/kv/a", {CLIENT_HEADER: b"somebody else"}, peer="10.0.0.7"))
-    assert rpc.headers == {CLIENT_HEADER: b"10.0.0.7"}
+    assert rpc.headers[CLIENT_HEADER] == b"10.0.0.7"
 
 
 async def test_the_words_about_wrong_methods_are_those_of_a_server() -> None:

@@ -1,0 +1,120 @@
+"""DNS lookups through the agent's cache, for ``dns_config.use_cache``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from pyconsul.acl.resolver import PERMISSION_DENIED
+from pyconsul.api.agent_cache import AgentCache, CacheKey
+from pyconsul.api.cached import CacheControl
+from pyconsul.api.cached_requests import rows_of
+from pyconsul.api.context import NO_PATH
+from pyconsul.codec.utf8 import to_text
+from pyconsul.dns.backend import NO_SERVICE, DnsRequest
+from pyconsul.dns.lookups import NOTHING
+from pyconsul.dns.names import NODE, QUERY, ParsedName
+from pyconsul.dns.search import is_healthy
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.model.catalog import Check, Health, Node, Service
+from pyconsul.net.http.response import Response
+from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.system.tasks import in_steps
+
+# The parts of JSON responses that DNS needs
+
+
+class _Node(msgspec.Struct):
+    Node: str
+    Address: str
+    TaggedAddresses: dict[str, str] | None = None
+    Meta: dict[str, str] | None = None
+
+
+class _Service(msgspec.Struct):
+    Address: str = ""
+    Port: int = 0
+    TaggedAddresses: dict[str, dict[str, Any]] | None = None
+    Weights: dict[str, int] | None = None
+
+
+class _Check(msgspec.Struct):
+    Status: str
+
+
+class _Instance(msgspec.Struct):
+    Node: _Node
+    Service: _Service | None = None
+    Checks: list[_Check] | None = None
+
+
+class _Executed(msgspec.Struct):
+    Service: str
+    Datacenter: str
+    DNS: dict[str, str]
+    Nodes: list[msgspec.Raw] | None = None
+
+
+_instance = msgspec.json.Decoder(_Instance).decode
+_executed = msgspec.json.Decoder(_Executed).decode
+
+
+async def cached_lookup(
+    cache: AgentCache, datacenter: str, token: str, wanted: ParsedName, request: DnsRequest
+) -> LookupResult:
+    """``datacenter``, ``token``: the agent's own. Raises PyconsulError."""
+    settings = request.settings
+    control = CacheControl(settings.cache_max_age, settings.max_stale)
+    found = await cache.get(_key(wanted, token, request.client), control, stale=settings.allow_stale, patient=False)
+    if isinstance(found, Response):
+        text = to_text(found.body)
+        if found.status in (301, 400, 404) or text.endswith((NO_PATH, PERMISSION_DENIED)):
+            return NOTHING
+        raise CallerError(text, found.status)
+    if (found.age or 0) > settings.max_stale:
+        raise CallerError("the cached answer is older than dns_config.max_stale", 500)
+    read = partial(_read, wanted.kind, wanted.datacenter or datacenter, settings.only_passing)
+    return await found.result.derived((LookupResult, settings.only_passing), read)
+
+
+def _key(wanted: ParsedName, token: str, client: str) -> CacheKey:
+    name = wanted.name.encode("utf-8", "surrogateescape")
+    given = ((b"dc", wanted.datacenter), (b"tag", "" if wanted.kind == QUERY else wanted.tag))
+    parameters = tuple((key, value.encode("utf-8", "surrogateescape")) for key, value in given if value)
+    if wanted.kind == QUERY:
+        return CacheKey(b"/v1/query/%b/execute" % name, parameters, token, False, client, untranslated=True)
+    path = b"/v1/catalog/node/" if wanted.kind == NODE else b"/v1/health/%b/" % wanted.kind.encode()
+    return CacheKey(path + name, parameters, token, untranslated=bool(wanted.datacenter))
+
+
+async def _read(kind: str, datacenter: str, only_passing: bool, body: bytes) -> LookupResult:
+    try:
+        if kind == NODE:
+            return LookupResult(await _instances([] if body.strip() == b"null" else [body]), datacenter)
+        if kind == QUERY:
+            result = _executed(body)
+            instances = await _instances(result.Nodes or ())
+            return LookupResult(instances, result.Datacenter, result.Service, result.DNS.get("TTL", ""))
+        instances = await _instances(rows_of(body))
+    except msgspec.MsgspecError as error:
+        raise DecodeError(f"unreadable response of a server: {error}") from error
+    return LookupResult([each for each in instances if is_healthy(each.checks, only_passing)], datacenter)
+
+
+async def _instances(rows: Iterable[bytes | msgspec.Raw]) -> list[Health]:
+    return [_health(_instance(row)) async for row in in_steps(rows)]
+
+
+def _health(found: _Instance) -> Health:
+    node, given, service = found.Node, found.Service, NO_SERVICE
+    if given is not None:
+        weights = given.Weights or {}
+        service = Service(
+            node.Node, "", "", address=given.Address, port=given.Port, tagged_addresses=given.TaggedAddresses,
+            weights_passing=weights.get("Passing", 1), weights_warning=weights.get("Warning", 1),
+        )  # fmt: skip
+    checks = [Check(node.Node, "", "", each.Status) for each in found.Checks or ()]
+    return Health(Node("", node.Node, node.Address, "", node.TaggedAddresses, node.Meta), service, checks)

@@ -1,0 +1,329 @@
+"""The agent's cache of responses from elsewhere: the servers for a client agent, remote datacenters for a server.
+
+It serves ``?cached`` and ``dns_config.use_cache``, also while those are away. Design: docs/design/agent-cache.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import re
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import aclosing, suppress
+from typing import Any, NamedTuple, TypeVar, cast
+from urllib.parse import quote, urlencode
+
+from pyconsul.api.blocking import Wake, response_of
+from pyconsul.api.cached import AGE_SECONDS_MAX, CacheControl
+from pyconsul.api.catalog.health_stream import STREAMING_HEAD, SUBSCRIBE, read_stream
+from pyconsul.api.context import Api
+from pyconsul.api.errors import error_response
+from pyconsul.api.limits import RateLimit
+from pyconsul.codec.utf8 import to_text
+from pyconsul.net.http.encoder import as_stream
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, Response, StreamedResponse
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
+
+T = TypeVar("T")
+
+ENTRIES_MAX = 4096
+BYTES_MAX = 128 * 1024 * 1024
+COPIES = 3
+"""Of a body: as it is, as rows of the stream, and what is derived from it."""
+
+IDLE_SECONDS = 20 * 60.0
+"""An entry that nobody has read for so long is kept, but no longer refreshed."""
+PATIENCE_SECONDS = 1.0
+"""How long a read waits for a fetch if an older result will do."""
+PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 8.0
+"""The backoff after fetches that failed, or that returned at once with nothing new."""
+
+log = logging.getLogger("agent.cache")
+
+_INDEX = re.compile(rb"(?<=X-Consul-Index: )\d+")
+
+
+class CacheKey(NamedTuple):
+    """A read. ``refreshes``: it supports blocking queries, which keep it fresh. ``client``: the address that the result
+    may depend on. ``untranslated``: ``translate_wan_addrs`` is not applied.
+    """
+
+    path: bytes
+    parameters: tuple[tuple[bytes, bytes], ...]
+    token: str
+    refreshes: bool = True
+    client: str = ""
+    untranslated: bool = False
+
+
+class Result:
+    """A successful response."""
+
+    __slots__ = ("_derived", "body", "head", "index")
+
+    def __init__(self, body: bytes, head: bytes) -> None:
+        found = _INDEX.search(head)
+        self.body, self.head, self.index = body, head, int(found[0]) if found else 0
+        self._derived: dict[Hashable, asyncio.Future[Any]] = {}
+
+    async def derived(self, name: Hashable, make: Callable[[bytes], Awaitable[T]]) -> T:
+        """What ``make`` gives for the body. All readers share it."""
+        if name not in self._derived:
+            self._derived[name] = asyncio.ensure_future(make(self.body))
+        made = self._derived[name]
+        return cast(T, made.result() if made.done() else await asyncio.shield(made))
+
+
+class Entry:
+    """``error``: of the last fetch, if that failed. ``valid_at``: until when the result is known to have been current;
+    None while it is being refreshed. ``checked_at``: when the token last was; None while a stream sees to that.
+    """
+
+    def __init__(self, key: CacheKey, stale: bool, rate: RateLimit | None) -> None:
+        self.key = key
+        self.stale = stale
+        self.rate = rate
+        self.result: Result | None = None
+        self.error: Response | None = None
+        self.valid_at: float | None = None
+        self.checked_at: float | None = None
+        self.read_at = 0.0
+        self.size = 0
+        self.task: asyncio.Task[None] | None = None
+        self.is_blocked = self.has_outcome = False
+        """Whether the task waits for a change, and whether it has had a result or an error."""
+        self.watchers: dict[Wake, None] = {}
+
+
+class Found(NamedTuple):
+    """``age``: in seconds; None if the result was fetched for this read."""
+
+    entry: Entry
+    result: Result
+    age: float | None
+
+
+class Watch(NamedTuple):
+    """A ``WatchHandle``."""
+
+    cancel: Callable[[], None]
+
+
+class AgentCache:
+    """``send`` handles a request without the cache, and with or without ``translate_wan_addrs``."""
+
+    def __init__(self, api: Api, send: Callable[[Request, bool], Answer]) -> None:
+        self._api = api
+        self._now = api.clock.monotonic
+        self._send = send
+        self._entries: OrderedDict[CacheKey, Entry] = OrderedDict()
+        """The least recently read first."""
+        self._empty: dict[CacheKey, None] = {}
+        """These are evicted first, because anybody can ask for any number of names that do not exist."""
+        self._bytes = 0
+        self._tasks = Tasks()
+        self.stop = self._tasks.stop
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    async def get(self, key: CacheKey, control: CacheControl, *, stale: bool, patient: bool) -> Found | Response:
+        """The result, or the error response.
+
+        ``control`` applies to reads that are not refreshed. ``stale``: any server may respond. ``patient``: it waits
+        for the fetch of such a read even if ``stale-if-error`` would allow the old result.
+        """
+        entry = self._entry(key, stale)
+        if entry.result is not None and self._is_fresh(entry, control):
+            self._check_token(entry)
+            return Found(entry, entry.result, self.age(entry))
+        old = entry.result
+        may_be_old = old is not None and (key.refreshes or self.age(entry) < control.stale_if_error)
+        outcome = asyncio.Event()
+        watch = self.watch(entry, outcome.set)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PATIENCE_SECONDS if may_be_old and (key.refreshes or not patient) else None):
+                    await outcome.wait()
+        finally:
+            watch.cancel()
+        if entry.result is not None and outcome.is_set() and entry.error is None:
+            return Found(entry, entry.result, None)
+        if entry.result is not None and may_be_old:
+            return Found(entry, entry.result, self.age(entry))
+        assert entry.error is not None
+        return entry.error
+
+    def age(self, entry: Entry) -> float:
+        return 0.0 if entry.valid_at is None else self._now() - entry.valid_at
+
+    def watch(self, entry: Entry, wake: Wake) -> Watch:
+        """Calls ``wake`` after each result or error. Until ``cancel``, even an evicted entry is fetched."""
+        entry.watchers[wake] = None
+        if entry.task is None:
+            entry.has_outcome = False
+            self._start(entry)
+
+        def cancel() -> None:
+            entry.watchers.pop(wake, None)
+            entry.read_at = self._now()
+            self._stop_if_unused(entry)
+
+        return Watch(cancel)
+
+    def _is_fresh(self, entry: Entry, control: CacheControl) -> bool:
+        if entry.key.refreshes:
+            return entry.task is not None and entry.has_outcome
+        return self.age(entry) < min(control.max_age, AGE_SECONDS_MAX)
+
+    def _check_token(self, entry: Entry) -> None:
+        """A blocking query does not return when permissions change, so it is repeated after the token TTL."""
+        acl = self._api.config.acl
+        is_due = entry.checked_at is not None and self._now() - entry.checked_at >= acl.token_ttl_seconds
+        if is_due and (acl.enabled or entry.key.token) and (entry.task is None or entry.is_blocked):
+            self._start(entry)
+
+    # Entries
+
+    def _entry(self, key: CacheKey, stale: bool) -> Entry:
+        entry = self._entries.get(key)
+        if entry is None:
+            rate, burst = self._api.config.cache_entry_fetch_rate, self._api.config.cache_entry_fetch_max_burst
+            limit = RateLimit(rate, max(1, burst), self._now()) if 0 < (rate or 0) < math.inf else None
+            entry = self._entries[key] = Entry(key, stale, limit)
+            self._resize(entry, 0)
+        else:
+            self._entries.move_to_end(key)
+        entry.read_at = self._now()
+        return entry
+
+    def _is_kept(self, entry: Entry) -> bool:
+        return self._entries.get(entry.key) is entry
+
+    def _resize(self, entry: Entry, body_bytes: int) -> None:
+        size = COPIES * body_bytes + len(repr(entry.key))
+        self._bytes += size - entry.size
+        entry.size = size
+        if size > BYTES_MAX // 2:
+            self._evict(entry)
+        while self._bytes > BYTES_MAX or len(self._entries) > ENTRIES_MAX:
+            self._evict(self._entries[next(iter(self._empty or self._entries))])
+
+    def _evict(self, entry: Entry) -> None:
+        if self._is_kept(entry):
+            del self._entries[entry.key]
+            self._empty.pop(entry.key, None)
+            self._bytes -= entry.size
+        self._stop_if_unused(entry)
+
+    def _stop_if_unused(self, entry: Entry) -> None:
+        if entry.task is not None and not entry.watchers and not self._is_kept(entry):
+            entry.task.cancel()
+            entry.task = None
+
+    def _store(self, entry: Entry, body: bytes, head: bytes, *, streamed: bool) -> None:
+        if entry.result is None or (entry.result.body, entry.result.head) != (body, head):
+            entry.result = Result(body, head)
+        entry.error = None
+        entry.valid_at = None if entry.key.refreshes else self._now()
+        entry.checked_at = None if streamed else self._now()
+        if self._is_kept(entry):
+            self._empty.pop(entry.key, None)
+            if body in (b"[]", b"null"):
+                self._empty[entry.key] = None
+            self._resize(entry, len(body))
+        self._announce(entry)
+
+    def _fail(self, entry: Entry, error: Response) -> None:
+        """A result outlasts an outage, but no refusal, such as that of a deleted token."""
+        log.debug("Cannot fetch a cached read", extra=pairs(path=to_text(entry.key.path), error=to_text(error.body)))
+        entry.error, entry.checked_at = error, self._now()
+        if entry.valid_at is None:
+            entry.valid_at = self._now()
+        if error.status < 500 and error.status != 429:
+            entry.result = None
+        if entry.result is None:
+            self._evict(entry)
+        self._announce(entry)
+
+    def _announce(self, entry: Entry) -> None:
+        entry.has_outcome = True
+        for wake in list(entry.watchers):
+            wake()
+
+    # Fetching
+
+    def _start(self, entry: Entry) -> None:
+        if entry.task is not None:
+            entry.task.cancel()
+        entry.is_blocked = False
+        entry.task = self._tasks.start(self._refresh(entry))
+
+    async def _refresh(self, entry: Entry) -> None:
+        index, pause = 0, PAUSE_SECONDS_MIN
+        while True:
+            if entry.rate is not None and not entry.rate.take(self._now()):
+                await asyncio.sleep(entry.rate.seconds_per_token)
+                entry.rate.take(self._now())
+            before, began, blocks = entry.result, self._now(), index > 0
+            entry.is_blocked = blocks
+            try:
+                index = await self._fetch(entry, index)
+            except Exception as error:
+                self._fail(entry, error_response(error))
+                index = 0
+            entry.is_blocked = False
+            is_idle = not entry.watchers and self._now() - entry.read_at > IDLE_SECONDS
+            if entry.result is None or not entry.key.refreshes or is_idle:
+                break
+            has_news = before is None or (before.index, before.body) != (entry.result.index, entry.result.body)
+            if entry.error is None and (has_news or (index and not blocks) or self._now() - began > PAUSE_SECONDS_MIN):
+                pause = PAUSE_SECONDS_MIN
+            else:
+                await asyncio.sleep(pause * self._api.random.uniform(0.5, 1))
+                pause = min(2 * pause, PAUSE_SECONDS_MAX)
+        entry.task = None
+        if entry.valid_at is None:
+            entry.valid_at = self._now()
+
+    async def _fetch(self, entry: Entry, index: int) -> int:
+        """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
+        request = _request(entry, index)
+        response = await response_of(self._send(request, entry.key.untranslated))
+        if response.status != 200:
+            self._fail(entry, Response(response.status, await _body(request, response), response.head))
+            return 0
+        if isinstance(response, StreamedResponse) and STREAMING_HEAD in response.head:
+            entry.is_blocked = False
+            async with aclosing(response.pieces) as pieces:
+                async for at, body in read_stream(pieces):
+                    self._store(entry, body, _INDEX.sub(b"%d" % at, response.head), streamed=True)
+            return 0
+        self._store(entry, await _body(request, response), response.head, streamed=False)
+        assert entry.result is not None
+        return max(1, entry.result.index)
+
+
+def _request(entry: Entry, index: int) -> Request:
+    key = entry.key
+    parameters = [*key.parameters, *([(b"stale", b"")] if entry.stale else [])]
+    headers = {b"x-consul-token": key.token.encode("utf-8", "surrogateescape")} if key.token else {}
+    if key.refreshes:
+        parameters += [(b"index", b"%d" % index), (b"wait", b"10m")]
+        headers[SUBSCRIBE] = b""
+    return Request(b"GET", f"{quote(key.path)}?{urlencode(parameters)}".encode(), headers, peer=key.client)
+
+
+async def _body(request: Request, response: Response) -> bytes:
+    if not isinstance(response, StreamedResponse):
+        return response.body
+    parts = []
+    async with aclosing(as_stream(request, response).pieces) as pieces:
+        async for piece in pieces:
+            parts.append(piece)
+            await asyncio.sleep(0)
+    return b"".join(parts)

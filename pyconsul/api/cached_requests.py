@@ -1,0 +1,98 @@
+"""Serves requests with ``?cached`` from the agent's cache. HTTP reference, "Cached reads"."""
+
+from __future__ import annotations
+
+import msgspec
+
+from pyconsul.api.agent_cache import AgentCache, CacheKey, Found, Result, Watch
+from pyconsul.api.blocking import BlockedRequest, Wake, in_task, wait_seconds
+from pyconsul.api.cached import cache_head, parse_cache_control
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.health import only_passing
+from pyconsul.api.catalog.prepared_queries import client_address
+from pyconsul.api.params import read_options, reject_tenancy
+from pyconsul.errors import CallerError
+from pyconsul.model.catalog import PASSING
+from pyconsul.net.http.response import Answer, Response
+from pyconsul.server.backend import ReadMode
+from pyconsul.system.tasks import in_steps
+
+
+class _Status(msgspec.Struct):
+    Status: str
+
+
+class _Checked(msgspec.Struct):
+    Checks: list[_Status] | None = None
+
+
+rows_of = msgspec.json.Decoder(list[msgspec.Raw]).decode
+_checked = msgspec.json.Decoder(_Checked).decode
+
+
+def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[str]) -> Answer | None:
+    """``parameters``: those that the endpoint takes. None for an invalid request, whose error the endpoint knows."""
+    try:
+        call.options = read_options(call)
+        reject_tenancy(call)
+        control = parse_cache_control(call.header(b"cache-control"))
+        passing = "passing" in parameters and only_passing(call)
+    except CallerError:
+        return None
+    selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"passing")
+    refreshes = "index" in parameters
+    client = client_address(call) if path.startswith(b"/v1/query/") else ""
+    key = CacheKey(path, selectors, call.effective_token, refreshes, client)
+
+    async def respond() -> Answer:
+        found = await cache.get(key, control, stale=call.options.mode is ReadMode.STALE, patient=True)
+        if isinstance(found, Response):
+            return found
+        if refreshes and 0 < call.options.index >= found.result.index:
+            query = _BlockedOnCache(cache, found, call.options.index, passing)
+            return BlockedRequest(call, query, wait_seconds(call.api, call.options.wait_ns))
+        return await _response(found.result, found.age, passing)
+
+    return in_task(respond())
+
+
+class _BlockedOnCache:
+    """A ``BlockingQuery``. It goes on waiting during an outage."""
+
+    def __init__(self, cache: AgentCache, found: Found, index: int, passing: bool) -> None:
+        self._cache = cache
+        self._entry, self._before = found.entry, found.result
+        self._index = index
+        self._passing = passing
+        self._watch: Watch | None = None
+
+    def has_changed(self) -> bool:
+        now = self._entry.result
+        return now is None or now.index > self._index or now.body != self._before.body
+
+    def watch(self, wake: Wake) -> Watch:
+        if self._watch is None:  # it lasts until the request ends
+            self._watch = self._cache.watch(self._entry, wake)
+        return self._watch
+
+    def respond(self) -> Answer:
+        entry = self._entry
+        if entry.result is None:
+            assert entry.error is not None
+            return entry.error
+        age = None if entry.error is None else self._cache.age(entry)
+        return in_task(_response(entry.result, age, self._passing))
+
+
+async def _response(result: Result, age: float | None, passing: bool) -> Response:
+    body = await result.derived(PASSING, _passing_rows) if passing else result.body
+    return Response(200, body, result.head + cache_head(age is not None, int((age or 0) * 1000)), True)
+
+
+async def _passing_rows(body: bytes) -> bytes:
+    """The instances whose checks all pass. One entry serves requests with and without ``passing``."""
+    return b"[%b]" % b",".join([row async for row in in_steps(rows_of(body)) if _passes(row)])
+
+
+def _passes(row: msgspec.Raw) -> bool:
+    return all(check.Status == PASSING for check in _checked(row).Checks or ())

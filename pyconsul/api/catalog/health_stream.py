@@ -1,0 +1,171 @@
+"""Streams the change feed of a service's instances to the cache of a client agent (docs/design/agent-cache.md).
+
+The client agent forwards an ordinary read with the header ``SUBSCRIBE``. The body of the response is then a sequence of
+MessagePack values (format 4): ``[node, service ID, JSON]`` sets an instance, with nil in place of the JSON it removes
+one, and a number is the index at which the preceding ones take effect.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Hashable
+
+import msgpack
+import msgspec
+
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.blocking import wait_seconds
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.as_json import serialize_health
+from pyconsul.api.catalog.queries import CatalogQuery, has_tags
+from pyconsul.api.catalog.subjects import HealthSubject
+from pyconsul.api.subscriber import ResetError, Subscriber
+from pyconsul.codec import json
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.model.catalog import Health
+from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
+from pyconsul.server.backend import ReadMeta
+from pyconsul.state.store import Store
+
+SUBSCRIBE = b"Subscribe"
+"""The names of an HTTP client's headers are in lower case, so none can send it. Older servers ignore it."""
+STREAMING_HEAD = b"X-Consul-Query-Backend: streaming\r\n"
+"""Marks a response whose body is such a stream."""
+EVENT_BYTES_MAX = 4 * 1024 * 1024
+
+_pack = msgspec.msgpack.Encoder().encode
+
+
+class _Rows:
+    """The ``WireFormat``."""
+
+    new_snapshot = b""  # a subscription never resumes
+
+    def identity(self, item: Health) -> tuple[str, str]:
+        return item.node.node.lower(), item.service.id.lower()
+
+    def upsert(self, index: int, item: Health) -> bytes:
+        return _pack((*self.identity(item), json.encode(serialize_health(item))))
+
+    def removal(self, index: int, item: Health) -> bytes:
+        return _pack((*self.identity(item), None))
+
+    def event(self, index: int, changes: list[bytes]) -> bytes:
+        if sum(map(len, changes)) > EVENT_BYTES_MAX:
+            raise ResetError("the change is too large for one event")
+        return b"".join((*changes, _pack(index)))
+
+    def snapshot(self, index: int, upserts: list[bytes]) -> bytes:
+        return b"".join(upserts)
+
+    def end_of_snapshot(self, index: int) -> bytes:
+        return _pack(index)
+
+
+ROWS = _Rows()
+
+
+class _TaggedSubject(HealthSubject, frozen=True):
+    """Only the instances with all of ``tags``."""
+
+    tags: tuple[str, ...] = ()
+
+    def scope(self, access: ResolvedToken) -> Hashable:
+        scope = HealthSubject.scope(self, access)
+        return (scope, self.tags) if self.tags else scope
+
+    def visible(self, acl_filter: AclFilter, item: Health) -> Health | None:
+        return HealthSubject.visible(self, acl_filter, item) if has_tags(item.service, self.tags) else None
+
+
+def is_subscription(call: Call) -> bool:
+    """Whether the caller takes a stream, and the feed has all that it asks for."""
+    if SUBSCRIBE not in call.headers or call.api.subscribe is None:
+        return False
+    return all(name in (b"dc", b"tag") for name, _ in call.query.selectors)
+
+
+class StreamQuery:
+    """A ``StateQuery`` that responds at once, and streams changes for the wait time. ``plain``: the ordinary query."""
+
+    def __init__(self, call: Call, plain: CatalogQuery, *, connect: bool) -> None:
+        call.options = msgspec.structs.replace(call.options, index=0)
+        self.index, self.watch, self._head = plain.index, plain.watch, plain.head
+        self._call = call
+        self._subject = _TaggedSubject(call.argument, connect, tags=() if connect else tuple(call.query.all("tag")))
+        self._unsent: list[bytes] = []
+        self._ending: Exception | None = None
+        self._changed = asyncio.Event()
+
+    def respond(self, store: Store, meta: ReadMeta) -> Response:
+        if store.viewer is not None:  # lets the ACL filter note for the headers whether it removes anything
+            catalog, name = store.catalog, self._call.argument_text
+            for instance in catalog.connect_instances(name) if self._subject.connect else catalog.instances(name):
+                catalog.node(instance.node)
+        head = self._head(0, meta).replace(b"X-Consul-Query-Backend: blocking-query\r\n", STREAMING_HEAD)
+        return StreamedResponse(200, head=JSON_HEAD + head, pieces=self._pieces())
+
+    async def _pieces(self) -> AsyncGenerator[bytes, None]:
+        call, began = self._call, False
+        assert call.api.subscribe is not None
+        subscription = call.api.subscribe(Subscriber(self._subject, ROWS, call.token, 0, self, self._end))
+        due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), self._expire)
+        try:
+            while self._ending is None:
+                await self._changed.wait()
+                self._changed.clear()
+                if self._unsent:
+                    piece, self._unsent, began = b"".join(self._unsent), [], True
+                    yield piece
+                    subscription.drained()
+        finally:
+            subscription.cancel()
+            call.api.timeouts.cancel(due, self._expire)
+        if not isinstance(self._ending, ResetError | CallerError):
+            raise self._ending
+        if not began:  # otherwise the next request learns the cause
+            raise self._ending if isinstance(self._ending, CallerError) else CallerError(str(self._ending), 500)
+
+    # For the publisher
+
+    @property
+    def unsent_bytes(self) -> int:
+        return sum(map(len, self._unsent))
+
+    def write(self, data: bytes) -> None:
+        self._unsent.append(data)
+        self._changed.set()
+
+    def _end(self, error: Exception) -> None:
+        self._ending = error
+        self._changed.set()
+
+    def _expire(self) -> None:
+        self._end(ResetError("the wait time is over"))
+
+
+async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:
+    """The index and the JSON list of all instances, after each piece that ends with an index. Raises DecodeError."""
+    rows: dict[tuple[str, str], bytes] = {}
+    unpacker, index = msgpack.Unpacker(), None
+    async for piece in pieces:
+        try:
+            unpacker.feed(piece)
+            values = list(unpacker)
+        except (ValueError, msgpack.UnpackException) as error:
+            raise DecodeError(f"unreadable change of instances: {error}") from error
+        for value in values:
+            index = None
+            match value:
+                case int():
+                    index = value
+                case [str(node), str(service), bytes(row)]:
+                    rows[node, service] = row
+                case [str(node), str(service), None]:
+                    rows.pop((node, service), None)
+                case _:
+                    raise DecodeError("unreadable change of instances")
+        if values and index is not None:
+            rows = dict(sorted(rows.items()))
+            yield index, b"[%b]" % b",".join(rows.values())

@@ -1,0 +1,123 @@
+"""The lookups of one question: its own name, and the targets of its CNAME and SRV records, in any datacenter.
+
+The zone does no IO. If a lookup has to wait, the zone gets nothing for it, and is evaluated again when the results are
+there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import TypeVar
+
+from pyconsul.dns.names import QUERY, ParsedName
+from pyconsul.errors import PyconsulError
+from pyconsul.model.catalog import Health
+from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.system.clock import Random
+from pyconsul.system.tasks import Tasks
+
+T = TypeVar("T")
+
+FETCHES_MAX = 64
+"""Lookups that one question may wait for. Further targets get no addresses."""
+
+Fetch = Callable[[], Awaitable[LookupResult]]
+Lookup = Callable[[ParsedName], LookupResult | Fetch]
+"""Finds a node, the healthy instances of a service, or those of a prepared query. Both may raise PyconsulError."""
+
+NOTHING = LookupResult([], "")
+
+
+def after(first: T | Callable[[], Awaitable[T]], then: Callable[[T], LookupResult | Fetch]) -> LookupResult | Fetch:
+    """Continues a lookup with a value, or with the function that fetches it."""
+    if not callable(first):
+        return then(first)
+
+    async def fetch() -> LookupResult:
+        found = then(await first())
+        return found if isinstance(found, LookupResult) else await found()
+
+    return fetch
+
+
+class Shuffled:
+    """Shuffles lazily, because usually only a few of many instances are needed. Each iteration has the same order."""
+
+    __slots__ = ("_items", "_placed", "_random")
+
+    def __init__(self, items: Iterable[Health], random: Random) -> None:
+        self._items = list(items)
+        self._placed = 0
+        self._random = random.random
+
+    def __len__(self) -> int:
+        return len(self._items)
+
+    def __contains__(self, item: object) -> bool:
+        return item in self._items
+
+    def __iter__(self) -> Iterator[Health]:
+        items = self._items
+        for at in range(len(items)):
+            if at == self._placed:
+                other = at + int(self._random() * (len(items) - at))
+                items[at], items[other] = items[other], items[at]
+                self._placed += 1
+            yield items[at]
+
+
+class Lookups:
+    """Looks each name up once."""
+
+    __slots__ = ("_evaluate", "_fetches", "_found", "_lookup", "_random", "_tasks", "pending")
+
+    def __init__(self, lookup: Lookup, random: Random, tasks: Tasks) -> None:
+        self.pending = 0
+        self._lookup = lookup
+        self._random = random
+        self._tasks = tasks
+        self._found: dict[ParsedName, LookupResult | PyconsulError] = {}
+        self._fetches = 0
+        self._evaluate: Callable[[], None] | None = None
+
+    def find(self, wanted: ParsedName) -> LookupResult:
+        """The instances of a service are in random order. Raises PyconsulError."""
+        if wanted not in self._found:
+            try:
+                self._begin(wanted)
+            except PyconsulError as error:
+                self._found[wanted] = error
+        found = self._found[wanted]
+        if isinstance(found, PyconsulError):
+            raise found
+        return found
+
+    def then(self, evaluate: Callable[[], None]) -> None:
+        """Calls it when no lookup is pending any more."""
+        self._evaluate = evaluate
+
+    def _begin(self, wanted: ParsedName) -> None:
+        found = self._lookup(wanted)
+        if isinstance(found, LookupResult):
+            self._keep(wanted, found)
+            return
+        self._found[wanted] = NOTHING
+        if self._fetches < FETCHES_MAX:
+            self._fetches += 1
+            self.pending += 1
+            self._tasks.start(self._fetch(wanted, found))
+
+    async def _fetch(self, wanted: ParsedName, fetch: Fetch) -> None:
+        try:
+            self._keep(wanted, await fetch())
+        except PyconsulError as error:
+            self._found[wanted] = error
+        self.pending -= 1
+        if not self.pending and self._evaluate is not None:
+            evaluate, self._evaluate = self._evaluate, None
+            evaluate()
+
+    def _keep(self, wanted: ParsedName, found: LookupResult) -> None:
+        if wanted.kind != QUERY and len(found.instances) > 1:
+            found = found._replace(instances=Shuffled(found.instances, self._random))
+        self._found[wanted] = found

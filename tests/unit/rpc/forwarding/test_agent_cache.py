@@ -1,0 +1,257 @@
+"""The cache of a client agent: it follows changes, outlasts outages, ends with permissions, and is bounded."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+
+import pytest
+
+from pyconsul.agent.cached_lookups import cached_lookup
+from pyconsul.api import agent_cache
+from pyconsul.dns import wire
+from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsRequest, LocalDnsBackend
+from pyconsul.dns.settings import DnsSettings
+from pyconsul.dns.zone import Reply
+from pyconsul.errors import PyconsulError
+from pyconsul.server.backend import result_of
+from pyconsul.system.clock import seeded_random
+from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT, Got, Pair, connected
+from tests.unit.server.small_cluster import until
+
+HEALTH = "/v1/health/service/web?cached"
+REFRESHED = [HEALTH, f"{HEALTH}&filter=Service.Port==0", "/v1/catalog/service/web?cached"]
+QUERY = "/v1/query/q/execute?cached"
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MIN", 0.01)
+    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MAX", 0.02)
+    monkeypatch.setattr(agent_cache, "PATIENCE_SECONDS", 60.0)
+
+
+@pytest.fixture
+async def pair() -> AsyncIterator[Pair]:
+    async with connected() as made:
+        await made.register("n1")
+        assert (await made.ask("/v1/query", "POST", {"Name": "q", "Service": {"Service": "web"}})).status == 200
+        yield made
+
+
+async def eventually(pair: Pair, target: str, holds: Callable[[Got], object], **more: str) -> Got:
+    async with asyncio.timeout(60):
+        while not holds(got := await pair.ask(target, **more)):
+            await asyncio.sleep(0.001)
+    return got
+
+
+def has(node: str) -> Callable[[Got], bool]:
+    return lambda got: f'"{node}"'.encode() in got.body
+
+
+@pytest.mark.parametrize("is_old", [False, True], ids=["server", "older server"])
+@pytest.mark.parametrize("target", REFRESHED)
+async def test_it_follows_changes_and_outlasts_an_outage(pair: Pair, target: str, is_old: bool) -> None:
+    pair.is_old = is_old
+    first = await pair.ask(target)
+    assert (first.headers["X-Cache"], "Age" in first.headers) == ("MISS", False)
+    assert (first.headers["X-Consul-Query-Backend"] == "streaming") == (target == HEALTH and not is_old)
+    await pair.register("n2")
+    hit = await eventually(pair, target, has("n2"))
+    assert (hit.headers["X-Cache"], hit.headers["Age"]) == ("HIT", "0")
+    assert hit.body == (await pair.ask(target.replace("cached", "x"))).body
+
+    pair.disconnect()
+    assert (await pair.ask("/v1/catalog/nodes")).status == 500
+
+    def is_aged(got: Got) -> bool:
+        pair.clock.now += 30
+        return int(got.headers["Age"]) >= 30
+
+    assert (await eventually(pair, target, is_aged, cache_control="max-age=1")).body == hit.body
+    pair.connect()
+    await pair.register("n3")
+    assert (await eventually(pair, target, has("n3"))).headers["Age"] == "0"
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_stream_gives_what_a_plain_read_gives(pair: Pair, seed: int) -> None:
+    chance = random.Random(seed)
+    targets = [HEALTH, f"{HEALTH}&passing", f"{HEALTH}&tag=A", f"{HEALTH}&tag=a&tag=b&passing=1"]
+    for _ in range(25):
+        node = chance.choice(["n1", "N2", "n3", "a"])
+        if chance.random() < 0.25:
+            await pair.put("/v1/catalog/deregister", {"Node": node})
+        else:
+            status, tags = chance.choice(["passing", "warning"]), chance.sample(["a", "B"], chance.randrange(3))
+            await pair.register(node, status=status, Tags=tags, Port=chance.randrange(2))
+        for target in targets:
+            plain = await pair.ask(target.replace("cached", "x"))
+            await eventually(pair, target, lambda got: got.body == plain.body)  # noqa: B023
+    assert len(pair.server.publisher) == 3
+    assert sum(b"Subscribe" in call.headers for call in pair.calls) == 3
+
+
+@pytest.mark.parametrize("target", REFRESHED)
+async def test_blocking_queries_wait_in_the_cache(pair: Pair, target: str) -> None:
+    index = (await pair.ask(target)).headers["X-Consul-Index"]
+    assert (await pair.ask(f"{target}&index={index}&wait=1ms")).headers["X-Consul-Index"] == index
+    waiting = [asyncio.create_task(pair.ask(f"{target}&index={index}")) for _ in range(20)]
+    [entry] = pair.app.cache._entries.values()
+    await until(lambda: len(entry.watchers) == 20 and pair.service.in_progress == 1, "they share one request")
+    await pair.register("n2")
+    assert all(map(has("n2"), await asyncio.gather(*waiting)))
+    assert not entry.watchers
+
+
+@pytest.mark.parametrize("target", [QUERY, "/v1/catalog/datacenters?cached"])
+async def test_what_cannot_be_refreshed_follows_cache_control(pair: Pair, target: str) -> None:
+    async def outcome(control: str) -> tuple[int, str | None, str | None]:
+        got = await pair.ask(target, cache_control=control)
+        return got.status, got.headers.get("X-Cache"), got.headers.get("Age")
+
+    assert await outcome("") == (200, "MISS", None)
+    pair.clock.now += 10
+    assert await outcome("max-age=11") == (200, "HIT", "10")
+    assert await outcome("max-age=9") == await outcome("must-revalidate") == (200, "MISS", None)
+    pair.disconnect()
+    pair.clock.now += 10
+    assert await outcome("") == await outcome("max-age=5, stale-if-error=60") == (200, "HIT", "10")
+    assert await outcome("max-age=5") == await outcome("max-age=5, stale-if-error=9") == (500, None, None)
+    pair.clock.now += 3 * 24 * 3600
+    assert await outcome("") == (500, None, None)
+
+
+@pytest.mark.parametrize(
+    ("target", "status"),
+    [
+        (f"{HEALTH}&consistent", 400), (f"{HEALTH}&passing=x", 400), (f"{HEALTH}&index=x", 400),
+        (f"{HEALTH}&ns=x", 400), (f"{HEALTH}&filter=(", 500), (f"{HEALTH}&dc=nowhere", 500),
+        ("/v1/query/none/execute?cached", 404), ("/v1/health/service/?cached", 400),
+    ],
+)  # fmt: skip
+async def test_errors_are_not_kept(pair: Pair, target: str, status: int) -> None:
+    assert (await pair.ask(target)).status == status
+    assert not len(pair.app.cache)
+
+
+@pytest.mark.parametrize("target", [*REFRESHED, QUERY])
+async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -> None:
+    async with connected({"acl": {"enabled": True}}, acls=True) as pair:
+        for node in ("n1", "hidden"):
+            await pair.register(node)
+        await pair.ask("/v1/query", "POST", {"Name": "q", "Service": {"Service": "web"}})
+        rules = 'service "web" { policy = "read" } node "n1" { policy = "read" }'
+        policy = await pair.put("/v1/acl/policy", {"Name": "p", "Rules": rules})
+        token = await pair.put("/v1/acl/token", {"Policies": [{"Name": "p"}]})
+        secret = token["SecretID"]
+        assert has("hidden")(await pair.ask(target))
+        limited = await pair.ask(target, token=secret)
+        assert (has("n1")(limited), has("hidden")(limited), limited.headers["X-Cache"]) == (True, False, "MISS")
+        assert limited.headers["X-Consul-Results-Filtered-By-Acls"] == "true"
+        assert not has("n1")(await pair.ask(target, token=""))
+        assert (await pair.ask(target, token="unknown")).status == 403
+
+        def later(holds: Callable[[Got], bool], got: Got) -> bool:
+            pair.clock.now += 0 if target == HEALTH else 31  # the token TTL, which a stream does not need
+            return holds(got)
+
+        await pair.ask(f"/v1/acl/policy/{policy['ID']}", "DELETE")
+        await eventually(pair, target, partial(later, lambda got: not has("n1")(got)), token=secret)
+        await pair.ask(f"/v1/acl/token/{token['AccessorID']}", "DELETE")
+        await eventually(pair, target, partial(later, lambda got: got.status == 403), token=secret)
+        pair.disconnect()
+        assert (await pair.ask(target, token=secret)).status == 500
+        assert (await pair.ask(target)).status == 200
+
+
+async def test_names_that_do_not_exist_evict_no_others(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(agent_cache, "ENTRIES_MAX", 4)
+    await pair.ask(HEALTH)
+    for number in range(20):
+        assert (await pair.ask(f"/v1/health/service/none{number}?cached")).json() == []
+    assert len(pair.app.cache) == 4
+    await until(lambda: pair.service.in_progress == len(pair.server.publisher) == 4, "evicted streams end")
+    assert (await pair.ask(HEALTH)).headers["X-Cache"] == "HIT"
+
+
+@pytest.mark.parametrize("target", REFRESHED)
+async def test_what_is_too_large_is_served_but_not_kept(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, target: str
+) -> None:
+    monkeypatch.setattr(agent_cache, "BYTES_MAX", 100_000)
+    await pair.ask("/v1/catalog/service/db?cached")
+    await pair.register("n2", Tags=["x" * 70_000])
+    got = await pair.ask(target)
+    assert (len(got.json()), len(pair.app.cache)) == (2, 1)
+    waiting = asyncio.create_task(pair.ask(f"{target}&index={got.headers['X-Consul-Index']}"))
+    await pair.register("n3")
+    assert len((await waiting).json()) == 3
+    await until(lambda: pair.service.in_progress == 1, "only the small entry is refreshed")
+
+
+async def test_an_idle_entry_costs_the_servers_nothing_and_still_helps() -> None:
+    async with connected(server={"max_query_time": "20ms"}) as pair:
+        await pair.register("n1")
+
+        async def idle() -> None:
+            [entry] = pair.app.cache._entries.values()
+            pair.clock.now += agent_cache.IDLE_SECONDS + 1
+            await until(lambda: entry.task is None and not pair.service.in_progress, "the refresh ends")
+
+        await pair.ask(HEALTH)
+        await idle()
+        await pair.register("n2")
+        assert len((await pair.ask(HEALTH)).json()) == 2
+        await idle()
+        pair.disconnect()
+        pair.clock.now += 7
+        got = await pair.ask(HEALTH)
+        assert (len(got.json()), got.headers["Age"]) == (2, "7")
+
+
+async def test_the_fetch_rate_of_an_entry_is_limited() -> None:
+    async with connected({"cache": {"entry_fetch_rate": 0.0001, "entry_fetch_max_burst": 2}}) as pair:
+        target = "/v1/catalog/service/web?cached"
+        await pair.ask(target)
+        await pair.register("n1")
+        await eventually(pair, target, has("n1"))
+        for node in ("n2", "n3"):
+            await pair.register(node)
+        assert sum(call.method == b"GET" for call in pair.calls) == 2
+
+
+async def test_dns_has_the_same_answers_from_the_cache_also_during_an_outage(pair: Pair) -> None:
+    await pair.register("n2", status="warning", Tags=["v1"], Address="10.0.0.2", Port=80, Weights={"Passing": 3})
+    await pair.register("n3", "alias", Address="n1.node.consul")
+    servers = LocalDnsBackend(pair.backend.consensus, "dc1", pair.clock, seeded_random(1))
+    lookup = partial(cached_lookup, pair.app.cache, "dc1", MANAGEMENT)
+    client = CachingDnsBackend(servers, lookup, Answerer("dc1", pair.clock, seeded_random(1)))
+    names = "web.service v1.web.service web.connect alias.service n1.node q.query none.service none.node none.query"
+
+    async def answers(**settings: object) -> list[object]:
+        found = []
+        for name in [*names.split(), "a//b.node", "\x01.service", "web.service.dc1"]:
+            for kind in (wire.A, wire.SRV, wire.TXT):
+                request = DnsRequest(f"{name}.consul", kind, "consul", DnsSettings(**settings))
+                reply: Reply = await result_of(partial(client.ask, request))
+                found.append((name, reply.code, sorted(map(repr, reply.items))))
+        return found
+
+    expected, strict = await answers(), await answers(only_passing=True)
+    assert strict != expected
+    assert await answers(use_cache=True) == expected
+    assert await answers(use_cache=True, only_passing=True) == strict
+    pair.disconnect()
+    names = names.removesuffix(" none.query")  # errors are not cached
+    for name in names.split():
+        request = DnsRequest(f"{name}.consul", wire.A, "consul", DnsSettings(use_cache=True))
+        reply = await result_of(partial(client.ask, request))
+        assert (name, reply.code, sorted(map(repr, reply.items))) in expected
+    pair.clock.now += 10
+    with pytest.raises(PyconsulError):
+        request = DnsRequest("q.query.consul", wire.A, "consul", DnsSettings(use_cache=True, max_stale=5))
+        await result_of(partial(client.ask, request))
