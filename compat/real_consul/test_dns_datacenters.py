@@ -106,6 +106,7 @@ def test_the_same_records(start: Start, consul: str, tmp_path: Path) -> None:
             wait_for(f"{agent.name} reaches {dc}", lambda: agent.request("GET", path, token="").status == 200)  # noqa: B023
 
         theirs = {(dc, translates): agent for dc, translates, agent in asked_agents[True]}
+        assert "agent.service.dc2.consul. 192.0.2.2" in records(theirs["dc1", True], "alias2.service.consul.", "A")[1]
         differences = [
             f"{agent.name} in {dc}, translates: {translates}, {question}:\n  {ours}\n  {expected} from Consul"
             for (dc, translates, agent), question in product(asked_agents[False], questions())
