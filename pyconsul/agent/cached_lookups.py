@@ -85,9 +85,9 @@ def _key(wanted: ParsedName, token: str, client: str) -> CacheKey:
     given = ((b"dc", wanted.datacenter), (b"tag", "" if wanted.kind == QUERY else wanted.tag))
     parameters = tuple((key, value.encode("utf-8", "surrogateescape")) for key, value in given if value)
     if wanted.kind == QUERY:
-        return CacheKey(b"/v1/query/%b/execute" % name, parameters, token, False, client, untranslated=True)
+        return CacheKey(b"/v1/query/%b/execute" % name, parameters, token, False, client)
     path = b"/v1/catalog/node/" if wanted.kind == NODE else b"/v1/health/%b/" % wanted.kind.encode()
-    return CacheKey(path + name, parameters, token, untranslated=bool(wanted.datacenter))
+    return CacheKey(path + name, parameters, token)
 
 
 async def _read(kind: str, datacenter: str, only_passing: bool, body: bytes) -> LookupResult:

@@ -60,7 +60,8 @@ class ServerPort:
             self._certificates,
             TokenHandlers(rpc, server.consensus, resolver),
         )
-        register_dns_handler(rpc, directory, config.translate_wan_addrs)
+        self._translates = config.translate_wan_addrs
+        register_dns_handler(rpc, directory, lambda: self._translates)
         http = HttpService(self.http.serve, listener.time_slices)
         http.register(rpc)
         FirstReleaseHandlers(rpc, http, clients)
@@ -79,6 +80,7 @@ class ServerPort:
     def configure(self, config: RuntimeConfig) -> None:
         """Applies all other settings."""
         self.http.configure(config)
+        self._translates = config.translate_wan_addrs
 
     async def trust_connect_ca(self) -> None:
         """Keeps the listener trusting the Connect CA's roots for client agents, as they are rotated."""

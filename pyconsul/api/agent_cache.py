@@ -49,7 +49,7 @@ _INDEX = re.compile(rb"(?<=X-Consul-Index: )\d+")
 
 class CacheKey(NamedTuple):
     """A read. ``refreshes``: it supports blocking queries, which keep it fresh. ``client``: the address that the result
-    may depend on. ``untranslated``: ``translate_wan_addrs`` is not applied.
+    may depend on. ``translated``: with WAN addresses, whatever ``translate_wan_addrs`` is now.
     """
 
     path: bytes
@@ -57,7 +57,7 @@ class CacheKey(NamedTuple):
     token: str
     refreshes: bool = True
     client: str = ""
-    untranslated: bool = False
+    translated: bool = False
 
 
 class Result:
@@ -293,7 +293,7 @@ class AgentCache:
     async def _fetch(self, entry: Entry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
         request = _request(entry, index)
-        response = await response_of(self._send(request, entry.key.untranslated))
+        response = await response_of(self._send(request, entry.key.translated))
         if response.status != 200:
             self._fail(entry, Response(response.status, await _body(request, response), response.head))
             return 0

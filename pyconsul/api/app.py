@@ -160,15 +160,15 @@ class App:
             query = Query([*query.pairs, (b"max_stale", self._max_stale)])
         return endpoint.serve(api, request, argument, query)
 
-    def _serve_for_cache(self, request: Request, untranslated: bool) -> Answer:
+    def _serve_for_cache(self, request: Request, translated: bool) -> Answer:
         """Handles a request of the cache, to which no restriction of HTTP clients applies."""
         path, _, raw_query = request.target.partition(b"?")
         found = self._router.find(unescape(path))
         assert found is not None
         api = self.api
-        if untranslated and api.config.translate_wan_addrs:
+        if translated != api.config.translate_wan_addrs:
             api = copy(api)
-            api.config = msgspec.structs.replace(api.config, translate_wan_addrs=False)
+            api.config = msgspec.structs.replace(api.config, translate_wan_addrs=translated)
         return found[0].endpoints[b"GET"].serve(api, request, found[1], Query.parse(raw_query))
 
     # Access restrictions

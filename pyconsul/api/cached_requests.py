@@ -41,8 +41,10 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
         return None
     selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"passing")
     refreshes = "index" in parameters
-    client = client_address(call) if path.startswith(b"/v1/query/") else ""
-    key = CacheKey(path, selectors, call.effective_token, refreshes, client)
+    is_query = path.startswith(b"/v1/query/")  # it may fail over, and sort by the client's address
+    translated = call.api.config.translate_wan_addrs and (is_query or bool(call.datacenter))
+    client = client_address(call) if is_query else ""
+    key = CacheKey(path, selectors, call.effective_token, refreshes, client, translated)
 
     async def respond() -> Answer:
         found = await cache.get(key, control, stale=call.options.mode is ReadMode.STALE, patient=True)

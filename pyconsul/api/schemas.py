@@ -40,7 +40,7 @@ DONE: Schema = {"type": "boolean", "description": "false: a condition did not ho
 PARAMETERS: dict[str, tuple[Schema, str]] = {
     "acquire": (TEXT, "Take the lock of the key for this session"),
     "address": (TEXT, "host:port of the peer's RPC"),
-    "cached": (FLAG, "Whatever the asked server has, if the same was asked before"),
+    "cached": (FLAG, "From the cache of the asked agent"),
     "cas": (NUMBER, "Only if the ModifyIndex is this one; 0: only if there is nothing"),
     "compile-dc": (TEXT, "The datacenter from which requests come"),
     "connect": (FLAG, "Proxies of the service, and instances that use Connect natively"),
@@ -68,7 +68,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "local-only": (FLAG, "Only the LAN pool"),
     "logjson": (FLAG, "One JSON object for each line"),
     "loglevel": (TEXT, "trace, debug, info, warn or error"),
-    "max_stale": (TEXT, "A duration; implies stale"),
+    "max_stale": (TEXT, "A duration; allows a read that is so stale"),
     "peer": (TEXT, "Instances of this cluster peer: there are none"),
     "merge-central-config": (FLAG, "Proxies and gateways with what config entries say of them"),
     "name": (TEXT, "Only events of this name"),

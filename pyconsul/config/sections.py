@@ -299,7 +299,7 @@ class DnsConfig(msgspec.Struct, frozen=True, kw_only=True):
     )
     use_cache: bool = setting("dns_config.use_cache", False, "Answer from the agent's cache.", live=True)
     cache_max_age_seconds: float = setting(
-        "dns_config.cache_max_age", "0s", "A cached answer that is older is fetched again; 0: no limit.", live=True
+        "dns_config.cache_max_age", "0s", "A cached result of a prepared query is used for this long.", live=True
     )
     node_ttl_seconds: float = setting("dns_config.node_ttl", "0s", "How long nodes may be cached.", live=True)
     service_ttl: Mapping[str, float] = setting(

@@ -228,7 +228,7 @@ def query_cache(site: Site, name: str):
     yield 0
 
     def execute() -> tuple[str, int]:
-        answer = site.client.request("GET", f"/v1/query/{query}/execute?cached")
+        answer = site.server.request("GET", f"/v1/query/{query}/execute?cached")
         return answer.headers["x-cache"], len(answer.json()["Nodes"])
 
     assert execute() == ("MISS", 0)

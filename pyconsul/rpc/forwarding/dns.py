@@ -36,12 +36,12 @@ class RemoteDirectory:
         call_server(self._rpc, CLIENT_DNS, asked, done)
 
 
-def register_dns_handler(server: RpcServer, directory: DnsBackend, translates: bool) -> None:
+def register_dns_handler(server: RpcServer, directory: DnsBackend, translates: Callable[[], bool]) -> None:
     """Registers the method on a server. ``translates``: its own ``translate_wan_addrs``, for older client agents."""
 
     def on_question(asked: DnsRequest, reply: RpcReply) -> None:
         if asked.settings.translate_wan_addrs is None:
-            settings = msgspec.structs.replace(asked.settings, translate_wan_addrs=translates)
+            settings = msgspec.structs.replace(asked.settings, translate_wan_addrs=translates())
             asked = msgspec.structs.replace(asked, settings=settings)
         directory.ask(asked, partial(send_reply, reply))
 

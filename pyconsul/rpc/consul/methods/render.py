@@ -30,7 +30,7 @@ def meta_head(reply: Fields) -> bytes:
 
 
 def full_head(call: Call, reply: Fields) -> bytes:
-    """The same with the consistency mode. Nothing of a remote datacenter is cached."""
+    """The same with the consistency mode. ``cached`` gets here only from older client agents, which have no cache."""
     cached = "cached" in call.query and "cached" in getattr(call.access_rules, "parameters", ())
     miss = cache_head(False, 0) if cached and call.api.config.http.use_cache else b""
     return meta_head(reply) + consistency_head(call.options.mode) + miss
