@@ -223,7 +223,11 @@ class LocalDnsBackend:
         def finish(found: list[Health]) -> LookupResult | Fetch:
             if found or others is None or service.failover == NO_FAILOVER:
                 return LookupResult(found, self._datacenter, service.service, query.dns.ttl)
-            return after(partial(others.fail_over, query, secret, request.most), lambda remote: remote or NOTHING)
+
+            async def fail_over() -> LookupResult:
+                return await others.fail_over(query, secret, request.most) or NOTHING
+
+            return fail_over
 
         return after(searched, finish)
 

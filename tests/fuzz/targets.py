@@ -16,6 +16,7 @@ import msgspec
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.policy_lint import lint_policy
 from pyconsul.acl.rules import parse_document, rules_in
+from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.api.query import Query
 from pyconsul.codec import json
 from pyconsul.codec.fields import Reader
@@ -353,6 +354,21 @@ def http_response(data: bytes, turn: Turn) -> None:
     asyncio.run(follow())
 
 
+def health_stream(data: bytes, turn: Turn) -> None:
+    """What a server streams to the cache of a client agent."""
+
+    async def pieces() -> AsyncIterator[bytes]:
+        for begin in range(0, len(data), 65_536):
+            yield data[begin : begin + 65_536]
+            turn()
+
+    async def read() -> None:
+        async for _ in read_stream(pieces()):
+            pass
+
+    asyncio.run(read())
+
+
 def user_event(data: bytes, turn: Turn) -> None:
     """The payload of an event, for an agent with some services."""
     EventBuffer().receive(EVENT_PREFIX + "deploy", data, 1, "host-1", SERVICES)
@@ -368,6 +384,7 @@ TARGETS: dict[str, Target] = {
     "template": template,
     "dns-question": dns_question,
     "dns-answer": dns_answer,
+    "health-stream": health_stream,
     "user-event": user_event,
     "rpc": rpc,
     "consul-calls": _of_consul(MULTIPLEXED_CALLS),
