@@ -21,30 +21,29 @@ from pyconsul.client.http.environment import token_of
 from pyconsul.client.http.errors import AnswerError, SettingsError
 from pyconsul.client.http.urls import encode_query, escape_path
 from pyconsul.errors import PyconsulError
+from pyconsul.net.http.response import Response
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
 
 
 class _LocalResponse(Answer):
-    """An in-process response of this agent, as the client library's type. ``parts``: its body, in JSON parts."""
+    """An in-process response of this agent, as the client library's type."""
 
-    __slots__ = ("_parts",)
+    __slots__ = ()
 
-    def __init__(self, status: int, head: bytes, parts: list[bytes]) -> None:
-        lines = (line.partition(": ") for line in head.decode("latin-1").splitlines())
-        super().__init__(status, {name.lower(): value for name, _, value in lines}, b"".join(parts))
-        self._parts = parts
+    def __init__(self, response: Response) -> None:
+        lines = (line.partition(": ") for line in response.head.decode("latin-1").splitlines())
+        super().__init__(response.status, {name.lower(): value for name, _, value in lines}, response.body)
 
     def json(self) -> object:
-        """Decodes part by part, so that a thread can do it without holding the GIL for long."""
+        """Decodes a list item by item, so that a thread can do it without holding the GIL for long."""
         try:
-            first, *more = (msgspec.json.decode(part) for part in self._parts)
+            if self.body.startswith(b"["):
+                return [msgspec.json.decode(item) for item in msgspec.json.decode(self.body, type=list[msgspec.Raw])]
+            return msgspec.json.decode(self.body)
         except (ValueError, msgspec.MsgspecError) as error:
             raise AnswerError(f"the answer is not JSON ({error})") from error
-        for part in more:
-            first += part
-        return first
 
 
 class Watches:
@@ -107,12 +106,11 @@ class _RunningWatch:
         while not self._stopped:
             target = f"{escape_path(watch.path)}?{encode_query([*watch.query, *plan.query])}"
             try:
-                response, parts = await read(self._app, target, plan.token)
-                local_response = _LocalResponse(response.status, response.head, parts)
-                if len(local_response.body) > LARGE_BYTES:
-                    news = await asyncio.to_thread(watch.news, local_response)
+                response = _LocalResponse(await read(self._app, target, plan.token))
+                if len(response.body) > LARGE_BYTES:
+                    news = await asyncio.to_thread(watch.news, response)
                 else:
-                    news = watch.news(local_response)
+                    news = watch.news(response)
             except PyconsulError as error:
                 pause_s, fields = watch.failed(error)
                 self._logger.error("Watch errored", extra=pairs(**fields))
@@ -121,5 +119,5 @@ class _RunningWatch:
             if news is not None:
                 self._in_handler = True
                 with errors_logged(self._logger, "Failed to run watch handler"):
-                    await handle(plan.handler, news, local_response.index, self._logger)
+                    await handle(plan.handler, news, response.index, self._logger)
                 self._in_handler = False

@@ -53,4 +53,6 @@ def test_a_server_and_a_client_agent(tmp_path: Path) -> None:
         server.kv_put("a", b"2")
         wait_for("the change", lambda: len(values(server, "a")) == 3)
         assert len(values(client, "a")) == 2
+        server.kv_put("b", bytes(480_000))  # its response reaches the client agent in several chunks
+        wait_for("the large value", lambda: values(client, "b") == [None, "A" * 640_000])
     cluster.assert_no_tracebacks()
