@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.identities import node_policy, service_policy
 from pyconsul.acl.rules import policy_from_msgpack
 from pyconsul.model.acl import ROLE, Policy, Role, Token
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.state.archive.legacy_tokens import policy_with, read_token
+
+NO_ACCESSOR = "legacy-token"
+"""What Consul calls a legacy token until its leader has given it an accessor."""
 
 
 async def look_up(primary: Primary, secret: str, seconds_max: float) -> tuple[Token, list[Policy]] | None:
@@ -25,6 +30,7 @@ async def look_up(primary: Primary, secret: str, seconds_max: float) -> tuple[To
     if found["Token"] is None:
         return None
     token, rules, _ = read_token(found["Token"])
+    token = replace(token, accessor=token.accessor or NO_ACCESSOR)
     if "ExpandedPolicies" in found:  # since Consul 1.12
         return token, list(map(policy_from_msgpack, found["ExpandedPolicies"] or []))
     if rules:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import Any
+
+from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.model.config_fields import KINDS
 
 Version = tuple[int, ...]
@@ -20,6 +24,23 @@ _CONFIG_KINDS_SINCE = {
     (1, 15): "api-gateway bound-api-gateway http-route inline-certificate tcp-route",
     _NEWEST: " ".join(KINDS),
 }
+_FIELDS_BEFORE_1_9 = {
+    "proxy-defaults": "Config MeshGateway Expose",
+    "service-defaults": "Protocol MeshGateway Expose ExternalSNI",
+    "service-resolver": (
+        "DefaultSubset Subsets ConnectTimeout Redirect.Service Redirect.ServiceSubset Redirect.Namespace "
+        "Redirect.Datacenter Failover.*.Service Failover.*.ServiceSubset Failover.*.Namespace Failover.*.Datacenters"
+    ),
+    "service-router": "Routes.Match " + " ".join(
+        f"Routes.Destination.{name}"
+        for name in ("Service", "ServiceSubset", "Namespace", "PrefixRewrite", "RequestTimeout", "NumRetries",
+                     "RetryOnConnectFailure", "RetryOnStatusCodes")
+    ),
+    "service-splitter": "Splits.Weight Splits.Service Splits.ServiceSubset Splits.Namespace",
+    "ingress-gateway": "TLS.Enabled Listeners.Port Listeners.Protocol Listeners.Services.Name Listeners.Services.Hosts",
+    "terminating-gateway": "Services",
+}  # fmt: skip
+"""``*``: any key of a map."""
 NODE_IDENTITIES_SINCE = (1, 8, 1)
 JWT_SINCE = (1, 8)
 
@@ -33,3 +54,24 @@ def config_kinds_of(version: Version) -> list[str]:
 def knows_type(version: Version, kind: int) -> bool:
     """Whether this version of Consul restores records of a type."""
     return kind in _FIRST_TYPES or version >= _TYPES_SINCE.get(kind, _NEWEST)
+
+
+def unknown_fields(version: Version, entry: ConfigEntry) -> set[str]:
+    """The fields with an effect that a version before 1.9 drops from an entry of a kind that it knows."""
+    if version >= (1, 9):
+        return set()
+    return set(_unknown(entry.fields, "", ["Meta", *_FIELDS_BEFORE_1_9[entry.kind].split()]))
+
+
+def _unknown(value: Any, before: str, known: list[str]) -> Iterator[str]:
+    for fields in value if isinstance(value, list) else [value]:
+        for name, item in fields.items():
+            path = before + ("*" if any(each.startswith(f"{before}*") for each in known) else name)
+            if any(each.startswith(f"{path}.") for each in known):
+                yield from _unknown(item, f"{path}.", known)
+            elif path not in known and _is_set(item):
+                yield path
+
+
+def _is_set(value: Any) -> bool:
+    return any(map(_is_set, value.values())) if isinstance(value, dict) else bool(value)

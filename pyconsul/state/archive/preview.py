@@ -16,6 +16,7 @@ from pyconsul.state.archive.consul_versions import (
     Version,
     config_kinds_of,
     knows_type,
+    unknown_fields,
 )
 from pyconsul.state.archive.container import ArchiveReader, state_in
 from pyconsul.state.archive.state_reader import RecordReader, StateReader
@@ -33,8 +34,8 @@ def restore_warnings(file: IO[bytes]) -> list[str]:
 def problems_in_consul(file: IO[bytes], version: Version) -> list[str]:
     """Why this version of Consul, such as ``(1, 8, 7)``, must not be given the archive. Raises DecodeError.
 
-    Its servers crash on a record that they do not know. Fields that they do not know are dropped: only those that
-    carry permissions are named.
+    Its servers crash on a record that they do not know. They drop fields that they do not know: of these, it names those
+    of ACLs, and before 1.9 those of config entries.
     """
     if version < OLDEST:
         return [f"nothing is known of what Consul {_text(version)} does with it: the oldest known is {_text(OLDEST)}"]
@@ -48,8 +49,11 @@ def problems_in_consul(file: IO[bytes], version: Version) -> list[str]:
 
 def _problems(kind: int, value: Any, version: Version) -> Iterator[str]:
     if kind == kinds.CONFIG_ENTRY:
-        if (name := config_entry_from_record(value).kind) not in config_kinds_of(version):
-            yield f"cannot restore config entries of the kind {name}"
+        entry = config_entry_from_record(value)
+        if entry.kind in config_kinds_of(version):
+            yield from (f"drops {field} from {entry.kind}" for field in unknown_fields(version, entry))
+        else:
+            yield f"cannot restore config entries of the kind {entry.kind}"
     elif kind in (kinds.TOKEN, kinds.ROLE):
         if version < NODE_IDENTITIES_SINCE and value.get(b"NodeIdentities"):
             yield "drops the node identities of ACL tokens and roles"
