@@ -38,6 +38,8 @@ READ_BYTES = 16_384
 """Compressed bytes per read: they may expand a thousandfold."""
 STEP_BYTES = 16_384
 """Uncompressed bytes per time slice: several hundred records."""
+CONVERTED_ROWS = 16
+"""Rows per step at the end of an archive, where each may need its rules parsed."""
 ROWS_MAX = 256
 """Rows per log entry, so that applying one does not block the event loop."""
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
@@ -158,7 +160,7 @@ class Archives:
                         yield row
                     await self._time_slices.next()
         index = outer.end().index
-        async for row in in_steps(inner.end()):
+        async for row in in_steps(inner.end(), CONVERTED_ROWS):
             yield row
         summary.index, summary.key_index, summary.warnings = max(index, inner.index), inner.key_index, inner.warnings
 

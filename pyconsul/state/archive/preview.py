@@ -34,8 +34,8 @@ def restore_warnings(file: IO[bytes]) -> list[str]:
 def problems_in_consul(file: IO[bytes], version: Version) -> list[str]:
     """Why this version of Consul, such as ``(1, 8, 7)``, must not be given the archive. Raises DecodeError.
 
-    Its servers crash on a record that they do not know. They drop fields that they do not know: of these, it names those
-    of ACLs, and before 1.9 those of config entries.
+    Its servers crash on a record that they do not know. They drop unknown fields: it names those of ACLs, and before
+    1.9 those of config entries.
     """
     if version < OLDEST:
         return [f"nothing is known of what Consul {_text(version)} does with it: the oldest known is {_text(OLDEST)}"]
