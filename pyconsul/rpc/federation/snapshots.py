@@ -173,13 +173,17 @@ async def _begin(
         reply, rest = await _read_reply(connection)
     except (OSError, TimeoutError) as error:
         connection.close()
+        router.move_on(server)
         raise RpcError(f"snapshot of datacenter {datacenter}: {error or 'no answer'}", sent=True) from error
     except BaseException:
         connection.close()
         raise
     if reply.get("Error"):
         connection.close()
-        raise remote_error(str(reply["Error"]))
+        refusal = remote_error(str(reply["Error"]))
+        if refusal.status != 403:
+            router.move_on(server)
+        raise refusal
     return connection, reply, rest
 
 
