@@ -6,7 +6,7 @@ It has no copy of the cluster's state. It finds the servers by gossip; rpc/forwa
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Coroutine, Iterable, Iterator
 from functools import partial
 from typing import Any
 from urllib.parse import quote
@@ -63,8 +63,8 @@ class ClientAgent(MemberAgent):
         self._consensus = ClientConsensus(self.rpc, self.node_name, self._secret_for)
         self._ca = ClientCa(self.rpc, lambda service: self.certificates.secrets.get(service, ""))
         self._certificate = AutoEncryptClient(
-            self.node_name, self.servers, self._ca, lambda: self.tokens.now.own, self._use_certificate,
-            self._clock, self._random, self._logger,
+            self.node_name, self.config.tls.auto_encrypt_hosts, self.servers, self._ca, lambda: self.tokens.now.own,
+            self._use_certificate, self._clock, self._random, self._logger,
         )  # fmt: skip
 
     @property
@@ -118,8 +118,11 @@ class ClientAgent(MemberAgent):
         await self.lan.start()
         self._started.append(self.lan.stop)
         self._tasks.start(self._rebalance())
+
+    def _background_tasks(self, config: RuntimeConfig) -> Iterator[Coroutine[Any, Any, None]]:
+        yield from super()._background_tasks(config)
         if config.tls.auto_encrypt:
-            self._tasks.start(self._certificate.run())
+            yield self._certificate.run()
 
     def _routes(self) -> Iterable[Route]:
         return client_routes(ROUTES, self.rpc, self.node_name)
@@ -171,6 +174,7 @@ class ClientAgent(MemberAgent):
         if context is not None:
             use_pem(context, self._certificate.pem)
         self.local.tls.use_issued(self._certificate.pem)
+        self.http.use_certificate(self._certificate.pem, self.config)
 
     def _configured(self, config: RuntimeConfig) -> None:
         self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds

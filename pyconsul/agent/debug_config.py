@@ -257,6 +257,8 @@ def _servers(config: RuntimeConfig) -> dict[str, Any]:
         **_same(limits, "RPCClientTimeout RPCHandshakeTimeout RPCMaxBurst RPCMaxConnsPerClient"),
         "AutoConfig": _auto_config(config.introductions),
         "AutoEncryptAllowTLS": config.tls.auto_encrypt_allow,
+        "AutoEncryptDNSSAN": config.tls.auto_encrypt_dns_san,
+        "AutoEncryptIPSAN": config.tls.auto_encrypt_ip_san,
         "AutoEncryptTLS": config.tls.auto_encrypt,
         "AutopilotServerStabilizationTime": format_seconds(config.autopilot.server_stabilization_seconds),
         "ConnectCAConfig": without_secrets(normalize_names(connect.ca_config)),

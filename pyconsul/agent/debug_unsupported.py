@@ -46,7 +46,7 @@ UNSERVED: Mapping[str, Any] = {
     **_all(True, "EnableCentralServiceConfig PeeringEnabled UseStreamingBackend"),
     **_all("", "AutopilotRedundancyZoneTag AutopilotUpgradeVersionTag Revision SegmentName"),
     **_all("", "VersionMetadata VersionPrerelease"),
-    **_all([], "AutoEncryptDNSSAN AutoEncryptIPSAN Experiments GRPCAddrs GRPCTLSAddrs PrimaryGateways Segments"),
+    **_all([], "Experiments GRPCAddrs GRPCTLSAddrs PrimaryGateways Segments"),
     **_all("0s", "ConnectTestCALeafRootChangeSpread"),
     **_all("30s", "CheckReapInterval LocalProxyConfigResyncInterval PrimaryGatewaysInterval"),
     **_all("1m0s", "AEInterval CheckDeregisterIntervalMin"),

@@ -45,6 +45,10 @@ class AgentHttp:
         """Applies ``tls.https`` to new connections. Raises ConfigError, with nothing changed."""
         self._addresses.configure(config)
 
+    def use_certificate(self, pem: str, config: RuntimeConfig) -> None:
+        """Takes the certificate of ``auto_encrypt`` with its key, for HTTPS."""
+        self._addresses.use_certificate(pem, config)
+
     def configure(self, config: RuntimeConfig) -> None:
         """Applies all other settings."""
         self.app.configure(config)

@@ -20,6 +20,7 @@ from pyconsul.net.http.server import HttpServer
 from pyconsul.net.tls import TlsServer
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text, go_error
+from pyconsul.system.pem import use_pem
 
 FAILED = "Failed setting up socket"
 PLAINTEXT_RESPONSE = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
@@ -65,6 +66,8 @@ class HttpListeners:
         self._http = http
         self._logger = logger
         self._tls: TlsServer | None = None
+        self._own_pem = ""
+        """The certificate of ``auto_encrypt``; one in ``tls.https`` takes precedence."""
 
     async def open(self, config: RuntimeConfig) -> None:
         """Raises ConfigError if an address is not available, or a certificate is unusable."""
@@ -72,7 +75,7 @@ class HttpListeners:
             await self._open(listen, "http", None, config)
         if config.addresses.https:
             part = config.tls.https
-            if not (part.cert_file and part.key_file):
+            if not (part.cert_file and part.key_file) and not config.tls.auto_encrypt:
                 self._logger.warning("HTTPS has no certificate, so all connections to it will fail: set tls.https")
             refusals = RefusalLog(self._logger.getChild("http"), "HTTPS connection refused")
             self._tls = TlsServer(
@@ -90,8 +93,15 @@ class HttpListeners:
         """Reads the certificates again, for new connections. Raises ConfigError, with nothing changed."""
         if self._tls is not None:
             self._tls.context = incoming_context(config.tls.https)
+            self.use_certificate(self._own_pem, config)
             self._tls.handshake_seconds = config.limits.https_handshake_seconds
             self._tls.handshakes.maximum = config.limits.http_max_conns_per_client
+
+    def use_certificate(self, pem: str, config: RuntimeConfig) -> None:
+        """New connections get this certificate, unless ``tls.https`` has one."""
+        self._own_pem = pem
+        if pem and self._tls is not None and not config.tls.https.cert_file:
+            use_pem(self._tls.context, pem)
 
     async def _open(self, listen: ListenAddress, scheme: str, tls: TlsServer | None, config: RuntimeConfig) -> None:
         network = "unix" if listen.unix else "tcp"

@@ -15,6 +15,7 @@ from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
+from pyconsul.rpc.consul.signing import certify_agent
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptHandlers
 from pyconsul.rpc.forwarding.anti_entropy import AntiEntropyHandlers
@@ -47,7 +48,9 @@ class ServerPort:
         self._own_roots = ""
         """The roots of the Connect CA, which signs for client agents."""
         self.auto_encrypt = AutoEncrypt()
-        self._certificates = AutoEncryptHandlers(server.ca, resolver)
+        self._certificates = AutoEncryptHandlers(
+            lambda node, request: certify_agent(self.http.api(listener.time_slices), node, request), resolver
+        )
         self._allow_certificates(config)
         self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
         if resolver is not None:

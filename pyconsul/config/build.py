@@ -146,7 +146,7 @@ class _Builder:
             key_history=self._key_history(),
             http=self._http(),
             unix_sockets=values.build(UnixSockets),
-            tls=build_tls(values),
+            tls=build_tls(values, self._warnings),
             log=values.build(LogConfig),
             dns=values.build(DnsConfig, recursors=values.hosts("recursors", split=True)),
             ui=self._ui(),

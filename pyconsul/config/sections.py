@@ -7,6 +7,7 @@ Times are in seconds, sizes in bytes. Port -1 means "off". Fields that are not m
 from __future__ import annotations
 
 from collections.abc import Mapping
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
 import msgspec
@@ -256,8 +257,22 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
         "auto_encrypt.allow_tls", False, "Servers sign certificates for client agents, and accept them."
     )
     auto_encrypt: bool = setting(
-        "auto_encrypt.tls", False, "A client agent gets its certificate for connections to servers from them."
+        "auto_encrypt.tls",
+        False,
+        "A client agent gets its certificate from the servers; also for HTTPS without `cert_file`.",
     )
+    auto_encrypt_dns_san: tuple[str, ...] = setting(
+        "auto_encrypt.dns_san", None, "DNS names in that certificate, besides `localhost`."
+    )
+    auto_encrypt_ip_san: tuple[str, ...] = setting(
+        "auto_encrypt.ip_san", None, "IP addresses in it, besides `127.0.0.1` and `::1`."
+    )
+
+    @property
+    def auto_encrypt_hosts(self) -> list[str | IPv4Address | IPv6Address]:
+        """All that the certificate of ``auto_encrypt`` is to be valid for."""
+        addresses = map(ip_address, ("127.0.0.1", "::1", *self.auto_encrypt_ip_san))
+        return list(dict.fromkeys(("localhost", *self.auto_encrypt_dns_san, *addresses)))
 
 
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True):

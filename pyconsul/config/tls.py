@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import stat
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
+from pyconsul.codec.quote import quote
+from pyconsul.config.addresses import parse_ip
 from pyconsul.config.keys import TLS_PARTS
 from pyconsul.config.sections import TlsConfig, TlsProtocolConfig
 from pyconsul.config.sources import path_exists
@@ -18,8 +21,11 @@ from pyconsul.system.oserrors import go_error
 VERSION_NAMES = tuple(name for name in VERSIONS if name)
 
 
-def build_tls(values: Values) -> TlsConfig:
-    """Raises ConfigError for a key in the wrong stanza; records an error for an invalid version."""
+def build_tls(values: Values, warnings: list[str]) -> TlsConfig:
+    """Raises ConfigError for a key in the wrong stanza; records an error for an invalid version.
+
+    What cannot be in a certificate is left out, and named in ``warnings``.
+    """
     _allow_only_in(values, "verify_outgoing", *(part for part in TLS_PARTS if part != "grpc"))
     _allow_only_in(values, "verify_server_hostname", "internal_rpc")
     _allow_only_in(values, "use_auto_cert", "grpc")
@@ -38,7 +44,23 @@ def build_tls(values: Values) -> TlsConfig:
         https=_part(values, "https"),
         grpc=msgspec.structs.replace(_part(values, "grpc"), verify_outgoing=False),
         verify_server_hostname=hostname,
+        auto_encrypt_dns_san=_usable(
+            values, "dns_san", _parse_name, "Cannot use name {} from AutoEncrypt.DNSSAN", warnings
+        ),
+        auto_encrypt_ip_san=_usable(values, "ip_san", parse_ip, "Cannot parse ip {} from AutoEncrypt.IPSAN", warnings),
     )
+
+
+def _parse_name(name: str) -> str | None:
+    return name if name.isascii() else None
+
+
+def _usable(
+    values: Values, key: str, parse: Callable[[str], str | None], warning: str, warnings: list[str]
+) -> tuple[str, ...]:
+    given = values.strings(f"auto_encrypt.{key}")
+    warnings += (warning.format(quote(each)) for each in given if not parse(each))
+    return tuple(filter(None, map(parse, given)))
 
 
 def _allow_only_in(values: Values, name: str, *parts: str) -> None:

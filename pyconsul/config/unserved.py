@@ -41,10 +41,6 @@ def _circonus(names: str) -> tuple[Key, ...]:
 
 UNSERVED = (
     *ignored(
-        "Only for the certificate of HTTPS, which needs files here.",
-        *of_kind(STRINGS, "auto_encrypt.dns_san auto_encrypt.ip_san"),
-    ),
-    *ignored(
         "pyconsul's client agents do not ask servers for their configuration; those of Consul may.",
         Key("auto_config.enabled", BOOL, False, "Get configuration and certificate from a server.", effect=REFUSED),
         *of_kind(STRING, "auto_config.intro_token auto_config.intro_token_file"),

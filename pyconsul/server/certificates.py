@@ -152,11 +152,13 @@ def lifetime(certificate: str) -> tuple[float, float]:
     return found.not_valid_before_utc.timestamp(), found.not_valid_after_utc.timestamp()
 
 
-def new_csr() -> tuple[str, str]:
-    """A private key, and a CSR for it. The CA adds the name."""
+def new_csr(hosts: Sequence[Host] = ()) -> tuple[str, str]:
+    """A private key, and a CSR for it that asks for these DNS and IP SANs. The CA adds the SPIFFE ID."""
     key = ec.generate_private_key(ec.SECP256R1())
-    request = x509.CertificateSigningRequestBuilder(x509.Name([])).sign(key, hashes.SHA256())
-    return _key_pem(key), request.public_bytes(Encoding.PEM).decode()
+    builder = x509.CertificateSigningRequestBuilder(x509.Name([]))
+    if hosts:
+        builder = builder.add_extension(x509.SubjectAlternativeName(_general_names(hosts)), critical=True)
+    return _key_pem(key), builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
 def names_in(request: str) -> tuple[str, list[Host]]:
@@ -167,11 +169,20 @@ def names_in(request: str) -> tuple[str, list[Host]]:
         raise CallerError(f"CSR SAN contains an invalid number of URIs: {len(uris)}", 500)
     if _names_in(csr, x509.RFC822Name):
         raise CallerError("CSR SAN does not allow specifying email addresses", 500)
+    return uris[0], _hosts(csr)
+
+
+def hosts_in(request: str) -> list[Host]:
+    """The DNS names and IP addresses of a CSR. Raises CallerError."""
+    return _hosts(_read_request(request))
+
+
+def _hosts(csr: x509.CertificateSigningRequest) -> list[Host]:
     hosts = _names_in(csr, x509.DNSName) + _names_in(csr, x509.IPAddress)
     for host in hosts:
         if not isinstance(host, Host) or not str(host).isascii():
             raise CallerError(f"CSR SAN {str(host)!r} is neither a DNS name in ASCII nor an IP address", 500)
-    return uris[0], hosts
+    return hosts
 
 
 def certify(root: Root, request: str, uri: str, now: float, seconds: float, hosts: Sequence[Host] = ()) -> Certificate:
@@ -281,8 +292,11 @@ def key_usage(signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _uri(uri: str, hosts: Sequence[Host] = ()) -> x509.SubjectAlternativeName:
-    more = (x509.DNSName(host) if isinstance(host, str) else x509.IPAddress(host) for host in hosts)
-    return x509.SubjectAlternativeName([*more, x509.UniformResourceIdentifier(uri)])
+    return x509.SubjectAlternativeName([*_general_names(hosts), x509.UniformResourceIdentifier(uri)])
+
+
+def _general_names(hosts: Sequence[Host]) -> list[x509.GeneralName]:
+    return [x509.DNSName(host) if isinstance(host, str) else x509.IPAddress(host) for host in hosts]
 
 
 def _pem(certificate: x509.Certificate) -> str:

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import itertools
 import json
+import socket
+import ssl
 import threading
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 from tests.support.rpc_tls import SETTINGS, flags_with_certificates_from_servers, make_files
+
+HTTPS_PORT = 8501
+"""Each agent has an address of its own."""
 
 STEPS = [
     "",
@@ -50,24 +56,39 @@ def test_servers_and_clients_over_tls(tmp_path: Path, folder: Path) -> None:
 
 @pytest.mark.slow
 def test_client_agents_get_their_certificates_from_the_servers(tmp_path: Path, folder: Path) -> None:
-    """Also after the authority has a new key, and after all servers were away."""
+    """Also after the authority has a new key, and after all servers were away. HTTPS presents them, too."""
     with Cluster(tmp_path, 1) as cluster:
         [server] = cluster.agents
         flags = flags_with_certificates_from_servers(folder)
         server.arguments += flags["server"]
         cluster.start()
         client = cluster.new_client(9)
-        client.arguments += flags["client"]
+        names = f'dns_san = ["a.example", "server.dc1.consul"] ip_san = ["{client.address}"]'
+        client.arguments += [*flags["client"], f"-https-port={HTTPS_PORT}", "-hcl", f"auto_encrypt {{ {names} }}"]
         client.start()
+
+        def presented() -> list[str]:
+            """The DNS names in the certificate of HTTPS, which has to be valid for the address."""
+            roots = server.request("GET", "/v1/connect/ca/roots").json()["Roots"]
+            context = ssl.create_default_context(cadata=next(root["RootCert"] for root in roots if root["Active"]))
+            with (
+                socket.create_connection((client.address, HTTPS_PORT), 60) as plain,
+                context.wrap_socket(plain, server_hostname=client.address) as connection,
+            ):
+                certificate: Any = connection.getpeercert()
+            return [name for kind, name in certificate["subjectAltName"] if kind == "DNS"]
 
         def certificates() -> int:
             return client.log().count("this agent has a new certificate")
 
         wait_for("the client works", lambda: client.request("PUT", "/v1/kv/a", b"1").body == b"true")
         assert certificates() == 1
+        assert presented() == ["localhost", "a.example"]
         settings = {"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}}
         assert server.request("PUT", "/v1/connect/ca/configuration", json.dumps(settings).encode()).status == 200
         wait_for("it is signed with the new key", lambda: certificates() == 2)
+        assert client.request("PUT", "/v1/agent/reload").status == 200
+        assert presented() == ["localhost", "a.example"]
         server.restart()
         wait_for("the client works again", lambda: client.request("PUT", "/v1/kv/a", b"2").body == b"true")
         client.restart()

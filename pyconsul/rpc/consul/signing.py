@@ -47,6 +47,12 @@ async def sign(api: Api, given: Argument) -> dict[str, Any]:
     }
 
 
+async def certify_agent(api: Api, node: str, request: str) -> Certificate:
+    """For a client agent of pyconsul, whose CSR has no SPIFFE ID. Raises PyconsulError."""
+    hosts = await in_x509_thread(lambda certificates: certificates.hosts_in(request))
+    return await certify(api, request, SpiffeId(AGENT, api.backend.datacenter, node), hosts)
+
+
 async def parse_csr(request: str) -> tuple[SpiffeId, list[Host]]:
     """The SPIFFE ID of a CSR, and its DNS and IP SANs. Raises CallerError."""
     uri, hosts = await in_x509_thread(lambda certificates: certificates.names_in(request))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.errors import CallerError, PyconsulError
@@ -24,7 +24,7 @@ from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.ca import CaApi, in_x509_thread
 from pyconsul.server.rpc_replies import ReplyTasks
-from pyconsul.server.spiffe import AGENT
+from pyconsul.server.spiffe import Host
 from pyconsul.server.tokens import resolve_token
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
@@ -37,11 +37,11 @@ RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.5, 30.0
 
 
 class AutoEncryptHandlers:
-    """The server's side. ``allowed``: ``auto_encrypt.allow_tls``."""
+    """The server's side. ``allowed``: ``auto_encrypt.allow_tls``. ``sign`` takes a node's name and its CSR."""
 
-    def __init__(self, ca: CaApi, resolver: Resolver | None) -> None:
+    def __init__(self, sign: Callable[[str, str], Awaitable[Certificate]], resolver: Resolver | None) -> None:
         self.allowed = False
-        self._ca = ca
+        self._sign = sign
         self._resolver = resolver
         self._rpc = RpcServer()
         self._rpc.register_for_clients(CERTIFY_AGENT, self._on_certify)
@@ -59,18 +59,20 @@ class AutoEncryptHandlers:
             raise CallerError(NOT_ALLOWED, 500)
         if self._resolver is not None:
             (await resolve_token(self._resolver, secret)).require("node:write", node)
-        return await self._ca.certify(node, request, AGENT)
+        return await self._sign(node, request)
 
 
 class AutoEncryptClient:
     """The client agent's side: keeps a valid certificate while ``run`` runs.
 
     ``pem``: certificate and key, empty until a server has signed one. ``changed`` is called after each renewal.
+    ``hosts``: the DNS names and IP addresses to ask for.
     """
 
     def __init__(
         self,
         node: str,
+        hosts: Sequence[Host],
         servers: ServerList,
         ca: CaApi,
         secret: Callable[[], str],
@@ -83,6 +85,7 @@ class AutoEncryptClient:
         self.dialer = Dialer()
         """Dials servers without a client certificate."""
         self._node = node
+        self._hosts = hosts
         self._servers = servers
         self._ca = ca
         self._secret = secret
@@ -110,7 +113,7 @@ class AutoEncryptClient:
 
     async def _obtain(self) -> Certificate:
         """Tries the servers in random order. Raises PyconsulError."""
-        private_key, request = await in_x509_thread(lambda x509: x509.new_csr())
+        private_key, request = await in_x509_thread(lambda x509: x509.new_csr(self._hosts))
         error: PyconsulError = CallerError("No known Consul servers", 500)
         for address in sorted(self._servers.addresses(), key=lambda _: self._random.random()):
             client = RpcClient(address, self.dialer, CERTIFY_PROTOCOL)

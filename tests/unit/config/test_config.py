@@ -309,6 +309,15 @@ def test_a_dashboard_that_is_no_web_address_is_left_out() -> None:
     assert config.warnings == ("ui_config.dashboard_url_templates.service is ignored: it is no http or https URL",)
 
 
+def test_what_cannot_be_in_a_certificate_is_left_out() -> None:
+    config = agent("-hcl", 'auto_encrypt { dns_san = ["a", "ä", "localhost"] ip_san = ["10.0.0.1", "b", "[::1]"] }')
+    assert list(map(str, config.tls.auto_encrypt_hosts)) == ["localhost", "a", "127.0.0.1", "::1", "10.0.0.1"]
+    assert config.warnings == (
+        'Cannot use name "ä" from AutoEncrypt.DNSSAN',
+        'Cannot parse ip "b" from AutoEncrypt.IPSAN',
+    )
+
+
 def test_flags_that_are_not_served_say_so() -> None:
     effects = {path: key.effect for path, key in leaves(CONFIG.keys)}
     for flag in AGENT_FLAGS:

@@ -146,7 +146,7 @@ auto_encrypt {
   allow_tls = true
   tls = true
   dns_san = ["every-dns_san-1", "every-dns_san-2"]
-  ip_san = ["every-ip_san-1", "every-ip_san-2"]
+  ip_san = ["10.0.1.49", "fd00::149"]
 }
 acl {
   enabled = true

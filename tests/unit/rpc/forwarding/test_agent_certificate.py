@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
-from typing import Any
 
 import pytest
 
@@ -19,20 +17,8 @@ from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
 
 
-class Signer:
-    """An authority that signs everything."""
-
-    async def begin(self) -> None: ...
-
-    async def certify(self, name: str, request: str, kind: str = "service") -> Certificate:
-        return Certificate("01", request, f"{kind}/{name}", "root", 0, 1)
-
-    async def sign_intermediate(self, request: str) -> str:
-        return request
-
-    async def configure(self, provider: str, config: Mapping[str, Any]) -> None: ...
-
-    async def wait_for_new_root(self, root_id: str) -> None: ...
+async def sign(node: str, request: str) -> Certificate:
+    return Certificate("01", request, f"agent/{node}", "root", 0, 1)
 
 
 @pytest.mark.parametrize(
@@ -42,7 +28,7 @@ class Signer:
 async def test_who_gets_a_certificate(allowed: bool, may_write: bool, refusal: str) -> None:
     store = LocalBackend().consensus.store
     resolver = TokenResolver(lambda: store, SystemClock(), "dc1", default=may_write)
-    certificates = AutoEncryptHandlers(Signer(), resolver)
+    certificates = AutoEncryptHandlers(sign, resolver)
     certificates.allowed = allowed
     listener = Listener(logging.getLogger("test"))
     listener.protocols[CERTIFY_PROTOCOL] = certificates.accept
