@@ -88,7 +88,7 @@ def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
 
 
 def last_input(agent: AgentProcess, file: Path) -> str:
-    line = re.sub(VIRTUAL, "", file.read_text().splitlines()[-1])
+    line = re.sub(VIRTUAL, "", file.read_text().rstrip().rpartition("\n")[2])
     return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
 
 
@@ -102,7 +102,7 @@ def test_all_types(start: Start, consul: str, tmp_path: Path, monkeypatch: pytes
     def are_equal(at: int) -> bool:
         wanted, got = last_input(theirs, tmp_path / f"theirs/{at}"), last_input(ours, tmp_path / f"ours/{at}")
         assert got == wanted, f"\nwant {wanted}\ngot  {got}"
-        return "none" in str(WATCHES[at]) or got not in ("null", "[]", "{}")
+        return "none" in str(WATCHES[at]) or got not in ("", "null", "[]", "{}")
 
     for at, watch in enumerate(WATCHES):
         wait_for(f"the same input for {watch}", partial(are_equal, at))
