@@ -15,14 +15,13 @@ from contextlib import aclosing, suppress
 from typing import Any, NamedTuple, TypeVar, cast
 from urllib.parse import quote, urlencode
 
-from pyconsul.api.blocking import Wake, response_of
+from pyconsul.api.blocking import Wake, buffered, response_of
 from pyconsul.api.cached import AGE_SECONDS_MAX, CacheControl
 from pyconsul.api.catalog.health_stream import STREAMING_HEAD, SUBSCRIBE, read_stream
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit
 from pyconsul.codec.utf8 import to_text
-from pyconsul.net.http.encoder import as_stream
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
 from pyconsul.system.log import pairs
@@ -292,10 +291,9 @@ class AgentCache:
 
     async def _fetch(self, entry: Entry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
-        request = _request(entry, index)
-        response = await response_of(self._send(request, entry.key.translated))
+        response = await response_of(self._send(_request(entry, index), entry.key.translated))
         if response.status != 200:
-            self._fail(entry, Response(response.status, await _body(request, response), response.head))
+            self._fail(entry, await buffered(response))
             return 0
         if isinstance(response, StreamedResponse) and STREAMING_HEAD in response.head:
             entry.is_blocked = False
@@ -303,7 +301,7 @@ class AgentCache:
                 async for at, body in read_stream(pieces):
                     self._store(entry, body, _INDEX.sub(b"%d" % at, response.head), streamed=True)
             return 0
-        self._store(entry, await _body(request, response), response.head, streamed=False)
+        self._store(entry, (await buffered(response)).body, response.head, streamed=False)
         assert entry.result is not None
         return max(1, entry.result.index)
 
@@ -316,14 +314,3 @@ def _request(entry: Entry, index: int) -> Request:
         parameters += [(b"index", b"%d" % index), (b"wait", b"10m")]
         headers[SUBSCRIBE] = b""
     return Request(b"GET", f"{quote(key.path)}?{urlencode(parameters)}".encode(), headers, peer=key.client)
-
-
-async def _body(request: Request, response: Response) -> bytes:
-    if not isinstance(response, StreamedResponse):
-        return response.body
-    parts = []
-    async with aclosing(as_stream(request, response).pieces) as pieces:
-        async for piece in pieces:
-            parts.append(piece)
-            await asyncio.sleep(0)
-    return b"".join(parts)

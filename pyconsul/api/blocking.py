@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import aclosing
 from functools import partial
 from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any, Protocol
@@ -14,7 +15,8 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
-from pyconsul.net.http.response import Answer, Deferred, Response
+from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.streaming import join_json
 from pyconsul.system.time_slices import TimeSlices
 
 Wake = Callable[[], None]
@@ -168,6 +170,18 @@ async def response_of(answer: Answer) -> Response:
     except asyncio.CancelledError:
         answer.cancel()
         raise
+
+
+async def buffered(response: Response) -> Response:
+    """The response with its whole body. Yields to the event loop between the chunks of a streamed one."""
+    if not isinstance(response, StreamedResponse):
+        return response
+    chunks = []
+    async with aclosing(response.pieces) as pieces:
+        async for chunk in join_json(pieces, indented=False) if response.is_json else pieces:
+            chunks.append(chunk)
+            await asyncio.sleep(0)
+    return Response(response.status, await asyncio.to_thread(b"".join, chunks), response.head, response.is_json)
 
 
 def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from pyconsul.api.blocking import in_task
+from pyconsul.api.blocking import buffered, in_task
 from pyconsul.api.call import Call, token_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
@@ -47,15 +47,10 @@ class ForwardedResponse(Deferred):
             self.resolve(error_response(result))
         elif body is None:
             self.resolve(Response(result.status, result.body, result.head, result.is_json))
-        elif self._sends_body:
-            self.resolve(StreamedResponse(result.status, head=result.head, pieces=body, size=result.size))
         else:
-            in_task(_buffered(result, body)).then(self.resolve)
-
-
-async def _buffered(answer: HttpAnswer, body: ResponseBody) -> Response:
-    """Reads the whole body. For HEAD requests, whose response needs the length."""
-    return Response(answer.status, b"".join([piece async for piece in body]), answer.head)
+            streamed = StreamedResponse(result.status, head=result.head, pieces=body, size=result.size)
+            # The response to HEAD needs the length.
+            self.follow(streamed if self._sends_body else in_task(buffered(streamed)))
 
 
 class ForwardedBlockingQuery(ForwardedResponse):

@@ -12,15 +12,13 @@ from typing import Any, NamedTuple
 import msgspec
 
 from pyconsul.api.app import App
-from pyconsul.api.blocking import response_of
+from pyconsul.api.blocking import buffered, response_of
 from pyconsul.api.context import Api
 from pyconsul.api.routes import ROUTES
 from pyconsul.gossip.member import ALIVE
 from pyconsul.local.events import EventBuffer
 from pyconsul.net.frames import RPC_PROTOCOL
-from pyconsul.net.http.encoder import as_stream
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import StreamedResponse
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc
@@ -82,11 +80,8 @@ class Pair:
         request = Request(
             method.encode(), target.encode(), {b"x-consul-token": token.encode(), **headers}, data, len(data)
         )
-        response = await response_of(self.app.handle(request))
-        found = response.body
-        if isinstance(response, StreamedResponse):
-            found = b"".join([piece async for piece in as_stream(request, response).pieces])
-        return Got(response.status, found, dict(re.findall(r"(.+?): (.*)\r\n", response.head.decode())))
+        response = await buffered(await response_of(self.app.handle(request)))
+        return Got(response.status, response.body, dict(re.findall(r"(.+?): (.*)\r\n", response.head.decode())))
 
     async def put(self, target: str, body: Any) -> Any:
         return (await self.ask(target, "PUT", body)).json()
