@@ -40,6 +40,7 @@ class CannedAgent:
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True  # the body would wait 40 ms for the ACK of the head
 
             def answer(self) -> None:
                 agent.requests.append(f"{self.command} {self.path}")
