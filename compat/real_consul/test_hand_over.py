@@ -2,191 +2,29 @@
 
 from __future__ import annotations
 
-import itertools
-import json
 import random
 import re
 import subprocess
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack
 from functools import partial
-from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import CLOCK, PYCONSUL, AddressBlock, AgentProcess, wait_for
+from compat.real_consul.consul_release import Old
+from compat.real_consul.moving_fleet import HOSTS, MANAGEMENT, MANY_HOSTS, Fleet, put
+from pyconsul.testing.processes import PYCONSUL, AgentProcess, run_command, wait_for
 from tests.support import history
 from tests.support.load import last_reads, under_load
-from tests.support.netns import in_namespace, reason_against
+from tests.support.netns import reason_against
 from tests.support.wan import Site
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
-HOSTS, MANY_HOSTS = 3, 20
-WRITES_EVERY_S = 0.1
 REASON = reason_against()
 ALIVE = 1
-KEY = 'encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="'
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
-ACL = f'acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}'
-AGENT_ACL = f'acl {{ enabled = true tokens {{ agent = "{MANAGEMENT}" }} }}'
-TLS = """
-tls {{
-  defaults {{
-    ca_file = "{0}/consul-agent-ca.pem"
-    cert_file = "{0}/dc1-{1}-consul-0.pem"
-    key_file = "{0}/dc1-{1}-consul-0-key.pem"
-    verify_incoming = true
-    verify_outgoing = true
-  }}
-  internal_rpc {{ verify_server_hostname = true }}
-}}
-"""
-
-
-class Hosts:
-    """Starts agents, each on an address of its own; with a ``site``, on a host of its own."""
-
-    def __init__(self, stack: ExitStack, folder: Path, site: Site | None) -> None:
-        self._site = site
-        self._stack = stack
-        self._folder = folder
-        self._block = AddressBlock()
-        self._count = 0
-        stack.callback(self._block.release)
-        folder.mkdir(exist_ok=True)
-        for command in ("ca create", "cert create -server", "cert create -client"):
-            subprocess.run([*PYCONSUL, "tls", *command.split()], cwd=folder, check=True)
-
-    def start(self, name: str, program: Sequence[str], join: str, *more: str) -> AgentProcess:
-        self._count += 1
-        host, address = self._site.new_host() if self._site else ("", self._block.address(self._count))
-        arguments = [f"-node={name}", f"-data-dir={self._folder / name}", f"-bind={address}", f"-client={address}"]
-        arguments.append(f"-hcl={KEY} {TLS.format(self._folder, 'server' if '-server' in more else 'client')}")
-        arguments += ["-hcl=disable_update_check = true", f"-retry-join={join or address}", *more]
-        agent = AgentProcess(name, address, self._folder, arguments, in_namespace(host) if host else (), program)
-        agent.token = MANAGEMENT
-        self._stack.callback(agent.close)
-        agent.start()
-        return agent
-
-    def servers(self, name: str, program: Sequence[str]) -> list[AgentProcess]:
-        found: list[AgentProcess] = []
-        for number in range(1, 4):
-            join = found[0].address if found else ""
-            found.append(self.start(f"{name}{number}", program, join, "-server", "-bootstrap-expect=3", f"-hcl={ACL}"))
-        for agent in found:
-            wait_for(f"{agent.name} has a leader", agent.leader_address)
-            wait_for(f"{agent.name} knows tokens", partial(knows_tokens, agent))
-        wait_for("all vote", lambda: len(found[0].voters()) == 3)
-        return found
-
-
-def knows_tokens(agent: AgentProcess) -> bool:
-    return agent.request("GET", "/v1/acl/token/self").status == 200
-
-
-def put(agent: AgentProcess, path: str, body: Any = None) -> Any:
-    answer = agent.request("PUT", path, b"" if body is None else json.dumps(body).encode(), timeout_s=30)
-    assert answer.status == 200, answer
-    return answer.json() if answer.body else None
-
-
-class Fleet:
-    """Three servers, and hosts with agents of Consul that hold a lock each."""
-
-    def __init__(
-        self, stack: ExitStack, folder: Path, consul: str, size: int = HOSTS, site: Site | None = None
-    ) -> None:
-        self.consul = (consul,)
-        self.start = Hosts(stack, folder, site)
-        self.servers = self.start.servers("old", self.consul)
-        join, more = self.servers[0].address, f"-hcl={AGENT_ACL}"
-        self.hosts = [self.start.start(f"host{number}", self.consul, join, more) for number in range(size)]
-        self.sessions = {host.name: self._prepare(host) for host in self.hosts}
-        wait_for("all are found", lambda: self.passing() == size)
-
-    def _prepare(self, host: AgentProcess) -> str:
-        """Returns its session."""
-        wait_for("the agent has a server", lambda: host.request("GET", "/v1/status/leader").status == 200)
-        wait_for("it is in the catalog", lambda: host.name in host.healthy_nodes())
-        put(host, "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "10m", "Status": "passing"}})
-        session: str = put(host, "/v1/session/create", {"TTL": "600s"})["ID"]
-        assert put(host, f"/v1/kv/lock/{host.name}?acquire={session}", "mine")
-        return session
-
-    def passing(self) -> int:
-        return len(self.servers[0].request("GET", "/v1/health/service/web?passing").json())
-
-    def locks(self) -> Any:
-        return wait_for("the locks", lambda: self.hosts[0].request("GET", "/v1/kv/lock/?recurse").json())
-
-    def migrate(self, servers: list[AgentProcess], read: Callable[[str], object] = len) -> tuple[int, str]:
-        """Calls ``read`` with each line that the command prints. Returns its exit code and output.
-
-        It begins with a question for the gossip keys, which may miss an agent by chance. Then it has changed nothing,
-        and an operator would start it again.
-        """
-        for _ in range(3):
-            code, output = self._migrate_once(servers, read)
-            if "nodes reported success" not in output or "Source: " in output:
-                break
-        return code, output
-
-    def _migrate_once(self, servers: list[AgentProcess], read: Callable[[str], object]) -> tuple[int, str]:
-        leader = self.servers[0].leader_address().partition(":")[0]
-        command = [*PYCONSUL, "migrate", f"-http-addr={servers[0].http_url}", f"-from=http://{leader}:8500"]
-        command += ["-agents", "-overwrite", f"-token={MANAGEMENT}", f"-remote-token={MANAGEMENT}"]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-            assert process.stdout is not None
-            said = []
-            for line in process.stdout:
-                said.append(line)
-                read(line)
-        print("".join(said))
-        return process.returncode, "".join(said)
-
-    def move(self, servers: list[AgentProcess]) -> None:
-        """What was confirmed is there afterwards. The sessions live on with their locks, and nobody else gets one."""
-        before, roots = self.locks(), self._root()
-        confirmed: list[int] = []
-
-        def write() -> None:
-            """Until nobody is left: at the old servers themselves, which no agent asks any more."""
-            for number in itertools.count():
-                taken = 0
-                for server in list(self.servers):
-                    with suppress(OSError, HTTPException):
-                        taken += server.request("PUT", "/v1/kv/last", str(number).encode()).body.strip() == b"true"
-                if taken:
-                    confirmed.append(number)
-                elif not any(server.running for server in self.servers):
-                    return
-
-        writer = threading.Thread(target=write, daemon=True)
-        writer.start()
-        code, output = self.migrate(servers)
-        assert code == 0
-        writer.join(60)
-        assert confirmed and int(servers[0].kv_get("last") or 0) == confirmed[-1]
-        moved = re.search(r"Moved (\d+) client agents and (\d+) sessions", output)
-        assert moved and int(moved[2]) >= int(moved[1]) == len(self.hosts)
-        self.servers = servers
-        assert self.locks() == before
-        thief = put(self.hosts[0], "/v1/session/create")["ID"]
-        for host in self.hosts:
-            session = self.sessions[host.name]
-            assert put(host, f"/v1/session/renew/{session}")[0]["ID"] == session
-            assert put(self.hosts[0], f"/v1/kv/lock/{host.name}?acquire={thief}", "stolen") is False
-        put(self.hosts[0], f"/v1/session/destroy/{thief}")
-        assert self.passing() == len(self.hosts)
-        assert self._root() == roots
-
-    def _root(self) -> Any:
-        return self.hosts[0].request("GET", "/v1/connect/ca/roots").json()["ActiveRootID"]
 
 
 @pytest.mark.slow
@@ -250,62 +88,119 @@ def test_a_move_that_fails_is_undone_by_starting_the_old_servers(consul: str, tm
             if "Nobody can write" in line:
                 new[0].close()
 
-        code, output = fleet.migrate(new, read)
+        code, output = fleet.migrate(new, read=read)
         assert code == 1
-        names, agent = re.findall(r"in this order: (.+)\. Then run on .+: consul join (.+)", output)[0]
-        servers = {server.name: server for server in fleet.servers}
-        again = [servers[name] for name in names.split(", ")]
-        for server in again:
-            server.wait_exit()
-            server.start()
-        put(again[0], f"/v1/agent/join/{agent}")
-        wait_for("writes work", lambda: fleet.hosts[0].request("PUT", "/v1/kv/after", b"1").body == b"true")
+        start_again(fleet, output)
         assert fleet.locks() == before
 
 
-@contextmanager
-def writing(hosts: Sequence[AgentProcess]) -> Iterator[dict[str, float]]:
-    """A program on each host writes all the time. Gives for each the longest time in which no write was confirmed."""
-    stop = threading.Event()
-    longest = dict.fromkeys((host.name for host in hosts), 0.0)
+def can_write(host: AgentProcess) -> bool:
+    return host.request("PUT", "/v1/kv/after", b"1").body == b"true"
 
-    def write(host: AgentProcess) -> None:
-        last = CLOCK.monotonic()
-        while not stop.wait(WRITES_EVERY_S):
-            confirmed = False
-            with suppress(OSError, HTTPException):
-                confirmed = host.request("PUT", f"/v1/kv/beat/{host.name}", str(last).encode(), 2.0).status == 200
-            longest[host.name] = max(longest[host.name], CLOCK.monotonic() - last)
-            if confirmed:
-                last = CLOCK.monotonic()
 
-    writers = [threading.Thread(target=write, args=(host,)) for host in hosts]
-    for writer in writers:
-        writer.start()
-    try:
-        yield longest
-    finally:
-        stop.set()
-        for writer in writers:
-            writer.join()
+def start_again(fleet: Fleet, output: str) -> AgentProcess:
+    """Starts the old servers as the command says. Returns the first."""
+    names, agent = re.findall(r"in this order: (.+)\. Then run on .+: consul join (.+)", output)[0]
+    servers = {server.name: server for server in fleet.servers}
+    again = [servers[name] for name in names.split(", ")]
+    for server in again:
+        server.wait_exit()
+        server.start()
+    wait_for("it joins", lambda: again[0].request("PUT", f"/v1/agent/join/{agent}").status == 200)
+    for host in fleet.hosts:
+        wait_for("writes work", partial(can_write, host))
+    return again[0]
+
+
+def from_printed_config(fleet: Fleet, name: str, program: tuple[str, ...], folder: Path) -> list[AgentProcess]:
+    printed = run_command(
+        "migrate", f"-from={fleet.servers[0].http_url}", f"-remote-token={MANAGEMENT}", "-print-config"
+    )
+    assert printed.returncode == 0, printed
+    file = folder / f"{name}.hcl"
+    file.write_text(printed.stdout)
+    return fleet.start.servers(
+        name, program, f"-config-file={file}", f'-hcl=acl {{ tokens {{ master = "{MANAGEMENT}" }} }}'
+    )
+
+
+@pytest.mark.slow
+def test_an_old_version_moves_to_servers_with_the_printed_configuration(old_consul: Old, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        fleet = Fleet(stack, tmp_path, old_consul.program, 2, servers=1)
+        new = from_printed_config(fleet, "new", PYCONSUL, tmp_path)
+        put(fleet.servers[0], "/v1/agent/service/register", {"Name": "billing"})
+        wait_for("it is known", lambda: fleet.servers[0].request("GET", "/v1/catalog/service/billing").json())
+        code, output = fleet.migrate(new, "-check")
+        assert code == 2 and "service 'billing' on old1 ends" in output
+        assert new[0].kv_get("lock/host0") is None
+        fleet.move(new)
+        assert "old1" not in new[0].catalog()
+        assert not any("pyconsul-migrate" in node["Meta"] for node in new[0].request("GET", "/v1/catalog/nodes").json())
+
+
+@pytest.mark.soak
+def test_three_servers_of_an_old_version_move_and_back(old_consul: Old, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        fleet = Fleet(stack, tmp_path, old_consul.program)
+        fleet.move(fleet.start.servers("new", PYCONSUL))
+        last = from_printed_config(fleet, "last", fleet.consul, tmp_path)
+        entry = {"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}
+        put(fleet.servers[0], "/v1/config", entry)
+        code, output = fleet.migrate(last)
+        assert code == 1 and "cannot restore config entries of the kind service-intentions" in output
+        assert fleet.servers[0].request("DELETE", "/v1/config/service-intentions/db").status == 200
+        fleet.move(last)
+        wait_for("the CA signs", lambda: last[0].request("GET", "/v1/agent/connect/ca/leaf/db").status == 200)
+
+
+@pytest.mark.soak
+def test_agents_that_join_but_cannot_call_have_not_moved_and_go_back(consul: str, tmp_path: Path) -> None:
+    """One agent's certificate is of a CA that only the old servers trust, and the command is shown another one."""
+    other = tmp_path / "other"
+    other.mkdir()
+    for command in ("ca create", "cert create -client"):
+        subprocess.run([*PYCONSUL, "tls", *command.split()], cwd=other, check=True)
+    with ExitStack() as stack:
+        fleet = Fleet(stack, tmp_path, consul, 1, servers=1)
+        new = fleet.start.servers("new", PYCONSUL)
+        with (tmp_path / "consul-agent-ca.pem").open("a") as file:
+            file.write((other / "consul-agent-ca.pem").read_text())
+        put(fleet.servers[0], "/v1/agent/reload")
+        files = [f"{other}/dc1-client-consul-0{end}.pem" for end in ("", "-key")]
+        own = '-hcl=cert_file = "{}" key_file = "{}"'.format(*files)
+        odd = fleet.start.start("odd", fleet.consul, fleet.servers[0].address, fleet.start.security("client"), own)
+        fleet.hosts.append(odd)
+        wait_for("it is synced", lambda: "odd" in fleet.servers[0].synced_nodes(), 180)
+
+        code, output = fleet.migrate(new, f"-agent-cert={files[0]}", f"-agent-key={files[1]}")
+        assert code == 1 and "does not accept the agent's certificate" in output and "leaves" not in output
+        code, output = fleet.migrate(new)
+        assert code == 1 and "its ca_file lacks" in output and "leaves" not in output
+        usual = tmp_path / "dc1-client-consul-0"
+        code, output = fleet.migrate(new, f"-agent-cert={usual}.pem", f"-agent-key={usual}-key.pem")
+        assert code == 1 and "These have not come: odd\n" in output and "Moved" not in output
+
+        put(fleet.hosts[0], "/v1/kv/since", 1)
+        saved = new[0].request("GET", "/v1/snapshot").body
+        for server in new:
+            assert run_command("leave", f"-http-addr={server.http_url}", f"-token={MANAGEMENT}").returncode == 0
+            server.wait_exit()
+        assert start_again(fleet, output).request("PUT", "/v1/snapshot", saved).status == 200
+        assert odd.kv_get("since") == b"1"
+        assert fleet.locks()[0]["Session"] == fleet.sessions["host0"]
 
 
 @pytest.mark.soak
 @pytest.mark.skipif(REASON is not None, reason=str(REASON))
 def test_twenty_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
-    """With ``-s``, it prints how long their programs could not write."""
     chance, book = random.Random(1), history.Book()
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul, MANY_HOSTS, Site(stack))
         for name, program in (("pyconsul", PYCONSUL), ("consul", fleet.consul)):
             servers = fleet.start.servers(name, program)
-            with under_load(fleet.hosts, book, chance, 3), writing(fleet.hosts) as longest:
+            with under_load(fleet.hosts, book, chance, 3):
                 fleet.move(servers)
-            pauses = sorted(longest.values())
-            print(
-                f"To {name}: programs could not write for {pauses[0]:.1f} s at least, "
-                f"{pauses[MANY_HOSTS // 2]:.1f} s in the middle, {pauses[-1]:.1f} s at most."
-            )
         last_reads([fleet.hosts[0], fleet.servers[0]], book)
         book.save(tmp_path / "history.jsonl")
         counts = history.judge(history.load(tmp_path / "history.jsonl"))

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
+from typing import Any
 
 import pytest
 
+from compat.real_consul.consul_release import Old
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
+from pyconsul.testing.processes import PYCONSUL, AgentProcess, run_command, wait_for
 from tests.support.key_writer import Writer
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
@@ -63,3 +66,43 @@ def test_nothing_is_lost_that_is_written_meanwhile(start: Callable[..., AgentPro
         assert found == wanted
         lived = {entry.key: entry.value for entry in found if entry.key.startswith("live/")}
         assert lived == {key: value for writer in writers for key, value in writer.last.items()}
+
+
+def test_keys_and_snapshots_move_from_an_old_version_and_back(
+    start: Callable[..., AgentProcess], old_consul: Old
+) -> None:
+    old, new = start("-hcl=connect { enabled = true }", real=old_consul), start()
+
+    def create(agent: AgentProcess, path: str, body: object, method: str = "PUT") -> Any:
+        response = agent.request(method, path, json.dumps(body).encode())
+        assert response.status == 200, response
+        return response.json()
+
+    def migrate(way: str, *flags: str, token: str = old.token, own: str = new.token) -> tuple[int, str]:
+        words = f"-http-addr={new.http_url}", f"-token={own}", f"-{way}={old.http_url}", f"-remote-token={token}"
+        done = run_command("migrate", *words, *flags)
+        return done.returncode, done.stdout + done.stderr
+
+    for key in ("app/a", "vault/b"):
+        old.kv_put(key, b"1")
+    create(old, "/v1/acl/policy", {"Name": "some", "Rules": 'key_prefix "vault/" { policy = "deny" }'})
+    some = create(old, "/v1/acl/token", {"Policies": [{"Name": "some"}]})["SecretID"]
+    code, output = migrate("from", "-check", token=some)
+    assert code == 2 and "does not tell whether there are any" in output
+    assert migrate("from", "-once")[0] == 0 and new.kv_get("vault/b") == b"1"
+
+    # The first snapshot replaces the target's own token, and the same command still works.
+    create(old, "/v1/connect/intentions", {"SourceName": "web", "DestinationName": "db", "Action": "deny"}, "POST")
+    own = create(new, "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})["SecretID"]
+    for _ in range(2):
+        code, output = migrate("from", "-snapshot", "-overwrite", own=own)
+        assert code == 0 and output.count("legacy intentions converted") == 1, output
+
+    new.kv_put("app/a", b"2")
+    code, output = migrate("to", "-snapshot", "-overwrite")
+    assert code == 1 and "cannot restore config entries of the kind service-intentions" in output
+    assert old.kv_get("app/a") == b"1"
+    assert new.request("DELETE", "/v1/config/service-intentions/db").status == 200
+    code, output = migrate("to", "-snapshot", "-overwrite")
+    assert code == 0 and old.kv_get("app/a") == b"2", output
+    wait_for("the CA signs", lambda: old.request("GET", "/v1/agent/connect/ca/leaf/db").status == 200)

@@ -19,6 +19,7 @@ def run(context: Context) -> int:
     from pyconsul_cli.migration.by_snapshot import move
     from pyconsul_cli.migration.cutover import cut_over
     from pyconsul_cli.migration.live import copy
+    from pyconsul_cli.migration.server_config import print_config
 
     flags = context.flags
     context.no_arguments()
@@ -28,12 +29,19 @@ def run(context: Context) -> int:
     for whole in ("snapshot", "agents"):
         if flags.boolean(whole) and flags.string("prefix"):
             raise CommandError(f"-{whole} moves everything: it cannot be used with -prefix")
+    if bool(flags.string("agent-cert")) != bool(flags.string("agent-key")):
+        raise CommandError("-agent-cert and -agent-key must be given together")
     here, there = context.client().settings, _remote(context, "".join(given))
     source, target = (there, here) if given[0] else (here, there)
+    if flags.boolean("print-config"):
+        with failing("Error reading the configuration"):
+            return print_config(context, source)
     if (source.scheme, source.authority, source.socket_path) == (target.scheme, target.authority, target.socket_path):
         raise CommandError(f"Source and target are the same agent, {source.authority}: name the other by -http-addr")
     try:
         with failing("Error migrating"):
+            if flags.boolean("agents") or flags.boolean("snapshot"):
+                _follow_replaced_tokens(context, source, target)
             _print_history_note(context, target)
             if flags.boolean("agents"):
                 return cut_over(context, source, target)
@@ -46,6 +54,23 @@ def run(context: Context) -> int:
         else:
             context.err("Interrupted. The same command goes on from here.")
         raise
+
+
+def _follow_replaced_tokens(context: Context, source: Settings, target: Settings) -> None:
+    """An earlier run has replaced the target's tokens by the source's, if it knows only that one."""
+    from pyconsul.client.http.client import Client
+
+    def is_unknown() -> bool:
+        with Client(target) as client:
+            response = client.request("GET", "/v1/acl/token/self")
+        return response.status == 403 and b"not found" in response.body
+
+    if source.token and (own := target.token) and is_unknown():
+        target.token = source.token
+        if is_unknown():
+            target.token = own
+        else:
+            context.out("The target has the tokens of the source already: the source's token is used for both.")
 
 
 def _print_history_note(context: Context, target: Settings) -> None:
@@ -84,6 +109,11 @@ COMMANDS = {
             Flag("overwrite", BOOL, "Replace keys that the target has of its own without a question."),
             Flag("snapshot", BOOL, "Move everything in one step, with sessions and locks: see above."),
             Flag("agents", BOOL, "Move everything, and the client agents to the new servers: see above."),
+            Flag("check", BOOL, "Only compare both sides and try the target: see above."),
+            Flag("print-config", BOOL, "Only print a configuration for new servers, derived from the source's."),
+            Flag("agent-ca-file", STRING, "With -agents: the ca_file of the client agents.", value_name="path"),
+            Flag("agent-cert", STRING, "With -agents: the cert_file of a client agent, to try.", value_name="path"),
+            Flag("agent-key", STRING, "The key_file for -agent-cert.", value_name="path"),
             *(
                 Flag(f"remote-{flag.name}", STRING, f"As -{flag.name}, for -from or -to.", value_name=flag.value_name)
                 for flag in REMOTE
@@ -93,8 +123,13 @@ COMMANDS = {
         "compares both sides key by key. Either side may be Consul. Interrupted and started again, it goes on. Keys "
         "that only the target has are deleted, after a question. -snapshot replaces the whole state of the target "
         "instead, and measures how long that takes. -agents does that, too, and moves the client agents of the cluster "
-        "to the target: it says beforehand what would not work, and lets the old servers leave. See "
+        "to the target: it says beforehand what would not work, and lets the old servers leave. -check moves nothing, "
+        "and exits with 0 if the move would work, 2 if it names losses, and 1 if it would be refused. See "
         "docs/tutorial/replace-consul.md.",
-        examples=("migrate -from=http://old:8500", "migrate -to=http://old:8500 -remote-token-file=old.token"),
+        examples=(
+            "migrate -from=http://old:8500",
+            "migrate -from=http://old:8500 -agents -check",
+            "migrate -to=http://old:8500 -remote-token-file=old.token",
+        ),
     )
 }

@@ -4,19 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Container
 
 from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
+from pyconsul_cli.migration.cluster import inspect_cluster
 from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.diff import difference
+from pyconsul_cli.migration.settings import compare_settings
+from pyconsul_cli.migration.state_check import check_state, is_newest
+from pyconsul_cli.migration.verdict import Verdict
 from pyconsul_cli.progress import Progress
 from pyconsul_cli.temporary_file import temporary_file
 
 
 async def move(context: Context, source: Settings, target: Settings) -> int:
     """Raises ClientError, CommandError."""
+    verdict = _check(source, target)
+    verdict.report(context)
+    if context.flags.boolean("check"):
+        return verdict.end_check(context)
     old, new = ClusterClient(source, ""), ClusterClient(target, "")
     try:
         found = await new.read()
@@ -25,7 +35,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
             if not context.confirm():
                 raise CommandError("Nothing was changed. -overwrite replaces the state without a question.")
         begun = time.monotonic()
-        await _transfer_in_thread(context, Client(source), Client(target))
+        await _transfer_in_thread(context, Client(source), Client(target), verdict.notes + verdict.losses)
         took_s = time.monotonic() - begun
         # The target has the source's tokens now.
         target.token = source.token
@@ -46,18 +56,37 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
     return 0
 
 
-async def _transfer_in_thread(context: Context, old: Client, new: Client) -> None:
+def _check(source: Settings, target: Settings) -> Verdict:
+    """The old servers stay. So only a state that an older Consul cannot restore is refused, and the rest is named."""
+    with Client(source) as old_client, Client(target) as new_client:
+        try:
+            old, new = inspect_cluster(old_client), inspect_cluster(new_client)
+            verdict = check_state(old_client, old.itself, new.itself)
+        except StatusError as error:
+            if error.code != 403 and b"Permission denied" not in error.body:
+                raise
+            line = f"both sides cannot be compared without management tokens: {error}"
+            return Verdict(losses=[line]) if is_newest(new_client) else Verdict([line])
+    if new.itself.is_ours:
+        verdict = Verdict([], verdict.blockers + verdict.losses, verdict.notes)
+    if all(each.is_server and each.debug_config for each in (old, new)):
+        settings = compare_settings(old.settings, new.settings, new.name)
+        verdict.losses += settings.blockers + settings.losses
+    return verdict
+
+
+async def _transfer_in_thread(context: Context, old: Client, new: Client, printed: Container[str] = ()) -> None:
     """Cancellation aborts the thread's requests, too."""
     try:
-        await asyncio.to_thread(_transfer, context, old, new)
+        await asyncio.to_thread(_transfer, context, old, new, printed)
     except asyncio.CancelledError:
         old.abort()
         new.abort()
         raise
 
 
-def _transfer(context: Context, old: Client, new: Client) -> None:
+def _transfer(context: Context, old: Client, new: Client, printed: Container[str]) -> None:
     with temporary_file() as file, Progress(context.io.stderr) as progress, old, new:
         download(old, file, progress)
         response = upload(new, file, progress)
-    context.warn(response)
+    context.warn(response, printed)

@@ -75,6 +75,21 @@ class ClusterClient:
         if rules:
             raise ClientError(f"the token for {self.url} lacks rights: {' '.join(rules)}")
 
+    async def may_hide_keys(self) -> bool:
+        """Whether ACLs may leave keys out of a listing without a sign: Consul gives none before 1.11, or without a
+        token.
+        """
+        check = encode([{"Resource": "key", "Access": "write-prefix", "Segment": self._prefix}])
+        send = self._requests.send
+        response = await send("POST", "/v1/internal/acl/authorize", (), check, refused=ACL_DISABLED, again=True)
+        if response.status == ACL_DISABLED or response.json_objects()[0]["Allow"]:
+            return False
+        if not self.settings.token:
+            return True
+        # This kind came with the same version. Unlike the version, it can be asked for without any rights.
+        response = await send("GET", "/v1/config/exported-services", (), None, refused=500, again=True)
+        return response.status != 200
+
     async def read(self, after: int = 0) -> Listing:
         """A consistent read of all keys; with ``after``, a blocking query on that index."""
         query = [("recurse", "")] if after else [("recurse", ""), ("consistent", "")]

@@ -12,29 +12,30 @@ servers, the leader first.
 
 from __future__ import annotations
 
+import json
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Sequence
-from copy import copy
-from typing import Any, BinaryIO
+from collections.abc import Callable
+from contextlib import suppress
+from typing import BinaryIO
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.duration import parse_duration
-from pyconsul.codec.host_port import join_host_port
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
-from pyconsul_cli.migration.preflight import LEFT, Cluster, check_preconditions, inspect_cluster, unsupported_features
+from pyconsul_cli.migration.agent_probe import AgentFiles, RpcProbe
+from pyconsul_cli.migration.arrival import await_calls, join_members, mark_nodes
+from pyconsul_cli.migration.cluster import LEFT, OTHER_HOST_TIMEOUT_S, Cluster, at_host, inspect_cluster, voters
+from pyconsul_cli.migration.preflight import check_clusters, compare_clusters
+from pyconsul_cli.migration.verdict import Verdict, names
 from pyconsul_cli.progress import Progress
 from pyconsul_cli.temporary_file import temporary_file
 from pyconsul_cli.terminal import one_line
 
 POLL_S = 0.05
-NOTICE_S = 30.0
-"""How long to wait for another agent to follow."""
-SPREAD_S = 1.0
+TRIES, RETRY_S = 3, 1.0
 LATE_S = 0.1
 """A write that was in flight when the leader began to reject writes has reached its log by then."""
 QUIET_S = 0.3
@@ -48,81 +49,150 @@ join.
 """
 LEAVING_S, OURS_LEAVES_S = 4.0, 1.0
 """How long a leader still accepts writes after its agents have dropped it: Consul's, and pyconsul's."""
-NAMED_MAX = 20
+TRANSFER_SINCE = (1, 15)
+"""Consul's API can transfer leadership since then."""
+REAPING_S = 90.0
+"""A leader of Consul has reaped the nodes of unknown agents by then."""
 STALE = (("stale", ""),)
 NO_LEADER = b"No cluster leader"
 
 
 def cut_over(context: Context, source: Settings, target: Settings) -> int:
     """Raises ClientError, CommandError."""
+    flags = context.flags
+    source = _leader_of(source)
     with Client(source) as old, Client(target) as new:
         old_cluster, new_cluster = inspect_cluster(old), inspect_cluster(new)
-        check_preconditions(old, new, old_cluster, new_cluster)
-        _print_plan(context, old_cluster, new_cluster, unsupported_features(old, old_cluster, new_cluster))
-        if not context.flags.boolean("overwrite") and not context.confirm(
+        check_clusters(old, new, old_cluster, new_cluster)
+        for word, each in (("Source", old_cluster), ("Target", new_cluster)):
+            context.out(f"{word}: {each.url}, {len(each.servers):,} servers, {len(each.agents):,} client agents")
+        files = AgentFiles(*(flags.string(f"agent-{name}") for name in ("ca-file", "cert", "key")))
+        probe = RpcProbe(old_cluster, new_cluster, files, [source.ca_file, target.ca_file])
+        verdict = compare_clusters(old, new, old_cluster, new_cluster)
+        verdict.add(probe.run(target.token))
+        verdict.report(context)
+        if flags.boolean("check"):
+            return verdict.end_check(context)
+        if not flags.boolean("overwrite") and not context.confirm(
             f"\nReplace the whole state of {new_cluster.url}, and move the agents to it?"
         ):
             raise CommandError("Nothing was changed.")
-        return _Cutover(context, old, new, old_cluster).run()
+        return _Cutover(context, old, new, old_cluster, new_cluster).run(probe, verdict)
 
 
-def _print_plan(context: Context, old: Cluster, new: Cluster, stops: Sequence[str]) -> None:
-    for word, cluster in (("Source", old), ("Target", new)):
-        context.out(f"{word}: {cluster.url}, {len(cluster.servers):,} servers, {len(cluster.agents):,} client agents")
-    if stops:
-        context.out("This will not work afterwards:")
-        context.lines(f"  {line}" for line in stops[:NAMED_MAX])
-        if len(stops) > NAMED_MAX:
-            context.out(f"  and {len(stops) - NAMED_MAX:,} more")
+def _leader_of(source: Settings) -> Settings:
+    """The leader's HTTP API, if it is at the same port and can be asked from here; else ``source``."""
+    with Client(source) as client:
+        cluster = inspect_cluster(client)
+        leader = client.get("/v1/status/leader").json()
+    for name, server in cluster.servers.items():
+        if server.rpc_address == leader and name != cluster.name:
+            with suppress(ClientError):  # the preflight checks say which server to name
+                return _api_of(source, name, server.host)
+    return source
+
+
+def _api_of(settings: Settings, name: str, host: str) -> Settings:
+    """The settings for another server. Raises ClientError unless it is that one which answers."""
+    with Client(at_host(settings, host)) as client:
+        client.timeout_s = OTHER_HOST_TIMEOUT_S
+        if (found := client.get("/v1/agent/self").json_object()["Config"]["NodeName"]) != name:
+            raise ClientError(f"{found} answers at {client.settings.authority}")
+        return client.settings
 
 
 class _Cutover:
-    def __init__(self, context: Context, old: Client, new: Client, cluster: Cluster) -> None:
+    def __init__(self, context: Context, old: Client, new: Client, cluster: Cluster, target: Cluster) -> None:
         self._context = context
         self._old = old
         self._new = new
         self._cluster = cluster
-        self._program = "pyconsul" if cluster.is_ours else "consul"
-        """The command that the old servers run."""
+        self._target = target
+        self._program, self._new_program = ("pyconsul", "consul") if cluster.itself.is_ours else ("consul", "pyconsul")
+        """The commands that the old and the new servers run."""
+        self._can_transfer = target.itself.release >= TRANSFER_SINCE
         self._left: list[str] = []
         """The servers that have left, in the order in which they can be restarted."""
+        self._warnings: set[str] = set()
+        self._grace_from = 0.0
+        """Since then, the target's leader keeps the nodes of absent agents."""
 
-    def run(self) -> int:
+    def run(self, probe: RpcProbe, reported: Verdict) -> int:
+        self._warnings.update(reported.notes, reported.losses)
         name = self._cluster.name
         others = sorted(self._cluster.servers.keys() - {name})
         try:
             self._dry_run()
+            self._try_copy(probe)
             for other in others:
                 self._remove_follower(other)
+            if not self._can_transfer:
+                self._await_reaping()
             self._context.out(f"{one_line(name)} leaves. Nobody can write until the agents have moved.")
-            leaving = _Leaving(self._old.settings)
+            leaving = _Leaving(lambda: self._old.settings)
             begun = self._copy(leaving)
         except (ClientError, CommandError, KeyboardInterrupt):
             if self._left:
-                join = f"{self._program} join {next(iter(self._cluster.agents.values()), '')}"
-                self._context.err(
-                    "Nothing has moved. To go on as before, start these again, in this order: "
-                    f"{_names(self._left)}. Then run on {name}: {join}"
-                )
+                self._context.err(f"Nothing has moved. To go on as before, {self._restart_steps()}")
             raise
-        first_at, missing = self._move_agents()
-        first_s, last_s = first_at - begun, time.monotonic() - begun
-        leaving.join()
+        try:
+            missing = self._move_agents(begun, leaving)
+        except (ClientError, KeyboardInterrupt):
+            self._explain_ways_out(sorted(self._cluster.agents))
+            raise
+        if missing:
+            self._context.out(f"These have not come: {names(missing)}")
+            self._explain_ways_out(missing)
+            return 1
         self._context.out(
-            f"{_names([name, *others])} have ended. Never start them again with their data. On each: systemctl disable "
+            f"{names([name, *others])} have ended. Never start them again with their data. On each: systemctl disable "
             f"{self._program}"
         )
-        agents = len(self._cluster.agents) - len(missing)
-        sessions = len(self._new.get("/v1/session/list").json_objects())
-        self._context.out(f"Moved {agents:,} client agents and {sessions:,} sessions.")
-        self._context.out(f"Nobody could write for {first_s:.1f} s, and the last agent for {last_s:.1f} s at most.")
-        if missing:
-            self._context.out(f"These have not come: {_names(missing)}")
-        return 1 if missing else 0
+        return 0
+
+    def _move_agents(self, begun: float, leaving: _Leaving) -> list[str]:
+        """Returns those of which no call has arrived. ``begun``: when they began to drop the old leader."""
+        agents = self._cluster.agents
+        times, errors = join_members(self._new.settings, agents)
+        times = times or [time.monotonic()]
+        for name, error in sorted(errors.items())[:1]:
+            self._context.err(one_line(f"{name} does not follow: {error}"))
+        # Gossip may miss the new leader, which would reap the agents' nodes.
+        join_members(self._new.settings, self._target.servers)
+        # The old leader's services would be listed as healthy until the new leader reaps the node.
+        self._new.put("/v1/catalog/deregister", body=json.dumps({"Node": self._cluster.name}).encode())
+        joined = {name: agent for name, agent in agents.items() if name not in errors}
+        missing = sorted({*errors, *await_calls(self._new, self._target, joined, self._old.settings)})
+        leaving.join()
+        if not missing:
+            sessions = len(self._new.get("/v1/session/list").json_objects())
+            self._context.out(f"Moved {len(agents):,} client agents and {sessions:,} sessions.")
+            first_s, last_s = min(times) - begun, max(times) - begun
+            self._context.out(f"Nobody could write for {first_s:.1f} s, and the last agent for {last_s:.1f} s at most.")
+        return missing
+
+    def _restart_steps(self) -> str:
+        agent = next((agent.address for agent in self._cluster.agents.values()), "")
+        join = f". Then run on {self._cluster.name}: {self._program} join {agent}" if agent else ""
+        return f"start these again, in this order: {', '.join(map(one_line, self._left))}{join}"
+
+    def _explain_ways_out(self, missing: list[str]) -> None:
+        old, new = self._program, self._new_program
+        address = self._cluster.agents[missing[0]].address if missing else "AGENT"
+        self._context.err(
+            "The move is not complete. The old servers have ended, and the new ones have the state.\n"
+            f"To go on: the log of such an agent says why it fails. Correct that, and run at a new server: {new} join "
+            f"{address}\n"
+            "To go back:\n"
+            f"  1. To keep what was written since, run at a new server: {new} snapshot save FILE\n"
+            f"  2. Run on each of {names(sorted(self._target.servers))}: {new} leave\n"
+            f"  3. When they have ended, {self._restart_steps()}\n"
+            f"  4. If you saved a snapshot: {old} snapshot restore FILE"
+        )
 
     def _dry_run(self) -> None:
         """A dry run: copies once while the source is up, to measure how long it takes."""
-        drain_s = parse_duration(self._old.get("/v1/agent/self").json_object()["DebugConfig"]["LeaveDrainTime"]) / 1e9
+        drain_s = parse_duration(self._cluster.settings.get("performance.leave_drain_time", "5s")) / 1e9
         with temporary_file() as file:
             begun = time.monotonic()
             self._download(file)
@@ -134,7 +204,7 @@ class _Cutover:
                 )
             self._upload(file)
         self._copy_s = time.monotonic() - begun
-        pause_s = (OURS_LEAVES_S if self._cluster.is_ours else LEAVING_S) + (
+        pause_s = (OURS_LEAVES_S if self._cluster.itself.is_ours else LEAVING_S) + (
             self._copy_s if self._copy_s > EARLY_S else 0
         )
         if pause_s > GRACE_S:
@@ -146,11 +216,20 @@ class _Cutover:
             f"Copied everything in {self._copy_s:.1f} s. Later, nobody can write for about {pause_s:.0f} s."
         )
 
+    def _try_copy(self, probe: RpcProbe) -> None:
+        """Tries the new servers with the old state. They may need a moment to use its CA."""
+        for _ in range(TRIES):
+            if not (blockers := probe.run(self._old.settings.token, has_old_state=True).blockers):
+                return
+            time.sleep(RETRY_S)
+        self._context.err("The old servers go on as before. The new ones have a copy of their state.")
+        Verdict(blockers).report(self._context)
+
     def _remove_follower(self, name: str) -> None:
         """Makes a follower leave. Returns when it is no longer a voter."""
         self._left.append(name)
         self._context.out(f"{one_line(name)} leaves. The others go on.")
-        leaving = _Leaving(_at(self._old.settings, self._cluster.servers[name][0]))
+        leaving = _Leaving(lambda: _api_of(self._old.settings, name, self._cluster.servers[name].host))
         reported = False
 
         def is_removed() -> bool:
@@ -158,7 +237,7 @@ class _Cutover:
             if leaving.error and not reported:
                 reported = True
                 self._context.out(f"It cannot be asked from here ({leaving.error}). Run there: {self._program} leave")
-            return all(server["Node"] != name for server in _voters(self._old))
+            return name not in voters(self._old)
 
         _until(is_removed)
 
@@ -179,7 +258,8 @@ class _Cutover:
         _until(is_out)
         begun = time.monotonic()
         self._left.insert(0, name)
-        elected_at = self._transfer_leadership()
+        if self._can_transfer:
+            self._transfer_leadership()
         copied = seen = 0
         seen_at, refuses = begun, False
         with temporary_file() as file:
@@ -197,21 +277,33 @@ class _Cutover:
                     copied = seen
                 else:
                     time.sleep(POLL_S)
-        if time.monotonic() - elected_at > GRACE_S:
+        if time.monotonic() - self._grace_from > GRACE_S:
             raise CommandError(f"The copy took more than {GRACE_S:.0f} s: the target may forget the agents meanwhile")
         return begun
 
-    def _transfer_leadership(self) -> float:
-        """Transfers the target's leadership, and returns the time of that.
+    def _transfer_leadership(self) -> None:
+        """Transfers the target's leadership.
 
         Once a minute, a leader reaps the nodes of unknown agents, with their sessions and locks. A new leader has
         either done so before it serves, or has a longer grace period. That leaves time for the agents to join.
         """
         former = self._new.get("/v1/status/leader").json()
         self._new.request("POST", "/v1/operator/raft/transfer-leader").expect_ok()
-        elected_at = time.monotonic()
+        self._grace_from = time.monotonic()
         _until(lambda: self._new.get("/v1/status/leader").json() not in ("", former) and _has_leader(self._new))
-        return elected_at
+
+    def _await_reaping(self) -> None:
+        """Waits until the target's leader has reaped nodes, which it then does not do for a minute."""
+        self._context.out("Waiting up to a minute for the right moment. Everything still works.")
+        with temporary_file() as file:
+            self._download(file)
+            self._upload(file)
+        deadline = time.monotonic() + REAPING_S
+        while self._new.get(f"/v1/catalog/node/{self._cluster.name}").json():
+            if time.monotonic() > deadline:
+                raise CommandError(f"The leader of {self._target.url} does not clean up its catalog: see its log")
+            time.sleep(POLL_S)
+        self._grace_from = time.monotonic()
 
     def _download(self, file: BinaryIO) -> None:
         file.seek(0)
@@ -221,70 +313,27 @@ class _Cutover:
 
     def _upload(self, file: BinaryIO) -> None:
         with Progress(self._context.io.stderr) as progress:
-            self._context.warn(upload(self._new, file, progress))
+            response = upload(self._new, file, progress)
+        self._warnings.update(self._context.warn(response, self._warnings).warnings)
         self._new.settings.token = self._old.settings.token  # the target has the source's tokens now
-
-    def _move_agents(self) -> tuple[float, list[str]]:
-        """Returns the time at which the first agent joined, and the names of those that did not.
-
-        The first one gossips the new servers to the others. Each is still joined explicitly: in a small cluster, gossip
-        may take half a minute. No agent is ready before it knows that the old servers are gone.
-        """
-        waiting = deque(self._cluster.agents.items())
-        deadline = time.monotonic() + NOTICE_S
-        first_at = 0.0
-        try:
-            while waiting:
-                try:
-                    self._new.put(f"/v1/agent/join/{waiting[0][1]}")
-                except ClientError as error:
-                    waiting.rotate(-1)
-                    if time.monotonic() > deadline:
-                        if first_at:
-                            break
-                        self._context.err(f"The agents do not follow yet: {error}")
-                        deadline += NOTICE_S
-                    time.sleep(POLL_S)
-                else:
-                    waiting.popleft()
-                    if not first_at:
-                        first_at = time.monotonic()
-                        time.sleep(SPREAD_S)  # the new servers are busy with agents that learn of them by gossip
-                    deadline = time.monotonic() + NOTICE_S
-        except KeyboardInterrupt:
-            self._context.err(f"The new servers have everything but the agents. There: pyconsul join {waiting[0][1]}")
-            raise
-        return first_at or time.monotonic(), sorted(name for name, _ in waiting)
+        mark_nodes(self._new, self._cluster.agents)
 
 
 class _Leaving(threading.Thread):
     """Makes a server leave, which takes seconds. ``error``: why that failed."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, find: Callable[[], Settings]) -> None:
         super().__init__(daemon=True)
         self.error: ClientError | None = None
-        self._settings = settings
+        self._find = find
         self.start()
 
     def run(self) -> None:
-        with Client(self._settings) as client:
-            try:
+        try:
+            with Client(self._find()) as client:
                 client.put("/v1/agent/leave")
-            except ClientError as error:
-                self.error = error
-
-
-def _at(settings: Settings, host: str) -> Settings:
-    """The same settings for another host."""
-    found = copy(settings)
-    found.host = host
-    found.authority = host if settings.port is None else join_host_port(host, settings.port)
-    return found
-
-
-def _voters(client: Client) -> list[dict[str, Any]]:
-    servers = client.get("/v1/operator/raft/configuration").json_object()["Servers"]
-    return [server for server in servers if server["Voter"]]
+        except ClientError as error:
+            self.error = error
 
 
 def _wait_until_applied(client: Client) -> int:
@@ -312,8 +361,3 @@ def _has_leader(client: Client) -> bool:
 def _until(condition: Callable[[], bool]) -> None:
     while not condition():
         time.sleep(POLL_S)
-
-
-def _names(names: Sequence[str]) -> str:
-    more = f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
-    return one_line(", ".join(names[:NAMED_MAX])) + more

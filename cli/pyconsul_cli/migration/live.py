@@ -11,10 +11,15 @@ from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.replicator import KeyReplicator, Plan
+from pyconsul_cli.migration.verdict import Verdict
 from pyconsul_cli.progress import Progress
 
 LOG_EVERY_S = 10.0
 NAMED_MAX = 10
+HIDDEN_KEYS = (
+    "keys that the token may not read are left out, and this source does not tell whether there are any: use a "
+    "management token"
+)
 
 
 async def copy(context: Context, source_settings: Settings, target_settings: Settings) -> int:
@@ -27,8 +32,13 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
             copying = KeyReplicator(source, target, progress)
             plan = await copying.compare()
             _print_plan(context, plan, source.url, target.url, len(await source.sessions()))
-            if plan.others and not context.flags.boolean("overwrite") and not context.confirm():
-                raise CommandError("Nothing was changed. With -overwrite these keys are replaced without a question.")
+            verdict = Verdict(losses=[HIDDEN_KEYS] if await source.may_hide_keys() else [])
+            verdict.report(context)
+            if context.flags.boolean("check"):
+                return Verdict(losses=verdict.losses + plan.others).end_check(context)
+            if (plan.others or verdict.losses) and not context.flags.boolean("overwrite") and not context.confirm():
+                what = "these keys are replaced" if plan.others else "it copies"
+                raise CommandError(f"Nothing was changed. With -overwrite {what} without a question.")
             return await _follow_and_finish(context, copying, plan)
     finally:
         await source.close()

@@ -1,152 +1,180 @@
-"""The preflight checks of a cutover: inspects both clusters for blockers and warnings."""
+"""The preflight checks of a cutover: compares both clusters in all that agents depend on, and changes nothing."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Any
+import json
+from collections.abc import Iterator
+from ipaddress import ip_address, ip_network
 
 from pyconsul.client.http.client import Client
-from pyconsul.client.http.errors import StatusError
-from pyconsul.codec.host_port import join_host_port
-from pyconsul.rpc.consul.unsupported import KINDS, unsupported_feature
-from pyconsul.version import BUILD_MARK
+from pyconsul.client.http.errors import ClientError
 from pyconsul_cli.command import CommandError
+from pyconsul_cli.migration.agent_probe import silent_members
+from pyconsul_cli.migration.arrival import is_synced
+from pyconsul_cli.migration.cluster import (
+    OTHER_HOST_TIMEOUT_S,
+    Cluster,
+    at_host,
+    gossip_keys,
+    inspect_cluster,
+    voters,
+)
+from pyconsul_cli.migration.settings import compare_settings
+from pyconsul_cli.migration.state_check import check_state
+from pyconsul_cli.migration.verdict import Verdict, names
 
-ALIVE, LEFT = 1, 3
 SERVERS_MIN = 3
 """The target's minimum of servers, because its leadership is transferred during the cutover."""
-AGENTS_SINCE = (1, 16)
-"""Client agents of this version of Consul work with both sides."""
+TESTED_AGENTS = ((1, 7), (1, 8), (1, 16))
+RIGHTS = ("acl", "operator", "keyring", "agent", "node", "service", "session")
+MANAGEMENT_POLICY = "00000000-0000-0000-0000-000000000001"
+_ONLY_IN_CONSUL = (
+    ("RequestLimitsMode", 2, "limits.request_limits is not enforced"),
+    ("ConnectMeshGatewayWANFederationEnabled", True, "mesh gateways between datacenters do not work"),
+    ("ACLEnforceVersion8", False, "acl_enforce_version_8 = false: tokens need rights for nodes, sessions and agents"),
+)
+"""A field of ``DebugConfig``, a value, and what becomes of it."""
 
 
-@dataclass(slots=True)
-class Cluster:
-    """A cluster as one of its servers sees it.
-
-    ``servers``: the RPC addresses of live servers, by name. ``agents``: the gossip addresses of live client agents.
-    """
-
-    url: str
-    name: str
-    datacenter: str
-    is_leader: bool
-    term: str
-    access_control: str
-    tls: dict[str, bool]
-    """The TLS verification settings of the server port."""
-    configures_agents: bool
-    is_ours: bool = False
-    servers: dict[str, tuple[str, int]] = field(default_factory=dict)
-    agents: dict[str, str] = field(default_factory=dict)
-    builds: dict[str, str] = field(default_factory=dict)
-    """Version of each client agent."""
-
-
-def inspect_cluster(client: Client) -> Cluster:
-    """Raises ClientError."""
-    itself = client.get("/v1/agent/self").json_object()
-    config, stats, settings = itself["Config"], itself["Stats"], itself["DebugConfig"]
-    if not config["Server"]:
-        raise CommandError(f"{_url(client)} is a client agent: name a server")
-    found = Cluster(
-        _url(client),
-        config["NodeName"],
-        config["Datacenter"],
-        stats["consul"]["leader"] == "true",
-        stats["raft"]["term"],
-        stats["consul"]["acl"],
-        {name: settings["TLS"]["InternalRPC"][name] for name in ("VerifyIncoming", "VerifyOutgoing")},
-        settings["AutoConfig"]["Authorizer"]["Enabled"],
-    )
-    for member in client.get("/v1/agent/members").json_objects():
-        if member["Status"] != ALIVE:
-            continue
-        name, tags = member["Name"], member["Tags"]
-        if tags.get("role") == "consul":
-            found.servers[name] = member["Addr"], int(tags["port"])
-            found.is_ours = tags["build"].endswith(BUILD_MARK)
-        else:
-            found.agents[name] = join_host_port(member["Addr"], member["Port"])
-            found.builds[name] = tags.get("build", "").partition(":")[0]
-    return found
-
-
-def check_preconditions(source: Client, target: Client, old: Cluster, new: Cluster) -> None:
-    """Raises CommandError if a cutover is impossible, or ClientError."""
-    if old.is_ours == new.is_ours:
+def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -> None:
+    """Raises CommandError unless these are two whole clusters of different kinds, or ClientError."""
+    for cluster in (old, new):
+        if not cluster.is_server:
+            raise CommandError(f"{cluster.url} is a client agent: name a server")
+    if old.itself.is_ours == new.itself.is_ours:
         raise CommandError("-agents moves them between Consul and pyconsul, and both clusters are of the same kind")
+    for client, cluster in ((source, old), (target, new)):
+        _require_rights(client, cluster)
     if not old.is_leader:
         leader = source.get("/v1/status/leader").json()
-        raise CommandError(f"{old.url} is not the leader of its cluster: name the one at {leader or '(none)'}")
-    voters = [one for one in source.get("/v1/operator/raft/configuration").json_object()["Servers"] if one["Voter"]]
-    if {one["Node"] for one in voters} != set(old.servers):
-        raise CommandError(f"{old.url} has {len(voters)} voting servers, and {len(old.servers)} are alive: all must be")
+        name = next((name for name, server in old.servers.items() if server.rpc_address == leader), "")
+        if not name:
+            raise CommandError(f"{old.url} has no leader")
+        raise CommandError(
+            f"{old.url} is not the leader of its cluster: name the HTTP address of {name}, at {old.servers[name].host}"
+        )
+    if (voting := voters(source)) != set(old.servers):
+        raise CommandError(f"{old.url} has {len(voting)} voting servers, and {len(old.servers)} are alive: all must be")
     if len(new.servers) < SERVERS_MIN:
         raise CommandError(f"{new.url} has {len(new.servers)} servers: a hand-over needs at least {SERVERS_MIN}")
     if not target.get("/v1/status/leader").json():
         raise CommandError(f"{new.url} has no leader yet")
-    if old.datacenter != new.datacenter:
-        raise CommandError(f"{old.url} is in datacenter {old.datacenter!r}, {new.url} in {new.datacenter!r}")
-    if old.access_control != new.access_control:
-        raise CommandError(f"only one of {old.url} and {new.url} has access control: start the new servers as the old")
-    if old.tls != new.tls:
-        raise CommandError(
-            f"{old.url} and {new.url} differ in verify_incoming or verify_outgoing: agents could not follow"
-        )
     taken = sorted((old.servers.keys() | old.agents.keys()) & new.servers.keys())
     if taken:
         raise CommandError(f"both clusters have a node {taken[0]!r}: start the new server with another -node")
-    theirs, ours = _gossip_keys(source), _gossip_keys(target)
-    if theirs != ours:
+
+
+def _require_rights(client: Client, cluster: Cluster) -> None:
+    """Lists that are filtered by ACLs look complete."""
+    if not cluster.settings.get("acl.enabled"):
+        return
+    checks = [
+        {"Resource": each, "Access": "write", "Segment": cluster.name if each == "agent" else ""} for each in RIGHTS
+    ]
+    response = client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
+    if lacking := [each["Resource"] for each in response.expect_ok().json_objects() if not each["Allow"]]:
         raise CommandError(
-            f"the gossip keys of {old.url} and {new.url} differ: start the new servers with those of the old"
+            f"the token for {cluster.url} lacks rights: write on {', '.join(lacking)}. Use a management token"
         )
 
 
-def _gossip_keys(client: Client) -> set[str]:
-    """The LAN keyring; empty without encryption."""
-    response = client.request("GET", "/v1/operator/keyring")
-    if response.status == 500 and b"Keyring is empty" in response.body:
-        return set()
-    return {key for ring in response.expect_ok().json_objects() if not ring["WAN"] for key in ring["Keys"]}
-
-
-def unsupported_features(source: Client, old: Cluster, new: Cluster) -> list[str]:
-    """One line for each feature that will not work at the target. Raises ClientError."""
-    found = [
+def compare_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -> Verdict:
+    """Raises ClientError."""
+    verdict = _compare_servers(target, old, new)
+    verdict.blockers += _gossip_blockers(source, target, old, new)
+    verdict.losses += [
         f"datacenter {datacenter!r} cannot be asked until the new servers join it: see the command join -wan"
         for datacenter in source.get("/v1/catalog/datacenters").json_strings()
-        if datacenter != old.datacenter
+        if datacenter != old.settings.get("datacenter")
     ]
-    if not new.is_ours:
-        return found
-    found += [
-        f"{kind} {entry['Name']!r}: {what}"
-        for kind in KINDS
-        for entry in _entries(source, kind)
-        if (what := unsupported_feature(entry))
-    ]
-    if old.configures_agents and not new.configures_agents:
-        found.append(
-            "agents with auto_config get no configuration when they start: set auto_config.authorization here, too"
+    verdict.add(check_state(source, old.itself, new.itself))
+    if new.itself.is_ours:
+        verdict.losses += [text for name, value, text in _ONLY_IN_CONSUL if old.debug_config.get(name) == value]
+    verdict.add(_check_agents(old, new))
+    verdict.losses += _ending_with_servers(source, old)
+    if old.settings.get("acl.enabled"):
+        verdict.losses += _unknown_with_acls(source, old)
+    return verdict
+
+
+def _compare_servers(target: Client, old: Cluster, new: Cluster) -> Verdict:
+    """Agents call all new servers, and each has a configuration of its own."""
+    settings, unasked = {new.name: new.settings}, []
+    for name in sorted(new.servers.keys() - {new.name}):
+        with Client(at_host(target.settings, new.servers[name].host)) as client:
+            client.timeout_s = OTHER_HOST_TIMEOUT_S
+            try:
+                other = inspect_cluster(client)
+            except ClientError:
+                other = new
+        if other.name == name:
+            settings[name] = other.settings
+        else:
+            unasked.append(name)
+    verdict = Verdict()
+    each = {name: compare_settings(old.settings, values, "{}") for name, values in settings.items()}
+    for name, values in settings.items():
+        alike = names([other for other in settings if each[other] == each[name]])
+        verdict.add(compare_settings(old.settings, values, alike))
+    if unasked:
+        verdict.losses.append(
+            f"the settings of {names(unasked)} are unknown, because their HTTP API cannot be asked from here: see "
+            f"that they are those of {new.name}"
         )
-    peerings = source.request("GET", "/v1/peerings")
-    if peerings.status == 200:  # early versions have no peering
-        found += [f"peering {peering['Name']!r} does not work" for peering in peerings.json() or ()]
-    for name, build in sorted(old.builds.items()):
-        if tuple(int(part) for part in build.split(".")[:2] if part.isdigit()) != AGENTS_SINCE:
-            found.append(f"agent {name!r} is of version {build}: start it with 1.16 before")
-    return found
+    return verdict
 
 
-def _entries(client: Client, kind: str) -> list[dict[str, Any]]:
-    try:
-        return client.get(f"/v1/config/{kind}").json_objects()
-    except StatusError as error:
-        if error.code == 400:  # a kind that this version does not know
-            return []
-        raise
+def _gossip_blockers(source: Client, target: Client, old: Cluster, new: Cluster) -> Iterator[str]:
+    theirs, ours = gossip_keys(source), gossip_keys(target)
+    if theirs.keys != ours.keys:
+        yield f"the gossip keys of {old.url} and {new.url} differ: start the new servers with those of the old"
+    elif theirs.everywhere != theirs.keys or ours.everywhere != ours.keys:
+        yield "not all members have all gossip keys: finish the rotation first; see the command keyring -list"
+    elif silent := silent_members({**new.servers, **old.agents}, min(ours.primary, default="")):
+        yield f"the gossip port of {names(silent)} does not answer by UDP and TCP: open it, or run this on a new server"
+    for cluster, others in ((new, old.agents), (old, new.servers)):
+        allowed = [ip_network(each, strict=False) for each in cluster.settings.get("serf_lan_allowed_cidrs", ())]
+        outside = [name for name, each in others.items() if not any(ip_address(each.host) in one for one in allowed)]
+        if allowed and outside:
+            yield f"serf_lan_allowed_cidrs of {cluster.url} excludes {names(outside)}"
 
 
-def _url(client: Client) -> str:
-    return f"{client.settings.scheme}://{client.settings.authority}"
+def _check_agents(old: Cluster, new: Cluster) -> Verdict:
+    verdict = Verdict()
+    for build in sorted({agent.build for agent in old.agents.values()}):
+        same = sorted(name for name, agent in old.agents.items() if agent.build == build)
+        agent = old.agents[same[0]]
+        if new.itself.is_ours:
+            if agent.release not in TESTED_AGENTS:
+                tested = ", ".join(f"{major}.{minor}" for major, minor in TESTED_AGENTS)
+                verdict.losses.append(f"agents of version {agent.version} are untested, unlike {tested}: {names(same)}")
+        elif agent.is_ours:
+            verdict.blockers.append(
+                f"client agents of pyconsul cannot use servers of Consul: start Consul in the place of {names(same)}"
+            )
+        elif agent.release > new.itself.release:
+            verdict.blockers.append(
+                f"agents of version {agent.version} are newer than the servers of {new.itself.version}: {names(same)}"
+            )
+    return verdict
+
+
+def _ending_with_servers(source: Client, old: Cluster) -> Iterator[str]:
+    """The old servers are agents, too."""
+    sessions = source.get("/v1/session/list").json_objects()
+    for name in sorted(old.servers):
+        node = source.get(f"/v1/catalog/node/{name}").json() or {}
+        for service in sorted({each["Service"] for each in (node.get("Services") or {}).values()} - {"consul"}):
+            yield f"service {service!r} on {name} ends with that server: register it at a client agent"
+        if own := [session["Name"] or session["ID"] for session in sessions if session["Node"] == name]:
+            yield f"the sessions of {name} end with that server, and so do their locks: {names(own)}"
+
+
+def _unknown_with_acls(source: Client, old: Cluster) -> Iterator[str]:
+    token = source.request("GET", "/v1/acl/token/self")
+    policies = token.json_object().get("Policies") or () if token.status == 200 else ()
+    if all(policy["ID"] != MANAGEMENT_POLICY for policy in policies):
+        yield "the token for the source is no management token: what it may not see is not checked"
+    synced = {node["Node"] for node in source.get("/v1/catalog/nodes").json_objects() if is_synced(node)}
+    if mute := sorted(old.agents.keys() - synced):
+        yield f"the arrival of {names(mute)} may not be seen: they need an agent token that may write their node"

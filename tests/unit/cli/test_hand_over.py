@@ -2,17 +2,47 @@
 
 from __future__ import annotations
 
+import json
+import math
 from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
+from pyconsul.config.build import validate_files
+from pyconsul.model.config_fields import KINDS
+from pyconsul.state.archive.state_reader import SKIPPED
+from pyconsul.testing.memory_server import server
 from pyconsul.version import BUILD_TAG
 from pyconsul_cli.command import Context
-from pyconsul_cli.migration import cutover
+from pyconsul_cli.migration import arrival, cluster, cutover, preflight, state_check
+from pyconsul_cli.migration.agent_probe import RpcProbe
+from pyconsul_cli.migration.settings import SETTINGS, compare_settings, read_settings
+from pyconsul_cli.migration.verdict import Verdict
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 CONSUL = "1.16.1:98e0a3e5"
+KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="
+UNASKED = "are unknown, because their HTTP API cannot be asked from here: see that they are those of new1"
+
+
+def debug_config(layout: int = 0, **given: Any) -> dict[str, Any]:
+    """``layout``: 0 for that of today, -1 for the oldest. ``given``: by keys, with ``__`` for dots."""
+    found: dict[str, Any] = {}
+    values = {"datacenter": "dc1", "connect__enabled": True, **given}
+    for setting in SETTINGS:
+        *sections, name = setting.paths.split()[layout].split(".")
+        section = found
+        for each in sections:
+            section = section.setdefault(each, {})
+        if (key := setting.key.replace(".", "__")) in values or name not in section:
+            section[name] = values.pop(key, setting.default)
+    assert not values
+    return found
 
 
 class Cluster(CannedAgent):
@@ -21,34 +51,44 @@ class Cluster(CannedAgent):
     def __init__(self, name: str, build: str, agents: dict[str, str]) -> None:
         super().__init__()
         self.names = [f"{name}{number}" for number in (1, 2, 3)]
-        self.self: dict[str, Any] = {
-            "Config": {"Server": True, "NodeName": self.names[0], "Datacenter": "dc1"},
-            "Stats": {
-                "consul": {"leader": "true", "acl": "disabled"},
-                "raft": {"term": "2", "applied_index": "9", "last_log_index": "9"},
-            },
-            "DebugConfig": {
-                "AutoConfig": {"Authorizer": {"Enabled": False}},
-                "LeaveDrainTime": "5s",
-                "TLS": {"InternalRPC": {"VerifyIncoming": False, "VerifyOutgoing": False}},
-            },
-        }
         self.members = [
-            *(self.member(each, role="consul", port="8300", build=build) for each in self.names),
+            *(self.member(each, role="consul", port=f"830{each[-1]}", build=build) for each in self.names),
             *(self.member(each, role="node", build=version) for each, version in agents.items()),
         ]
-        self.says("GET /v1/agent/self", self.self)
+        self.self: dict[str, Any] = {
+            "Config": {"Server": True, "NodeName": self.names[0]},
+            "Member": self.members[0],
+            "Stats": {"consul": {"leader": "true"}, "raft": {"applied_index": "9", "last_log_index": "9"}},
+        }
+        self.configure()
         self.says("GET /v1/agent/members", self.members)
-        self.says("GET /v1/status/leader", "10.0.0.1:8300")
+        self.says("GET /v1/status/leader", "127.0.0.1:8301")
         self.says("GET /v1/catalog/datacenters", ["dc1"])
         self.says("GET /v1/operator/keyring", b"* a: Keyring is empty (encryption not enabled)", 500)
         self.says("GET /v1/operator/raft/configuration", {"Servers": [{"Node": n, "Voter": True} for n in self.names]})
-        for kind in ("service-defaults", "proxy-defaults"):
-            self.says(f"GET /v1/config/{kind}", [])
+        self.says("GET /v1/connect/ca/configuration", {"Provider": "consul"})
+        self.says("GET /v1/snapshot", b"the state")
+        self.says("POST /v1/internal/acl/authorize", [])
+        for path in ("session/list", "catalog/nodes", *(f"config/{kind}" for kind in KINDS)):
+            self.says(f"GET /v1/{path}", [])
+        for each in self.names:
+            self.says(f"GET /v1/catalog/node/{each}", {"Services": {"consul": {"Service": "consul"}}})
         self.says("GET /v1/config/api-gateway", b"invalid config entry kind", 400)
 
     def member(self, name: str, **tags: str) -> dict[str, Any]:
         return {"Name": name, "Addr": "127.0.0.1", "Port": 8301, "Status": 1, "Tags": tags}
+
+    def configure(self, layout: int = 0, **given: Any) -> None:
+        self.self["DebugConfig"] = debug_config(layout, **given)
+        self.says("GET /v1/agent/self", self.self)
+
+
+@pytest.fixture(autouse=True)
+def without_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These clusters have only an HTTP port, and no real snapshots."""
+    monkeypatch.setattr(state_check, "restore_warnings", lambda _: [])
+    monkeypatch.setattr(preflight, "silent_members", lambda *_: [])
+    monkeypatch.setattr(RpcProbe, "run", lambda *_, **__: Verdict())
 
 
 @pytest.fixture
@@ -71,47 +111,86 @@ def test_what_would_stop_is_named_before_anything_is_done(two: tuple[Cluster, Cl
         ],
     )
     old.says("GET /v1/peerings", [{"Name": "east"}])
-    old.self["DebugConfig"]["AutoConfig"]["Authorizer"]["Enabled"] = True
-    old.says("GET /v1/agent/self", old.self)
-    code, out, err = run("migrate", f"-from=http://{old.address}", "-agents", stdin=b"n\n", environ=new.environ)
+    old.says("GET /v1/catalog/node/old2", {"Services": {"b1": {"Service": "billing"}}})
+    old.says("GET /v1/session/list", [{"ID": n, "Name": "", "Node": n[:4]} for n in ("old3-id", "web1-id")])
+    old.configure(limits__kv_max_value_size=1_000_000)
+    words = "migrate", f"-from=http://{old.address}", "-agents"
+    code, out, err = run(*words, stdin=b"n\n", environ=new.environ)
     assert (code, err) == (1, "Nothing was changed.\n")
     assert out.splitlines()[:-1] == [
         f"Source: http://{old.address}, 3 servers, 2 client agents",
         f"Target: http://{new.address}, 3 servers, 0 client agents",
         "This will not work afterwards:",
+        "  limits.kv_max_value_size is 1000000 at the old servers, and 524288 at new1",
+        f"  the settings of new2, new3 {UNASKED}",
         "  datacenter 'dc2' cannot be asked until the new servers join it: see the command join -wan",
         "  api-gateway 'edge': API gateways get no routes",
         "  service-defaults 'web': transparent proxies do not work",
-        "  agents with auto_config get no configuration when they start: set auto_config.authorization here, too",
         "  peering 'east' does not work",
-        "  agent 'web2' is of version 1.15.4: start it with 1.16 before",
+        "  agents of version 1.15.4 are untested, unlike 1.7, 1.8, 1.16: web2",
+        "  service 'billing' on old2 ends with that server: register it at a client agent",
+        "  the sessions of old3 end with that server, and so do their locks: old3-id",
         "",
     ]
+    code, checked, _ = run(*words, "-check", "-overwrite", environ=new.environ)
+    assert code == 2 and checked.splitlines()[:-1] == out.splitlines()[:-2]
     assert not [request for each in two for request in each.requests if not request.startswith("GET")]
+
+
+@pytest.mark.parametrize("layout", [0, -1], ids=["today", "before 1.11"])
+@pytest.mark.parametrize(
+    ("key", "value", "blocks"),
+    [
+        ("acl.default_policy", "deny", True),
+        ("acl.down_policy", "deny", True),
+        ("acl.enable_key_list_policy", True, True),
+        ("auto_config.authorization.enabled", True, True),
+        ("auto_encrypt.allow_tls", True, True),
+        ("domain", "example.", True),
+        ("encrypt_verify_outgoing", False, True),
+        ("tls.internal_rpc.verify_incoming", True, True),
+        ("tls.internal_rpc.verify_outgoing", True, True),
+        ("tls.internal_rpc.verify_server_hostname", True, True),
+        ("limits.rpc_max_conns_per_client", 0, False),
+        ("limits.txn_max_req_len", 600_000, False),
+        ("session_ttl_min", "1s", False),
+    ],
+)
+def test_a_setting_that_the_new_servers_lack_is_named(layout: int, key: str, value: Any, blocks: bool) -> None:
+    old = read_settings(debug_config(layout, acl__enabled=True, **{key.replace(".", "__"): value}))
+    verdict = compare_settings(old, read_settings(debug_config(acl__enabled=True)), "new1")
+    [line] = verdict.blockers + verdict.losses
+    assert line.startswith(f"{key} is {json.dumps(value)} at the old servers") and bool(verdict.blockers) == blocks
+    assert compare_settings(old, old, "new1") == Verdict()
+
+
+def test_settings_of_any_layout_are_read_or_named_as_unknown() -> None:
+    new = read_settings(debug_config(limits__kv_max_value_size=1 << 20, auto_encrypt__allow_tls=True))
+    assert compare_settings(read_settings(debug_config()), new, "new1") == Verdict()
+    assert read_settings({"VerifyIncoming": True, "VerifyIncomingRPC": False})["tls.internal_rpc.verify_incoming"]
+    unknown = compare_settings(read_settings({"TLS": None, "AutoConfig": []}), new, "new1")
+    assert not unknown.blockers and any(line.startswith("acl.enabled cannot be compared") for line in unknown.losses)
 
 
 def test_what_makes_it_impossible_is_said(two: tuple[Cluster, Cluster], run: Run) -> None:
     old, new = two
 
     def refusal() -> str:
-        code, out, err = run("migrate", f"-from=http://{old.address}", "-agents", "-overwrite", environ=new.environ)
-        assert (code, out) == (1, "")
+        code, _, err = run("migrate", f"-from=http://{old.address}", "-agents", "-overwrite", environ=new.environ)
+        assert code == 1 and not [each for each in old.requests + new.requests if each.startswith("PUT")]
         return err
 
-    ring = {"WAN": False, "Keys": {"a": 3}}
+    ring = {"WAN": False, "Keys": {"a": 3}, "NumNodes": 3}
     new.says("GET /v1/operator/keyring", [{"WAN": True, "Keys": {"b": 3}}, ring])
-    assert "gossip keys" in refusal()
+    old.says("GET /v1/connect/ca/configuration", {"Provider": "vault"})
+    old.configure(datacenter="dc2", serf_lan_allowed_cidrs=["10.0.0.0/8"])
+    all_at_once = refusal()
+    for words in ("gossip keys of", "provider is 'vault'", 'datacenter is "dc2"', "excludes new1, new2, new3"):
+        assert words in all_at_once
+    old.says("GET /v1/operator/keyring", [{**ring, "NumNodes": 5}])
+    assert "not all members have all gossip keys" in refusal()
     new.says("GET /v1/agent/members", [*new.members, new.member("web1", role="consul", port="8300", build=BUILD_TAG)])
     assert "both clusters have a node 'web1'" in refusal()
-    new.self["DebugConfig"]["TLS"]["InternalRPC"]["VerifyIncoming"] = True
-    new.says("GET /v1/agent/self", new.self)
-    assert "differ in verify_incoming" in refusal()
-    new.self["Stats"]["consul"]["acl"] = "enabled"
-    new.says("GET /v1/agent/self", new.self)
-    assert "has access control" in refusal()
-    new.self["Config"]["Datacenter"] = "dc2"
-    new.says("GET /v1/agent/self", new.self)
-    assert "is in datacenter 'dc1'" in refusal()
     new.says("GET /v1/status/leader", "")
     assert "has no leader yet" in refusal()
     new.says("GET /v1/agent/members", new.members[1:])
@@ -119,13 +198,113 @@ def test_what_makes_it_impossible_is_said(two: tuple[Cluster, Cluster], run: Run
     old.says("GET /v1/agent/members", old.members[1:])
     assert "3 voting servers, and 2 are alive" in refusal()
     old.self["Stats"]["consul"]["leader"] = "false"
-    old.says("GET /v1/agent/self", old.self)
-    assert "is not the leader of its cluster: name the one at 10.0.0.1:8300" in refusal()
-    new.says("GET /v1/agent/members", old.members)
+    old.configure(acl__enabled=True)
+    old.says("GET /v1/status/leader", "127.0.0.1:8302")
+    assert "is not the leader of its cluster: name the HTTP address of old2, at 127.0.0.1" in refusal()
+    old.says("POST /v1/internal/acl/authorize", [{"Resource": "node", "Allow": False}])
+    assert "lacks rights: write on node" in refusal()
+    new.says("GET /v1/agent/self", old.self)
     assert "of the same kind" in refusal()
     old.self["Config"]["Server"] = False
-    old.says("GET /v1/agent/self", old.self)
+    old.configure()
     assert "is a client agent: name a server" in refusal()
+
+
+@pytest.mark.parametrize("way", ["-agents", "-snapshot"])
+def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, way: str) -> None:
+    ours, old = Cluster("new", BUILD_TAG, {"web1": BUILD_TAG, "web2": CONSUL}), Cluster("old", "1.8.7:", {})
+    ours.says("GET /v1/config/service-router", [{"Kind": "service-router", "Name": "db"}])
+    with server() as real, Client(Settings(real.url)) as client:
+        entry = {"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}
+        client.put("/v1/config", body=json.dumps(entry).encode())
+        ours.says("GET /v1/snapshot", client.get("/v1/snapshot").body)
+    code, out, err = run("migrate", f"-to=http://{old.address}", way, "-overwrite", environ=ours.environ)
+    for each in (ours, old):
+        each.close()
+    assert code == 1 and "Consul 1.8.7 cannot restore config entries of the kind service-intentions" in err
+    assert "fields that Consul 1.8.7 lacks: service-router 'db'" in out
+    for words in ("start Consul in the place of web1", "newer than the servers of 1.8.7: web2"):
+        assert (words in err) == (way == "-agents")
+    assert all(request.startswith("GET") for request in old.requests)
+
+
+def test_the_warnings_of_the_restore_come_before_it(
+    two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = two
+    warnings = [f"{SKIPPED}1 ChunkingState"]
+    monkeypatch.setattr(state_check, "restore_warnings", lambda _: warnings)
+    words = "migrate", f"-from=http://{old.address}", "-snapshot", "-check"
+    verdict = "The move is possible. Nothing was changed.\n"
+    assert run(*words, environ=new.environ) == (0, f"Note: {warnings[0]}\n{verdict}", "")
+    warnings.append("an intention is left out")
+    code, out, _ = run(*words, environ=new.environ)
+    assert code == 2 and "afterwards:\n  an intention is left out\n" in out
+    assert all(request.startswith("GET") for request in new.requests)
+
+
+def test_an_incomplete_keyring_query_is_repeated(two: tuple[Cluster, Cluster], monkeypatch: pytest.MonkeyPatch) -> None:
+    old, _ = two
+    old.says("GET /v1/operator/keyring", b"4/5 nodes reported success", 500)
+    ring = {"WAN": False, "Keys": {"a": 5, "b": 1}, "PrimaryKeys": {"a": 5}, "NumNodes": 5}
+    monkeypatch.setattr(cluster, "time", SimpleNamespace(sleep=lambda _: old.says("GET /v1/operator/keyring", [ring])))
+    with Client(Settings(old.address)) as client:
+        assert cluster.gossip_keys(client) == ({"a", "b"}, {"a"}, {"a"})
+
+
+@pytest.mark.parametrize("layout", [0, -1], ids=["today", "before 1.11"])
+def test_the_printed_configuration_is_valid_and_needs_no_target(
+    two: tuple[Cluster, Cluster], run: Run, tmp_path: Path, layout: int
+) -> None:
+    old, _ = two
+    old.configure(
+        layout,
+        acl__enabled=True,
+        acl__default_policy="deny",
+        primary_datacenter="dc0",
+        dns_config__service_ttl={"*": "5s", 'a"b': "1s"},
+        limits__kv_max_value_size=1_000_000,
+        auto_config__authorization__enabled=True,
+        auto_config__authorization__static__jwt_validation_pub_keys=["hidden"],
+    )
+    old.says("GET /v1/operator/keyring", [{"WAN": False, "Keys": {KEY: 5}, "NumNodes": 5}])
+    code, out, err = run("migrate", f"-from={old.address}", "-print-config", "-http-addr=unix:///nowhere")
+    assert (code, err) == (0, "")
+    for secret in ("jwt_validation_pub_keys", "initial_management", "agent"):
+        assert f"# {secret} =  # SECRET" in out
+    (tmp_path / "new.hcl").write_text(f'{out}bind_addr = "127.0.0.1"')
+    config = validate_files([str(tmp_path / "new.hcl")])
+    assert config.encrypt_key and config.acl.default_policy == "deny" and config.primary_datacenter == "dc1"
+    assert config.limits.kv_max_value_size == 1_000_000 and config.dns.service_ttl == {"*": 5, 'a"b': 1}
+
+
+def test_only_agents_whose_call_has_arrived_have_moved(
+    two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = two
+    old.says("GET /v1/agent/members", [old.members[0], *old.members[3:]])
+    old.says("GET /v1/operator/raft/configuration", {"Servers": [{"Node": "old1", "Voter": True}]})
+    old.says("GET /v1/kv/", b"No cluster leader", 500)
+    old.says("PUT /v1/agent/leave", b"")
+    for path in ("snapshot", "txn", "catalog/deregister", "agent/join/127.0.0.1:8301"):
+        new.says(f"PUT /v1/{path}", b"")
+    monkeypatch.setattr(cutover._Cutover, "_transfer_leadership", lambda _: None)
+    monkeypatch.setattr(cutover, "GRACE_S", math.inf)
+    for module, name in ((arrival, "PATIENCE_S"), (arrival, "POLL_S"), (cutover, "LATE_S")):
+        monkeypatch.setattr(module, name, 0.0)
+
+    def move(second: dict[str, str]) -> tuple[int, str, str]:
+        synced = {arrival.SEGMENT: ""}
+        new.says("GET /v1/catalog/nodes", [{"Node": "web1", "Meta": synced}, {"Node": "web2", "Meta": synced | second}])
+        return run("migrate", f"-from=http://{old.address}", "-agents", "-overwrite", environ=new.environ)
+
+    code, out, err = move({arrival.MARK: "waiting"})
+    assert code == 1 and "These have not come: web2\n" in out and "Moved" not in out
+    assert "To go back" in err and "in this order: old1. Then run on old1: consul join 127.0.0.1:8301" in err
+    [step] = json.loads(new.bodies[new.requests.index("PUT /v1/txn")])
+    assert step["Node"]["Node"] == {"Node": "web1", "Meta": {arrival.SEGMENT: "", arrival.MARK: "waiting"}}
+    code, out, _ = move({})
+    assert code == 0 and "Moved 2 client agents" in out
 
 
 def test_a_server_that_cannot_be_asked_leaves_by_hand(
@@ -133,9 +312,8 @@ def test_a_server_that_cannot_be_asked_leaves_by_hand(
 ) -> None:
     old, new = two
     old.says("GET /v1/kv/", [])
-    for cluster in two:
-        cluster.says("GET /v1/snapshot", b"the state")
-        cluster.says("PUT /v1/snapshot", b"")
+    for each in two:
+        each.says("PUT /v1/snapshot", b"")
     out = Context.out
 
     def obey(context: Context, text: str) -> None:
@@ -157,7 +335,6 @@ def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
     two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two
-    old.says("GET /v1/snapshot", b"the state")
     new.says("PUT /v1/snapshot", b"")
 
     def refusal() -> str:
@@ -167,7 +344,6 @@ def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
 
     monkeypatch.setattr(cutover, "GRACE_S", 0.0)
     assert "the target would forget the agents" in refusal()
-    old.self["DebugConfig"]["LeaveDrainTime"] = "0s"
-    old.says("GET /v1/agent/self", old.self)
+    old.configure(performance__leave_drain_time="0s")
     assert 'start it with performance { leave_drain_time = "1s" }' in refusal()
     assert not [request for request in old.requests if not request.startswith("GET")]

@@ -1,0 +1,141 @@
+"""What a cluster tells about itself over HTTP: its settings, members and gossip keys."""
+
+from __future__ import annotations
+
+import re
+import time
+from copy import copy
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.settings import Settings
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.version import BUILD_MARK
+from pyconsul_cli.migration.settings import Values, read_settings
+
+ALIVE, LEFT = 1, 3
+KEYRING_TRIES, KEYRING_RETRY_S = 5, 0.5
+OTHER_HOST_TIMEOUT_S = 3.0
+
+
+class Member(NamedTuple):
+    """``port``: of the gossip. ``rpc_port``: 0 for a client agent. ``build``: its tag of this name."""
+
+    host: str
+    port: int
+    rpc_port: int
+    build: str
+
+    @property
+    def address(self) -> str:
+        return join_host_port(self.host, self.port)
+
+    @property
+    def rpc_address(self) -> str:
+        return join_host_port(self.host, self.rpc_port)
+
+    @property
+    def is_ours(self) -> bool:
+        return self.build.endswith(BUILD_MARK)
+
+    @property
+    def version(self) -> str:
+        return self.build.partition(":")[0]
+
+    @property
+    def version_numbers(self) -> tuple[int, ...]:
+        return tuple(map(int, re.findall(r"\d+", self.version)[:3]))
+
+    @property
+    def release(self) -> tuple[int, ...]:
+        """The major and minor version."""
+        return self.version_numbers[:2]
+
+
+@dataclass(slots=True)
+class Cluster:
+    """A cluster as its agent ``name`` sees it. ``servers`` and ``agents``: the live servers and client agents."""
+
+    url: str
+    name: str
+    is_server: bool
+    is_leader: bool
+    itself: Member
+    debug_config: dict[str, Any]
+    settings: Values
+    servers: dict[str, Member] = field(default_factory=dict)
+    agents: dict[str, Member] = field(default_factory=dict)
+
+
+class GossipKeys(NamedTuple):
+    """``primary``: the keys that members encrypt with, as far as known. ``everywhere``: those that all members have."""
+
+    keys: set[str]
+    primary: set[str]
+    everywhere: set[str]
+
+
+def inspect_cluster(client: Client) -> Cluster:
+    """Raises ClientError."""
+    itself = client.get("/v1/agent/self").json_object()
+    config, debug_config = itself["Config"], itself.get("DebugConfig") or {}
+    is_leader = itself.get("Stats", {}).get("consul", {}).get("leader") == "true"
+    found = Cluster(
+        url_of(client.settings),
+        config["NodeName"],
+        config["Server"],
+        is_leader,
+        _member(itself["Member"]),
+        debug_config,
+        read_settings(debug_config),
+    )
+    for each in client.get("/v1/agent/members").json_objects():
+        if each["Status"] == ALIVE:
+            member = _member(each)
+            (found.servers if member.rpc_port else found.agents)[each["Name"]] = member
+    return found
+
+
+def _member(member: dict[str, Any]) -> Member:
+    tags = member.get("Tags") or {}
+    rpc_port = int(tags["port"]) if tags.get("role") == "consul" else 0
+    return Member(member["Addr"], member.get("Port", 0), rpc_port, tags.get("build", ""))
+
+
+def gossip_keys(client: Client) -> GossipKeys:
+    """The LAN keyring; empty without encryption. Retries, since a gossip query may miss a member by chance.
+
+    Raises ClientError.
+    """
+    for left in reversed(range(KEYRING_TRIES)):
+        response = client.request("GET", "/v1/operator/keyring", (("local-only", "true"),))
+        if response.status == 500 and b"Keyring is empty" in response.body:
+            return GossipKeys(set(), set(), set())
+        if response.status != 500 or not left:
+            break
+        time.sleep(KEYRING_RETRY_S)
+    rings = [ring for ring in response.expect_ok().json_objects() if not ring["WAN"]]
+    return GossipKeys(
+        {key for ring in rings for key in ring["Keys"]},
+        {key for ring in rings for key in ring.get("PrimaryKeys") or ring["Keys"]},
+        {key for ring in rings for key, count in ring["Keys"].items() if count >= ring["NumNodes"]},
+    )
+
+
+def voters(client: Client) -> set[str]:
+    """Raises ClientError."""
+    servers = client.get("/v1/operator/raft/configuration").json_object()["Servers"]
+    return {server["Node"] for server in servers if server["Voter"]}
+
+
+def at_host(settings: Settings, host: str) -> Settings:
+    """The same settings for another host."""
+    found = copy(settings)
+    found.host = host
+    found.authority = host if settings.port is None else join_host_port(host, settings.port)
+    return found
+
+
+def url_of(settings: Settings) -> str:
+    return f"{settings.scheme}://{settings.authority}"

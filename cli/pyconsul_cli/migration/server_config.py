@@ -1,0 +1,126 @@
+"""Derives the configuration of new servers from that of an old one."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import StatusError
+from pyconsul.client.http.settings import Settings
+from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.migration.cluster import Cluster, GossipKeys, gossip_keys, inspect_cluster
+from pyconsul_cli.migration.preflight import SERVERS_MIN
+from pyconsul_cli.migration.settings import AUTO_CONFIG, RPC_TLS, SETTINGS, is_hidden, is_in_force
+from pyconsul_cli.terminal import one_line
+
+SECRET = "SECRET, hidden by the old server"
+_BEFORE_TLS_BLOCK = {
+    f"{RPC_TLS}verify_incoming": "verify_incoming_rpc",
+    "tls.https.verify_incoming": "verify_incoming_https",
+    "acl.tokens.initial_management": "acl.tokens.master",
+}
+
+
+class Line(NamedTuple):
+    """``value``: None if the operator has to fill it in."""
+
+    value: Any
+    comment: str = ""
+
+
+def print_config(context: Context, source: Settings) -> int:
+    """Raises ClientError, CommandError."""
+    with Client(source) as client:
+        old = inspect_cluster(client)
+        if not old.is_server:
+            raise CommandError(f"{old.url} is a client agent: name a server")
+        try:
+            keys = gossip_keys(client)
+        except StatusError as error:
+            if error.code != 403 and b"denied" not in error.body:
+                raise
+            keys = None
+    lines = _lines(old, keys)
+    if old.itself.is_ours:
+        lines = _for_any_consul(lines)
+    context.out(f"# For new servers, derived from {one_line(old.name)}. Complete the lines that have a comment.")
+    context.out("\n".join(_as_hcl(lines)))
+    return 0
+
+
+def _lines(old: Cluster, keys: GossipKeys | None) -> dict[str, Line]:
+    """By configuration key."""
+    values = old.settings
+    lines = {
+        "server": Line(True),
+        "bootstrap_expect": Line(max(len(old.servers), SERVERS_MIN)),
+        "data_dir": Line("/var/lib/consul" if old.itself.is_ours else "/var/lib/pyconsul", "an empty folder"),
+        "bind_addr": Line(None, "the address of this host"),
+        "client_addr": Line(None, f"the old server has {one_line(' '.join(old.debug_config.get('ClientAddrs', ())))}"),
+        "retry_join": Line(None, "a list of the new servers, never an old one"),
+    }
+    if keys is None:
+        lines["encrypt"] = Line(None, f"{SECRET} from this token: the gossip key, if there is one")
+    elif keys.keys:
+        first = min(keys.primary)
+        others = "".join(f"; then run keyring -install={key}" for key in sorted(keys.keys - {first}))
+        lines["encrypt"] = Line(first, f"SECRET{others}")
+    for key, _, default, _, _ in SETTINGS:
+        value = values.get(key, default)
+        if value != default and is_in_force(key, values):
+            lines[key] = Line(None, SECRET) if is_hidden(value) else Line(value)
+            if key.endswith(".cert_file"):
+                lines[key] = Line(value, "copy it, and the other files, to the new server")
+                lines[key.replace("cert_file", "key_file")] = Line(_key_file(value), f"{SECRET}: this path is a guess")
+    if (primary := lines.pop("primary_datacenter", None)) and primary.value != values["datacenter"]:
+        lines["primary_datacenter"] = Line(values["datacenter"], f"after the move: {json.dumps(primary.value)}")
+    if any(line.value is None for key, line in lines.items() if key.startswith(AUTO_CONFIG)):
+        lines[f"{AUTO_CONFIG}enabled"] = Line(None, "true, once the secret is filled in")
+    if values.get("acl.enabled"):
+        lines["acl.tokens.initial_management"] = Line(None, f"{SECRET}: a management token of the old cluster")
+        for name in ("agent", "default"):
+            lines[f"acl.tokens.{name}"] = Line(None, f"{SECRET}: the same, if it has one")
+    return lines
+
+
+def _key_file(cert_file: str) -> str:
+    """The first of the usual names that exists here, or else the most usual one."""
+    path = Path(cert_file)
+    usual = [f"{path.stem}-key.pem", f"{path.stem}.key", f"{path.stem}_key.pem", f"{path.stem}.key.pem"]
+    usual += [path.name.replace("cert", "key"), "key.pem", "privkey.pem"]
+    guesses = [str(path.with_name(name)) for name in usual if name != path.name]
+    return next((guess for guess in guesses if os.path.isfile(guess)), guesses[path.suffix == ".crt"])
+
+
+def _for_any_consul(lines: dict[str, Line]) -> dict[str, Line]:
+    """With the keys that Consul had before 1.11, which later versions still accept."""
+    renamed = {_BEFORE_TLS_BLOCK.get(key, key.removeprefix(RPC_TLS)): line for key, line in lines.items()}
+    if version := renamed.get("tls_min_version"):
+        renamed["tls_min_version"] = Line(version.value.replace("TLSv1_", "tls1"))
+    for key in [key for key in renamed if key.startswith("tls.https.")]:
+        renamed.setdefault(key.removeprefix("tls.https."), renamed.pop(key))
+    return renamed
+
+
+def _as_hcl(lines: dict[str, Line]) -> list[str]:
+    text: list[str] = []
+    blocks: dict[str, dict[str, Line]] = {}
+    for key, line in lines.items():
+        block, dot, rest = key.partition(".")
+        if dot:
+            blocks.setdefault(block, {})[rest] = line
+        else:
+            setting = f"# {key} =" if line.value is None else f"{key} = {_hcl_value(line.value)}"
+            text.append(f"{setting}  # {line.comment}" if line.comment else setting)
+    for block, inner in blocks.items():
+        text += [f"{block} {{", *(f"  {each}" for each in _as_hcl(inner)), "}"]
+    return text
+
+
+def _hcl_value(value: Any) -> str:
+    if isinstance(value, dict):
+        return f"{{ {', '.join(f'{_hcl_value(name)} = {_hcl_value(each)}' for name, each in value.items())} }}"
+    return json.dumps(value, ensure_ascii=False)

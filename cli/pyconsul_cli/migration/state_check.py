@@ -1,0 +1,91 @@
+"""Finds what the source's state holds and the target cannot take, before a snapshot is restored there."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, BinaryIO
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import StatusError
+from pyconsul.errors import DecodeError
+from pyconsul.model.config_fields import KINDS
+from pyconsul.rpc.consul import unsupported
+from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
+from pyconsul.state.archive.state_reader import SKIPPED
+from pyconsul_cli.commands.snapshot import download
+from pyconsul_cli.migration.cluster import Member
+from pyconsul_cli.migration.verdict import Verdict, names
+from pyconsul_cli.progress import Progress
+from pyconsul_cli.temporary_file import temporary_file
+
+NEWEST = (1, 16)
+NEWEST_KIND = "jwt-provider"
+HARMLESS = (SKIPPED, "legacy intentions converted", "legacy ACL tokens whose rules have become policies")
+"""The beginnings of those warnings of a restore that mean no loss."""
+
+
+def check_state(source: Client, old: Member, new: Member) -> Verdict:
+    """``old`` and ``new``: an agent of each cluster. Raises ClientError."""
+    if new.is_ours:
+        return Verdict() if old.is_ours else _for_pyconsul(source)
+    return _for_older_consul(source, new) if () < new.release < NEWEST else Verdict()
+
+
+def is_newest(client: Client) -> bool:
+    """Whether it is pyconsul or Consul 1.16. Unlike the version, this can be asked without any rights."""
+    return _entries(client, NEWEST_KIND) is not None
+
+
+def _for_pyconsul(source: Client) -> Verdict:
+    verdict = Verdict()
+    response = source.request("GET", "/v1/connect/ca/configuration")
+    if b"Connect must be enabled" not in response.body:
+        provider = response.expect_ok().json_object()["Provider"]
+        if provider != "consul":
+            verdict.blockers.append(
+                f"the CA's provider is {provider!r}, and pyconsul has only the built-in one: all certificates would "
+                'become invalid. Change to the provider "consul" first, by consul connect ca set-config'
+            )
+    verdict.losses += [
+        f"{kind} {entry['Name']!r}: {what}"
+        for kind in unsupported.KINDS
+        for entry in _entries(source, kind) or ()
+        if (what := unsupported.unsupported_feature(entry))
+    ]
+    peerings = source.request("GET", "/v1/peerings")
+    if peerings.status == 200:  # early versions have no peering
+        verdict.losses += [f"peering {peering['Name']!r} does not work" for peering in peerings.json() or ()]
+    with _snapshot(source) as file:
+        try:
+            for warning in restore_warnings(file):
+                (verdict.notes if warning.startswith(HARMLESS) else verdict.losses).append(warning)
+        except DecodeError as error:
+            verdict.blockers.append(f"the state cannot be restored: {error}")
+    return verdict
+
+
+def _for_older_consul(source: Client, new: Member) -> Verdict:
+    with _snapshot(source) as file:
+        verdict = Verdict([f"{each}: delete them first" for each in problems_in_consul(file, new.version_numbers)])
+    if entries := [f"{kind} {entry['Name']!r}" for kind in KINDS for entry in _entries(source, kind) or ()]:
+        verdict.losses.append(f"config entries lose any fields that Consul {new.version} lacks: {names(entries)}")
+    return verdict
+
+
+@contextmanager
+def _snapshot(source: Client) -> Iterator[BinaryIO]:
+    with temporary_file() as file:
+        download(source, file, Progress(io.BytesIO()))
+        yield file
+
+
+def _entries(client: Client, kind: str) -> list[dict[str, Any]] | None:
+    """None for a kind that this version does not know."""
+    try:
+        return client.get(f"/v1/config/{kind}").json_objects()
+    except StatusError as error:
+        if error.code == 400 or b"invalid config entry kind" in error.body:
+            return None
+        raise

@@ -1,0 +1,51 @@
+"""The result of the checks before a migration, and how it is reported."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.terminal import one_line
+
+LOSSES_EXIT_CODE = 2
+NAMED_MAX = 20
+
+
+@dataclass(slots=True)
+class Verdict:
+    """``blockers`` forbid the migration. ``losses``: what will not work afterwards, or cannot be known to.
+
+    ``notes``: worth knowing, but no loss.
+    """
+
+    blockers: list[str] = field(default_factory=list)
+    losses: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    def add(self, other: Verdict) -> None:
+        self.blockers += other.blockers
+        self.losses += other.losses
+        self.notes += other.notes
+
+    def report(self, context: Context) -> None:
+        """Prints notes and losses. Raises CommandError with all blockers."""
+        for note in self.notes:
+            context.lines([f"Note: {note}"])
+        if self.losses:
+            context.out("This will not work afterwards:")
+            context.lines(f"  {line}" for line in dict.fromkeys(self.losses))
+        if self.blockers:
+            lines = "".join(f"\n  {one_line(line)}" for line in dict.fromkeys(self.blockers))
+            raise CommandError(f"Refused, because:{lines}")
+
+    def end_check(self, context: Context) -> int:
+        """Prints the last line of ``-check``, after ``report``. Returns the exit code."""
+        context.out(f"The move is possible{', with these losses' if self.losses else ''}. Nothing was changed.")
+        return LOSSES_EXIT_CODE if self.losses else 0
+
+
+def names(all_names: Sequence[str]) -> str:
+    """The first of them, for a message."""
+    more = f" and {len(all_names) - NAMED_MAX:,} more" if len(all_names) > NAMED_MAX else ""
+    return one_line(", ".join(all_names[:NAMED_MAX])) + more
