@@ -31,6 +31,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import PAUSE
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.lzw import decompress
+from pyconsul.gossip.messages import PushPull
 from pyconsul.gossip.packet import RECEIVED_MAX, Security
 from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
@@ -208,8 +209,10 @@ def raft(data: bytes, turn: Turn) -> None:
 
 def _member() -> GossipCore:
     core = GossipCore(
-        SwimConfig(name="me", address=bytes((10, 0, 0, 2)), port=8301, timings=LAN, security=SECURITY),
-        SerfConfig(tags={"role": "node", "id": "0" * 36}, timings=LAN),
+        SwimConfig(
+            name="me", address=bytes((10, 0, 0, 2)), port=8301, timings=LAN, security=SECURITY, keeps_apart=True
+        ),
+        SerfConfig(tags={"role": "consul", "id": "0" * 36}, timings=LAN),
         seeded_random(1),
     )
     core.start(NOW)
@@ -248,6 +251,8 @@ def stream(data: bytes, turn: Turn) -> None:
         message = decoder.feed(data[begin : begin + PIECE], turn)
         turn()
         if message is not None:
+            if isinstance(message, PushPull):
+                core.doubtful_joiner(message)
             answer = core.serve(NOW, message)
             _rest_of(core, turn)
             if answer is not None:
