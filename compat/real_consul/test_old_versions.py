@@ -191,3 +191,18 @@ def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: O
     expected = decisions(new)
     assert expected["web", "db"] and not expected["other", "db"]
     becomes("the changed intentions", lambda: decisions(old), expected)
+
+
+def test_tokens_and_warnings_come_from_other_datacenters(start: Start, old_consul: Old) -> None:
+    old = start(MESH, real=old_consul)
+    fill(old)
+    direct = new_token(old, "p", 'key_prefix "app/" { policy = "deny" }')
+    asked(old, "PUT", "/v1/acl/role", {"Name": "r", "Policies": [{"Name": "p"}]})
+    by_role = asked(old, "PUT", "/v1/acl/token", {"Roles": [{"Name": "r"}]})["SecretID"]
+    new = secondary(start, old)
+    assert denials(new, direct, by_role) == denials(old, direct, by_role)
+
+    other = start("-datacenter=dc3", f"-retry-join-wan={new.address}")
+    wait_for("dc3 is reached", lambda: asked(new, "GET", "/v1/catalog/nodes?dc=dc3"))
+    answer = new.request("PUT", "/v1/snapshot?dc=dc3", old.request("GET", "/v1/snapshot").body)
+    assert "ChunkingState" in answer.headers["x-pyconsul-warnings"] and "ChunkingState" in other.log()

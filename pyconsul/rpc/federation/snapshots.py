@@ -11,12 +11,14 @@ from contextlib import suppress
 from typing import Any
 
 from pyconsul.api.cluster.snapshot import HEAD
+from pyconsul.api.warning_head import unlogged_head
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.rpc.consul.methods.mappings import mode_fields
 from pyconsul.rpc.consul.snapshots import RESTORE, SAVE
+from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.rpc.wire.client import remote_error
 from pyconsul.rpc.wire.router import WanRouter
@@ -152,9 +154,9 @@ async def save(router: WanRouter, datacenter: str, secret: str, mode: ReadMode) 
 
 async def restore(router: WanRouter, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
     """Replaces that datacenter's state. Raises CallerError or RpcError."""
-    connection, _, _ = await _begin(router, datacenter, {"Token": secret, "Op": RESTORE}, archive)
+    connection, reply, _ = await _begin(router, datacenter, {"Token": secret, "Op": RESTORE}, archive)
     connection.close()
-    return Response(200)
+    return Response(200, head=unlogged_head(Argument(reply).texts("Warnings")))
 
 
 async def _begin(

@@ -7,12 +7,13 @@ from collections.abc import Callable
 from typing import Any
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, ResolvedToken, Resolver
-from pyconsul.acl.rules import policy_from_msgpack, rules_of
+from pyconsul.acl.rules import rules_of
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, DecodeError, RpcError
-from pyconsul.model.acl import TOKEN
+from pyconsul.model.acl import Policy, Token
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.server.secondary.primary import Primary
+from pyconsul.server.secondary.token_lookup import look_up
 from pyconsul.server.tokens import policies_in
 from pyconsul.system.log import pairs
 
@@ -50,11 +51,8 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
     """
     secret = secret or ANONYMOUS_SECRET
     try:
-        found = await primary.call(
-            "ACL.TokenRead", seconds_max=TIMEOUT_SECONDS, Token=secret, TokenID=secret, TokenIDType="secret",
-            Expanded=True, AllowStale=True,
-        )  # fmt: skip
-        return _rules(found, datacenter, primary.datacenter)
+        found = await look_up(primary, secret, TIMEOUT_SECONDS)
+        return _UNKNOWN if found is None else _rules(*found, datacenter, primary.datacenter)
     except LocalTokenError:
         raise
     except CallerError as error:
@@ -67,10 +65,7 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
     raise RpcError(str(failure), sent=True) from failure
 
 
-def _rules(found: Any, datacenter: str, source: str) -> TokenRules:
-    if found["Token"] is None:
-        return _UNKNOWN
-    token = TOKEN.from_msgpack(found["Token"])
-    policies = policies_in(datacenter, token, source, map(policy_from_msgpack, found["ExpandedPolicies"] or []))
+def _rules(token: Token, linked: list[Policy], datacenter: str, source: str) -> TokenRules:
+    policies = policies_in(datacenter, token, source, linked)
     rules = None if policies is None else [rule for policy in policies for rule in rules_of(policy)]
     return TokenRules(token.accessor, rules, token.expires_ns / SECOND)
