@@ -166,6 +166,7 @@ EXAMPLES_AT: dict[str, dict[str, tuple[str, ...]]] = {
         "limit": ("recurse&limit=1",),
         "separator": ("recurse&separator=/",),
     },
+    "GET /v1/connect/intentions/match": {"cached": ("name=web&by=destination&cached",)},
     "PUT /v1/undo/{key}": {"cas": ("recurse&cas=1",)},
     "PUT /v1/event/fire/{name}": {"tag": ("service=web&tag=blue",)},
     "GET /v1/query/{name}/explain": {"limit": ("limit=x",)},
