@@ -14,7 +14,7 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.version import BUILD_MARK
 from pyconsul_cli.migration.settings import Values, read_settings
 
-ALIVE, LEFT = 1, 3
+ALIVE, LEFT, FAILED = 1, 3, 4
 KEYRING_TRIES, KEYRING_RETRY_S = 5, 0.5
 OTHER_HOST_TIMEOUT_S = 3.0
 
@@ -66,6 +66,7 @@ class Cluster:
     settings: Values
     servers: dict[str, Member] = field(default_factory=dict)
     agents: dict[str, Member] = field(default_factory=dict)
+    failed: list[str] = field(default_factory=list)
 
 
 class GossipKeys(NamedTuple):
@@ -94,6 +95,8 @@ def inspect_cluster(client: Client) -> Cluster:
         if each["Status"] == ALIVE:
             member = _member(each)
             (found.servers if member.rpc_port else found.agents)[each["Name"]] = member
+        elif each["Status"] == FAILED:
+            found.failed.append(each["Name"])
     return found
 
 

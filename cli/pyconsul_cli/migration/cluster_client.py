@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.client.aio import LoopTransport
-from pyconsul.client.http.errors import AnswerError, ClientError
+from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.requests import Requests, encode, objects
 from pyconsul_cli.migration.diff import MARKER, TRANSACTION_BYTES_MAX, Changes, Pair, keys_to_copy
@@ -87,8 +87,11 @@ class ClusterClient:
         if not self.settings.token:
             return True
         # This kind came with the same version. Unlike the version, it can be asked for without any rights.
-        response = await send("GET", "/v1/config/exported-services", (), None, refused=500, again=True)
-        return response.status != 200
+        try:
+            await send("GET", "/v1/config/exported-services", retry_s=0.0)
+        except StatusError:
+            return True
+        return False
 
     async def read(self, after: int = 0) -> Listing:
         """A consistent read of all keys; with ``after``, a blocking query on that index."""

@@ -128,6 +128,7 @@ class _Cutover:
                 self._remove_follower(other)
             if not self._can_transfer:
                 self._await_reaping()
+            self._cluster.agents = inspect_cluster(self._old).agents  # some may have come or gone since the checks
             self._context.out(f"{one_line(name)} leaves. Nobody can write until the agents have moved.")
             leaving = _Leaving(lambda: self._old.settings)
             begun = self._copy(leaving)

@@ -59,7 +59,7 @@ def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -
         raise CommandError(f"{new.url} has {len(new.servers)} servers: a hand-over needs at least {SERVERS_MIN}")
     if not target.get("/v1/status/leader").json():
         raise CommandError(f"{new.url} has no leader yet")
-    taken = sorted((old.servers.keys() | old.agents.keys()) & new.servers.keys())
+    taken = sorted((old.servers.keys() | old.agents.keys()) & (new.servers.keys() | new.agents.keys()))
     if taken:
         raise CommandError(f"both clusters have a node {taken[0]!r}: start the new server with another -node")
 
@@ -141,6 +141,8 @@ def _gossip_blockers(source: Client, target: Client, old: Cluster, new: Cluster)
 
 def _check_agents(old: Cluster, new: Cluster) -> Verdict:
     verdict = Verdict()
+    if old.failed:
+        verdict.losses.append(f"failed members do not follow, until you join them later: {names(sorted(old.failed))}")
     for build in sorted({agent.build for agent in old.agents.values()}):
         same = sorted(name for name, agent in old.agents.items() if agent.build == build)
         agent = old.agents[same[0]]

@@ -113,6 +113,7 @@ def test_what_would_stop_is_named_before_anything_is_done(two: tuple[Cluster, Cl
     old.says("GET /v1/peerings", [{"Name": "east"}])
     old.says("GET /v1/catalog/node/old2", {"Services": {"b1": {"Service": "billing"}}})
     old.says("GET /v1/session/list", [{"ID": n, "Name": "", "Node": n[:4]} for n in ("old3-id", "web1-id")])
+    old.says("GET /v1/agent/members", [*old.members, {**old.member("web3"), "Status": cluster.FAILED}])
     old.configure(limits__kv_max_value_size=1_000_000)
     words = "migrate", f"-from=http://{old.address}", "-agents"
     code, out, err = run(*words, stdin=b"n\n", environ=new.environ)
@@ -127,6 +128,7 @@ def test_what_would_stop_is_named_before_anything_is_done(two: tuple[Cluster, Cl
         "  api-gateway 'edge': API gateways get no routes",
         "  service-defaults 'web': transparent proxies do not work",
         "  peering 'east' does not work",
+        "  failed members do not follow, until you join them later: web3",
         "  agents of version 1.15.4 are untested, unlike 1.7, 1.8, 1.16: web2",
         "  service 'billing' on old2 ends with that server: register it at a client agent",
         "  the sessions of old3 end with that server, and so do their locks: old3-id",
