@@ -12,6 +12,7 @@ from pyconsul.errors import DecodeError
 
 PORTS = {"http": "80", "https": "443"}
 URL_LENGTH_MAX = 65_536
+HOST_LENGTH_MAX = 255
 
 _parts = re.compile(r"(?:([A-Za-z][A-Za-z0-9+.-]*):)?(?://([^/?#]*))?([^?#]*)(\?[^#]*)?(?:#(.*))?", re.DOTALL).match
 _control = re.compile(r"[\x00-\x1f\x7f]").search
@@ -116,6 +117,8 @@ def _authority(text: str) -> tuple[str | None, str, str]:
 
 def ascii_host(host: str) -> str:
     """An international name in Punycode. Raises DecodeError."""
+    if len(host) > HOST_LENGTH_MAX:  # Punycode takes quadratic time
+        raise DecodeError(f"the host name is longer than {HOST_LENGTH_MAX} characters")
     try:
         return host if host.isascii() else host.encode("idna").decode()
     except UnicodeError as error:

@@ -10,6 +10,8 @@ from ipaddress import ip_address
 from itertools import zip_longest
 from typing import Any
 
+from pyconsul.codec.url import ascii_host
+from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.stream import Stream
 from pyconsul.system.oserrors import errno_text
 
@@ -59,9 +61,9 @@ async def resolve(address: str, network: str = "tcp") -> list[Target]:
         if ip_address(host).version == 4:
             return [(socket.AF_INET, (host, port))]
     try:
-        name = host.encode("idna")
+        name = ascii_host(host).encode("idna")
         found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
-    except (OSError, ValueError) as error:  # ValueError: an empty label, for one
+    except (OSError, ValueError, DecodeError) as error:  # ValueError: an empty label, for one
         is_unknown = not isinstance(error, OSError) or error.errno == socket.EAI_NONAME
         why = "no such host" if is_unknown else str(error.args[-1]).lower()
         raise OSError(f"dial {network}: lookup {host}: {why}") from error

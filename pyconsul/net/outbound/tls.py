@@ -11,6 +11,8 @@ from ipaddress import ip_address
 from typing import NamedTuple, cast
 
 from pyconsul.codec.quote import quote
+from pyconsul.codec.url import ascii_host
+from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.stream import Stream, cause_of
 from pyconsul.system.pem import load_system_cas
 
@@ -90,11 +92,11 @@ async def secure(stream: Stream, host: str, tls: Tls) -> None:
         if stream.has_ended:
             raise ConnectionResetError
         transport = await asyncio.get_running_loop().start_tls(
-            stream.transports[-1], stream, context, server_hostname=name
+            stream.transports[-1], stream, context, server_hostname=ascii_host(name)
         )
         if transport is None:
             raise ConnectionResetError
-    except (OSError, ValueError) as error:  # ValueError: the name cannot be sent
+    except (OSError, ValueError, DecodeError) as error:  # the last two: the name cannot be sent
         raise ConnectionError(_handshake_error_text(error, name)) from error
     stream.transports.append(transport)
     session: ssl.SSLObject | None = transport.get_extra_info("ssl_object")

@@ -47,6 +47,7 @@ def test_references(location: str, target: str) -> None:
         ("http:///x", "no Host"),
         ("http://web:http/", "invalid port"),
         ("http://::1/", "brackets"),
+        (f"http://{'a' * 256}/", "longer than 255"),
         ("http://a b/", "in host name"),
         ("http://a%0d%0aX/", "in host name"),
         ("http://u:ü@web/", "percent-encode"),
