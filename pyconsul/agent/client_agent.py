@@ -20,14 +20,14 @@ from pyconsul.api.routes import ROUTES
 from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsBackend
-from pyconsul.errors import CallerError, RpcError
+from pyconsul.errors import CallerError, PyconsulError, RpcError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.local.catalog_diff import given_secret
 from pyconsul.model.catalog import Coordinate
 from pyconsul.net.rpc import GET_VERSION
-from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptClient
+from pyconsul.rpc.forwarding.agent_certificate import RETRY_SECONDS_MAX, AutoEncryptClient
 from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
@@ -174,6 +174,22 @@ class ClientAgent(MemberAgent):
         if context is not None:
             use_pem(context, self._certificate.pem)
         self.local.tls.use_issued(self._certificate.pem)
+        self._tasks.start(self._trust_roots(self._certificate.pem))
+
+    async def _trust_roots(self, certificate: str) -> None:
+        """Lets checks trust the Connect CA. Tries until the certificate is renewed, as it is after each rotation."""
+        while certificate == self._certificate.pem:
+            try:
+                response = await self.rpc.request(
+                    self.node_name, b"GET", b"/v1/connect/ca/roots?pem=true", b"", self.tokens.now.own
+                )
+                if response.status != 200:
+                    raise CallerError(response.body.decode(errors="replace"), response.status)
+                self.local.tls.trust_roots(response.body.decode())
+                return
+            except PyconsulError as error:
+                self._logger.warning("cannot get the roots of the Connect CA", extra=pairs(error=error))
+            await asyncio.sleep(RETRY_SECONDS_MAX)
         self.http.use_certificate(self._certificate.pem, self.config)
 
     def _configured(self, config: RuntimeConfig) -> None:

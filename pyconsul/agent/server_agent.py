@@ -156,7 +156,7 @@ class ServerAgent(MemberAgent):
             server.close_unstarted()
             raise
         self._started.append(server.stop)
-        self._tasks.start(self._port.trust_connect_ca())
+        self._tasks.start(self._port.trust_connect_ca(self.local.tls))
 
     @cached_property
     def _primary(self) -> Primary | None:

@@ -10,6 +10,7 @@ from pyconsul.api.context import AgentBackend
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import ca_certificates
 from pyconsul.dns.backend import DnsBackend
+from pyconsul.local.check_tls import CheckTls
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.endpoints import Endpoints
@@ -85,8 +86,8 @@ class ServerPort:
         self.http.configure(config)
         self._translates = config.translate_wan_addrs
 
-    async def trust_connect_ca(self) -> None:
-        """Keeps the listener trusting the Connect CA's roots for client agents, as they are rotated."""
+    async def trust_connect_ca(self, checks: CheckTls) -> None:
+        """Keeps the listener and the checks trusting the Connect CA's roots for client agents, as they are rotated."""
         server, listener = self._server, self._server.connections.listener
         active = ""
         while True:
@@ -96,6 +97,8 @@ class ServerPort:
                 continue
             active = current.roots[0].id
             self._own_roots = "".join(root.certificate for root in current.roots)
+            if self._trusts_agent_roots:
+                checks.trust_roots(self._own_roots)
             if listener.tls is not None and self._trusts_agent_roots:
                 trust_agent_roots(listener, listener.tls.context, self._own_roots)
 

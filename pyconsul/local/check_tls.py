@@ -20,7 +20,7 @@ class CheckTls:
     def __init__(self) -> None:
         self._contexts: Contexts = {}
         self._server_name = ""
-        self._issued_pem = ""
+        self._issued_pem = self._roots_pem = ""
 
     def of(self, definition: CheckDefinition, protocols: tuple[str, ...]) -> Tls:
         name = definition.tls_server_name or self._server_name
@@ -31,8 +31,7 @@ class CheckTls:
         if config.enable_agent_tls_for_checks:
             self._contexts = await asyncio.to_thread(_agent_contexts, config.tls.internal_rpc)
             self._server_name = config.tls.server_name or config.node_name
-            if self._issued_pem:
-                self.use_issued(self._issued_pem)
+            self._apply_issued()
         else:
             self._contexts, self._server_name = {}, ""
         SYSTEM_CONTEXTS.forget()
@@ -40,8 +39,19 @@ class CheckTls:
     def use_issued(self, pem: str) -> None:
         """Presents the certificate and key from ``auto_encrypt`` instead of the configured ones."""
         self._issued_pem = pem
+        self._apply_issued()
+
+    def trust_roots(self, pem: str) -> None:
+        """Also trusts the roots of the Connect CA, where it signs for agents. Earlier ones stay until a reload."""
+        self._roots_pem = pem
+        self._apply_issued()
+
+    def _apply_issued(self) -> None:
         for context in self._contexts.values():
-            use_pem(context, pem)
+            if self._issued_pem:
+                use_pem(context, self._issued_pem)
+            if self._roots_pem:
+                context.load_verify_locations(cadata=self._roots_pem)
 
 
 WITHOUT_AGENT_TLS = CheckTls()
