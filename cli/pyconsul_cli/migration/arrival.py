@@ -22,7 +22,7 @@ from pyconsul_cli.migration.diff import STEPS_MAX
 MARK = "pyconsul-migrate"
 SEGMENT = "consul-network-segment"
 """Every agent writes this into its node's metadata, and servers do not."""
-AT_ONCE = 4
+AT_ONCE = 32
 POLL_S = 0.1
 JOIN_TIMEOUT_S = 30.0
 PATIENCE_S = 45.0
