@@ -182,7 +182,7 @@ def test_it_leaves_when_it_ends(shared_servers: Cluster) -> None:
     assert agents[2].request("PUT", "/v1/agent/leave", timeout_s=30).status == 200
     for agent in agents:
         assert agent.wait_exit() == 0
-        assert first.members()[agent.name] == 3, "left"
+        wait_for("it has left", lambda name=agent.name: first.members()[name] == 3)  # type: ignore[misc]
         wait_for("it is gone from the catalog", lambda name=agent.name: name not in first.catalog())  # type: ignore[misc]
 
 
