@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from functools import partial
 from typing import Any
@@ -13,6 +14,7 @@ from pyconsul.api.agent_cache import AgentCache, CacheKey
 from pyconsul.api.cached import CacheControl
 from pyconsul.api.cached_requests import rows_of
 from pyconsul.api.context import NO_PATH
+from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
 from pyconsul.dns.backend import NO_SERVICE, DnsRequest
 from pyconsul.dns.lookups import NOTHING
@@ -21,6 +23,7 @@ from pyconsul.dns.search import is_healthy
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.catalog import Check, Health, Node, Service
 from pyconsul.net.http.response import Response
+from pyconsul.rpc.federation.search import SEARCH_SECONDS
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.tasks import in_steps
 
@@ -68,7 +71,11 @@ async def cached_lookup(
     """``datacenter``, ``token``: the agent's own. Raises PyconsulError."""
     settings = request.settings
     control = CacheControl(settings.cache_max_age, settings.max_stale)
-    found = await cache.get(_key(wanted, token, request.client), control, stale=settings.allow_stale, patient=False)
+    try:
+        async with asyncio.timeout(SEARCH_SECONDS if wanted.datacenter else None):
+            found = await cache.get(_key(wanted, token, request.client), control, patient=False)
+    except TimeoutError as error:
+        raise CallerError(f"no response from datacenter {quote(wanted.datacenter)} in time", 500) from error
     if isinstance(found, Response):
         text = to_text(found.body)
         if found.status in (301, 400, 404) or text.endswith((NO_PATH, PERMISSION_DENIED)):

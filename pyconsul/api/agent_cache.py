@@ -80,13 +80,14 @@ class Result:
 class Entry:
     """``error``: of the last fetch, if that failed. ``valid_at``: until when the result is known to have been current;
     None while it is being refreshed. ``checked_at``: when the token last was; None while a stream sees to that.
+    ``is_borrowed``: the result was fetched for another client's address, and only serves during an outage.
     """
 
-    def __init__(self, key: CacheKey, stale: bool, rate: RateLimit | None) -> None:
+    def __init__(self, key: CacheKey, rate: RateLimit | None) -> None:
         self.key = key
-        self.stale = stale
         self.rate = rate
         self.result: Result | None = None
+        self.is_borrowed = False
         self.error: Response | None = None
         self.valid_at: float | None = None
         self.checked_at: float | None = None
@@ -130,23 +131,24 @@ class AgentCache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    async def get(self, key: CacheKey, control: CacheControl, *, stale: bool, patient: bool) -> Found | Response:
+    async def get(self, key: CacheKey, control: CacheControl, *, patient: bool) -> Found | Response:
         """The result, or the error response.
 
-        ``control`` applies to reads that are not refreshed. ``stale``: any server may respond. ``patient``: it waits
-        for the fetch of such a read even if ``stale-if-error`` would allow the old result.
+        ``control`` applies to reads that are not refreshed. ``patient``: it waits for the fetch of such a read even if
+        ``stale-if-error`` would allow the old result.
         """
-        entry = self._entry(key, stale)
-        if entry.result is not None and self._is_fresh(entry, control):
+        entry = self._entry(key)
+        is_fresh = entry.result is not None and self._is_fresh(entry, control)
+        if entry.result is not None and is_fresh and not entry.is_borrowed:
             self._check_token(entry)
             return Found(entry, entry.result, self.age(entry))
-        old = entry.result
-        may_be_old = old is not None and (key.refreshes or self.age(entry) < control.stale_if_error)
+        will_do = entry.result is not None and (key.refreshes or is_fresh)
+        may_be_old = will_do or (entry.result is not None and self.age(entry) < control.stale_if_error)
         outcome = asyncio.Event()
         watch = self.watch(entry, outcome.set)
         try:
             with suppress(TimeoutError):
-                async with asyncio.timeout(PATIENCE_SECONDS if may_be_old and (key.refreshes or not patient) else None):
+                async with asyncio.timeout(PATIENCE_SECONDS if will_do or (may_be_old and not patient) else None):
                     await outcome.wait()
         finally:
             watch.cancel()
@@ -188,17 +190,26 @@ class AgentCache:
 
     # Entries
 
-    def _entry(self, key: CacheKey, stale: bool) -> Entry:
+    def _entry(self, key: CacheKey) -> Entry:
         entry = self._entries.get(key)
         if entry is None:
             rate, burst = self._api.config.cache_entry_fetch_rate, self._api.config.cache_entry_fetch_max_burst
             limit = RateLimit(rate, max(1, burst), self._now()) if 0 < (rate or 0) < math.inf else None
-            entry = self._entries[key] = Entry(key, stale, limit)
-            self._resize(entry, 0)
+            entry = self._entries[key] = Entry(key, limit)
+            if key.client:
+                self._borrow(entry)
+            self._resize(entry, 0 if entry.result is None else len(entry.result.body))
         else:
             self._entries.move_to_end(key)
         entry.read_at = self._now()
         return entry
+
+    def _borrow(self, entry: Entry) -> None:
+        key = entry.key
+        for other in reversed(self._entries.values()):
+            if other.key.path == key.path and other.result is not None and other.key._replace(client=key.client) == key:
+                entry.result, entry.valid_at, entry.is_borrowed = other.result, other.valid_at, True
+                return
 
     def _is_kept(self, entry: Entry) -> bool:
         return self._entries.get(entry.key) is entry
@@ -227,7 +238,7 @@ class AgentCache:
     def _store(self, entry: Entry, body: bytes, head: bytes, *, streamed: bool) -> None:
         if entry.result is None or (entry.result.body, entry.result.head) != (body, head):
             entry.result = Result(body, head)
-        entry.error = None
+        entry.error, entry.is_borrowed = None, False
         entry.valid_at = None if entry.key.refreshes else self._now()
         entry.checked_at = None if streamed else self._now()
         if self._is_kept(entry):
@@ -291,7 +302,7 @@ class AgentCache:
 
     async def _fetch(self, entry: Entry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
-        response = await response_of(self._send(_request(entry, index), entry.key.translated))
+        response = await response_of(self._send(_request(entry.key, index), entry.key.translated))
         if response.status != 200:
             self._fail(entry, await buffered(response))
             return 0
@@ -306,9 +317,9 @@ class AgentCache:
         return max(1, entry.result.index)
 
 
-def _request(entry: Entry, index: int) -> Request:
-    key = entry.key
-    parameters = [*key.parameters, *([(b"stale", b"")] if entry.stale else [])]
+def _request(key: CacheKey, index: int) -> Request:
+    """Any server may respond, so the cache fills and follows changes without a leader, too."""
+    parameters = [*key.parameters, (b"stale", b"")]
     headers = {b"x-consul-token": key.token.encode("utf-8", "surrogateescape")} if key.token else {}
     if key.refreshes:
         parameters += [(b"index", b"%d" % index), (b"wait", b"10m")]

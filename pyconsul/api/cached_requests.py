@@ -10,7 +10,9 @@ from pyconsul.api.cached import cache_head, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.health import only_passing
 from pyconsul.api.catalog.prepared_queries import client_address
+from pyconsul.api.catalog.queries import consistency_head
 from pyconsul.api.params import read_options, reject_tenancy
+from pyconsul.api.query import ReadOptions
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import PASSING
 from pyconsul.net.http.response import Answer, Response
@@ -28,6 +30,7 @@ class _Checked(msgspec.Struct):
 
 rows_of = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _checked = msgspec.json.Decoder(_Checked).decode
+_LEVEL = b'"ConsistencyLevel":"%b","NotModified":false'
 
 
 def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[str]) -> Answer | None:
@@ -47,13 +50,13 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
     key = CacheKey(path, selectors, call.effective_token, refreshes, client, translated)
 
     async def respond() -> Answer:
-        found = await cache.get(key, control, stale=call.options.mode is ReadMode.STALE, patient=True)
+        found = await cache.get(key, control, patient=True)
         if isinstance(found, Response):
             return found
         if refreshes and 0 < call.options.index >= found.result.index:
-            query = _BlockedOnCache(cache, found, call.options.index, passing)
+            query = _BlockedOnCache(cache, found, call.options, passing)
             return BlockedRequest(call, query, wait_seconds(call.api, call.options.wait_ns))
-        return await _response(found.result, found.age, passing)
+        return await _response(found.result, found.age, call.options.mode, passing)
 
     return in_task(respond())
 
@@ -61,16 +64,16 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
 class _BlockedOnCache:
     """A ``BlockingQuery``. It goes on waiting during an outage."""
 
-    def __init__(self, cache: AgentCache, found: Found, index: int, passing: bool) -> None:
+    def __init__(self, cache: AgentCache, found: Found, options: ReadOptions, passing: bool) -> None:
         self._cache = cache
         self._entry, self._before = found.entry, found.result
-        self._index = index
+        self._options = options
         self._passing = passing
         self._watch: Watch | None = None
 
     def has_changed(self) -> bool:
         now = self._entry.result
-        return now is None or now.index > self._index or now.body != self._before.body
+        return now is None or now.index > self._options.index or now.body != self._before.body
 
     def watch(self, wake: Wake) -> Watch:
         if self._watch is None:  # it lasts until the request ends
@@ -83,12 +86,16 @@ class _BlockedOnCache:
             assert entry.error is not None
             return entry.error
         age = None if entry.error is None else self._cache.age(entry)
-        return in_task(_response(entry.result, age, self._passing))
+        return in_task(_response(entry.result, age, self._options.mode, self._passing))
 
 
-async def _response(result: Result, age: float | None, passing: bool) -> Response:
+async def _response(result: Result, age: float | None, mode: ReadMode, passing: bool) -> Response:
+    """As in Consul, it names the consistency mode of the request, not that of the fetch."""
+    head = result.head.replace(consistency_head(ReadMode.STALE), consistency_head(mode))
     body = await result.derived(PASSING, _passing_rows) if passing else result.body
-    return Response(200, body, result.head + cache_head(age is not None, int((age or 0) * 1000)), True)
+    if body.startswith(b"{"):  # the result of a prepared query repeats it
+        body = body.replace(_LEVEL % b"stale", _LEVEL % mode.value.encode())
+    return Response(200, body, head + cache_head(age is not None, int((age or 0) * 1000)), True)
 
 
 async def _passing_rows(body: bytes) -> bytes:

@@ -278,7 +278,7 @@ ROUTES = (
     ),
     Route(
         "/v1/catalog/connect/{service}",
-        GET=BlockingRead(
+        GET=CachedRead(
             connect,
             "The instances of a service that use Connect, and its proxies",
             "service:read node:read",

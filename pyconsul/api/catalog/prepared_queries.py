@@ -384,9 +384,7 @@ class PreparedRead(BlockingRead):
             query = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
             if call.query.cached and call.api.config.http.use_cache:
-                is_repeated = call.api.seen_requests.is_repeated(agent_cache_key(call))
-                if is_repeated and not call.api.consensus.leader_address():
-                    call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
+                call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
             return run_query(call, query)
 
         return respond

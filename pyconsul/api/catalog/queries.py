@@ -196,8 +196,7 @@ class CachedRead(BlockingRead):
             query = make_query(call)
             if call.query.cached and call.api.config.http.use_cache:
                 query.hit = call.api.seen_requests.is_repeated(agent_cache_key(call))
-                if query.hit:
-                    call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
+                call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
             return run_query(call, query)
 
         return respond

@@ -9,15 +9,20 @@ from functools import partial
 
 import pytest
 
+from pyconsul.agent import cached_lookups
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.api import agent_cache
+from pyconsul.api.app import App
 from pyconsul.dns import wire
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsRequest, LocalDnsBackend
+from pyconsul.dns.names import SERVICE, ParsedName
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply
-from pyconsul.errors import PyconsulError
-from pyconsul.server.backend import result_of
-from pyconsul.system.clock import seeded_random
+from pyconsul.errors import NoLeaderError, PyconsulError
+from pyconsul.net.http.response import Deferred
+from pyconsul.server.backend import ReadMeta, ReadMode, result_of
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import TimeSlices
 from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT, Got, Pair, connected
 from tests.unit.server.small_cluster import until
 
@@ -75,6 +80,49 @@ async def test_it_follows_changes_and_outlasts_an_outage(pair: Pair, target: str
     pair.connect()
     await pair.register("n3")
     assert (await eventually(pair, target, has("n3"))).headers["Age"] == "0"
+
+
+@pytest.mark.parametrize("at_server", [False, True], ids=["client agent", "server"])
+@pytest.mark.parametrize("target", [*REFRESHED, QUERY, "/v1/catalog/connect/web?cached"])
+async def test_even_the_first_read_needs_no_leader(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, target: str, at_server: bool
+) -> None:
+    def read_now(mode: ReadMode) -> ReadMeta | None:
+        return ReadMeta(False, 0, False) if mode is ReadMode.STALE else None
+
+    monkeypatch.setattr(pair.backend.consensus, "read_now", read_now)
+    monkeypatch.setattr(pair.backend.consensus, "read_then", lambda mode, done: done(NoLeaderError()))
+    if at_server:
+        api = pair.server.api(TimeSlices(SystemClock()))
+        api.config = pair.app.api.config
+        monkeypatch.setattr(pair.app, "handle", App(api).handle)
+    assert (await pair.ask(target.replace("cached", "x"))).status == 500
+    first, second = await pair.ask(target), await pair.ask(f"{target}&stale")
+    assert (first.status, first.headers["X-Cache"], second.headers["X-Cache"]) == (200, "MISS", "HIT")
+    assert [got.headers["X-Consul-Effective-Consistency"] for got in (first, second)] == ["leader", "stale"]
+
+
+async def test_in_an_outage_a_query_has_the_result_that_another_address_got(pair: Pair) -> None:
+    await pair.ask(QUERY, x_forwarded_for="10.0.0.1")
+    await pair.register("n2")
+    assert len((await pair.ask(QUERY, x_forwarded_for="10.0.0.2")).json()["Nodes"]) == 2
+    pair.disconnect()
+    pair.clock.now += 10
+    got = await pair.ask(QUERY, x_forwarded_for="10.0.0.3")
+    assert (len(got.json()["Nodes"]), got.headers["Age"]) == (2, "10")
+    assert (await pair.ask(QUERY, x_forwarded_for="10.0.0.4", cache_control="max-age=5")).status == 500
+    assert (await pair.ask(QUERY, x_forwarded_for="10.0.0.5", token="other")).status == 500
+    pair.connect()
+    assert (await pair.ask(QUERY, x_forwarded_for="10.0.0.3")).headers["X-Cache"] == "MISS"
+
+
+async def test_dns_gives_up_on_a_silent_datacenter(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cached_lookups, "SEARCH_SECONDS", 0.001)
+    pair.server.forwarder = lambda call, datacenter: Deferred()
+    request = DnsRequest("web.service.dc2.consul", wire.A, "consul", DnsSettings(use_cache=True))
+    with pytest.raises(PyconsulError, match="dc2"):
+        async with asyncio.timeout(60):
+            await cached_lookup(pair.app.cache, "dc1", "", ParsedName(SERVICE, "web", datacenter="dc2"), request)
 
 
 @pytest.mark.parametrize("seed", range(3))
