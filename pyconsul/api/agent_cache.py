@@ -30,6 +30,8 @@ from pyconsul.system.tasks import Tasks
 T = TypeVar("T")
 
 ENTRIES_MAX = 4096
+EMPTY_ENTRIES_MAX = 256
+"""A server looks at the query for a missing node again after each change of any node or service."""
 BYTES_MAX = 128 * 1024 * 1024
 COPIES = 3
 """Of a body: as it is, as rows of the stream, and what is derived from it."""
@@ -107,10 +109,16 @@ class Found(NamedTuple):
     age: float | None
 
 
-class Watch(NamedTuple):
-    """A ``WatchHandle``."""
+class Watch:
+    """A ``WatchHandle``. Once cancelled, it no longer refers to its reader, so no reference cycle remains."""
 
-    cancel: Callable[[], None]
+    def __init__(self, cancel: Callable[[], None]) -> None:
+        self._cancel: Callable[[], None] | None = cancel
+
+    def cancel(self) -> None:
+        cancel, self._cancel = self._cancel, None
+        if cancel is not None:
+            cancel()
 
 
 class AgentCache:
@@ -220,7 +228,7 @@ class AgentCache:
         entry.size = size
         if size > BYTES_MAX // 2:
             self._evict(entry)
-        while self._bytes > BYTES_MAX or len(self._entries) > ENTRIES_MAX:
+        while self._bytes > BYTES_MAX or len(self._entries) > ENTRIES_MAX or len(self._empty) > EMPTY_ENTRIES_MAX:
             self._evict(self._entries[next(iter(self._empty or self._entries))])
 
     def _evict(self, entry: Entry) -> None:

@@ -1,7 +1,7 @@
 """Reads with ``?cached``: the headers, and what a server does for its own datacenter. HTTP reference, "Cached reads".
 
-A server has the whole state in memory, and replication keeps it fresh: that is its cache. Requests are served from it as
-stale reads, and ``X-Cache`` reports a repeated one as a hit. Only the responses of prepared queries are kept.
+A server has the whole state in memory, and replication keeps it fresh: that is its cache. Requests are served from it
+as stale reads, and ``X-Cache`` reports a repeated one as a hit. Only the responses of prepared queries are kept.
 For all that comes from elsewhere there is agent_cache.py.
 """
 

@@ -99,22 +99,21 @@ class RpcClient:
 
     async def invoke(self, method: Method[A, R], argument: A, seconds_max: float | None = 5.0) -> R:
         """``call`` as a coroutine. Raises RpcError, also for the peer's failure and on timeout (None: no timeout)."""
-        future: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[tuple[RpcFailure | RpcError | None, bytes]] = asyncio.get_running_loop().create_future()
 
         def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
-            if future.done():
-                return
-            if failure is None:
-                future.set_result(result)
-            elif isinstance(failure, RpcError):
-                future.set_exception(failure)
-            else:
-                future.set_exception(RpcError(failure.text, sent=True))
+            if not future.done():
+                future.set_result((failure, result))
 
         number = self.call(method, argument, done)
         try:
             async with asyncio.timeout(seconds_max):
-                return method.read_result(await future)
+                failure, result = await future
+            if isinstance(failure, RpcError):  # all pending calls share it: raising it would keep their frames alive
+                raise RpcError(str(failure), failure.sent)
+            if failure is not None:
+                raise RpcError(failure.text, sent=True)
+            return method.read_result(result)
         except TimeoutError as error:
             raise RpcError(f"rpc {method.name} to {self.address}: i/o timeout", sent=True) from error
         except DecodeError as error:

@@ -35,17 +35,19 @@ class WatchSet:
 
     def __init__(self, wake: Wake) -> None:
         self._handles: list[WatchHandle] = []
-        self._wake = wake
+        self._wake: Wake | None = wake
 
     def add(self, handle: WatchHandle) -> None:
         self._handles.append(handle)
 
     def fire(self) -> None:
-        if self._handles:
+        wake = self._wake
+        if wake is not None:
             self.cancel()
-            self._wake()
+            wake()
 
     def cancel(self) -> None:
+        self._wake = None  # the reader refers to this set: no reference cycle may remain
         handles, self._handles = self._handles, []
         for handle in handles:
             handle.cancel()

@@ -101,6 +101,7 @@ class _InFlight:
             handle.cancel()
         if self.fetching is not None:
             self.fetching.cancel()
+            self.fetching = None  # its traceback will refer to this request
         elif self.chunks is not None:
             self.fetching = asyncio.get_running_loop().create_task(self.chunks.aclose())
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import random
 from collections.abc import AsyncIterator, Callable
 from functools import partial
@@ -216,8 +217,30 @@ async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -
         assert (await pair.ask(target)).status == 200
 
 
-async def test_names_that_do_not_exist_evict_no_others(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_cache, "ENTRIES_MAX", 4)
+@pytest.mark.parametrize("target", [HEALTH, "/v1/catalog/services?cached", "/v1/health/ingress/web?cached"])
+async def test_requests_leave_no_cycles_which_would_leak_once_frozen(pair: Pair, target: str) -> None:
+    gc.collect()
+    gc.set_debug(gc.DEBUG_SAVEALL)
+    try:
+        await pair.ask(f"{target}&index=999&wait=1ms")
+        [entry] = pair.app.cache._entries.values()
+        await until(lambda: pair.service.in_progress == 1, "it is refreshed")
+        pair.disconnect()
+        await until(lambda: entry.error and not pair.service.in_progress, "both ends have noticed")
+        await pair.app.cache.stop()
+        gc.collect()
+        left = {type(each).__name__ for each in gc.garbage}
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+    assert not left & {"BlockedRequest", "StreamQuery", "_InFlight", "ResponseBody"}
+
+
+@pytest.mark.parametrize(("limit", "value"), [("ENTRIES_MAX", 4), ("EMPTY_ENTRIES_MAX", 3)])
+async def test_names_that_do_not_exist_evict_no_others(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
+) -> None:
+    monkeypatch.setattr(agent_cache, limit, value)
     await pair.ask(HEALTH)
     for number in range(20):
         assert (await pair.ask(f"/v1/health/service/none{number}?cached")).json() == []
