@@ -111,6 +111,7 @@ def _acl(config: RuntimeConfig) -> dict[str, Any]:
             "ACLsEnabled": acl.enabled,
             "EnterpriseMeta": {},
         },
+        "ACLTokenReplication": acl.enable_token_replication,
         "ACLTokens": {
             **dict.fromkeys(("ACLAgentRecoveryToken", "ACLAgentToken", "ACLConfigFileRegistrationToken"), HIDDEN),
             **dict.fromkeys(("ACLDefaultToken", "ACLReplicationToken"), HIDDEN),

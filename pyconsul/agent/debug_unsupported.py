@@ -41,7 +41,7 @@ _AUTO_CONFIG = {
 }
 
 UNSERVED: Mapping[str, Any] = {
-    **_all(False, "ACLTokenReplication AutopilotDisableUpgradeMigration ConnectMeshGatewayWANFederationEnabled"),
+    **_all(False, "AutopilotDisableUpgradeMigration ConnectMeshGatewayWANFederationEnabled"),
     **_all(False, "DisableAnonymousSignature DisableUpdateCheck PeeringTestAllowPeerRegistrations ReadReplica"),
     **_all(True, "EnableCentralServiceConfig PeeringEnabled UseStreamingBackend"),
     **_all("", "AutopilotRedundancyZoneTag AutopilotUpgradeVersionTag Revision SegmentName"),

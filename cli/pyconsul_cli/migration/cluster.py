@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import json
 import re
 import time
+from collections.abc import Iterable
 from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from pyconsul.client.http.client import Client
+from pyconsul.client.http.client import Answer, Client
+from pyconsul.client.http.errors import AnswerError
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.version import BUILD_MARK
+from pyconsul_cli.command import CommandError
 from pyconsul_cli.migration.settings import Values, read_settings
 
 ALIVE, LEFT, FAILED = 1, 3, 4
+ACL_DISABLED = 401
 KEYRING_TRIES, KEYRING_RETRY_S = 5, 0.5
 OTHER_HOST_TIMEOUT_S = 3.0
 
@@ -80,6 +85,8 @@ class GossipKeys(NamedTuple):
 def inspect_cluster(client: Client) -> Cluster:
     """Raises ClientError."""
     itself = client.get("/v1/agent/self").json_object()
+    if not {"Config", "Member"} <= itself.keys():
+        raise AnswerError(f"{url_of(client.settings)} does not answer as an agent does")
     config, debug_config = itself["Config"], itself.get("DebugConfig") or {}
     is_leader = itself.get("Stats", {}).get("consul", {}).get("leader") == "true"
     found = Cluster(
@@ -124,6 +131,23 @@ def gossip_keys(client: Client) -> GossipKeys:
         {key for ring in rings for key in ring.get("PrimaryKeys") or ring["Keys"]},
         {key for ring in rings for key, count in ring["Keys"].items() if count >= ring["NumNodes"]},
     )
+
+
+def authorize(client: Client, resources: Iterable[str], agent: str = "") -> Answer:
+    """Asks whether the token may write each. Raises ClientError."""
+    checks = [{"Resource": each, "Access": "write", "Segment": agent if each == "agent" else ""} for each in resources]
+    return client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
+
+
+def require_rights(client: Client, resources: Iterable[str], agent: str = "") -> None:
+    """Raises CommandError unless the token may write each, or ClientError."""
+    response = authorize(client, resources, agent)
+    results = () if response.status == ACL_DISABLED else response.expect_ok().json_objects()
+    if lacking := [each["Resource"] for each in results if not each["Allow"]]:
+        raise CommandError(
+            f"the token for {url_of(client.settings)} lacks rights: write on {', '.join(lacking)}. Use a management "
+            "token"
+        )
 
 
 def voters(client: Client) -> set[str]:

@@ -14,6 +14,7 @@ from pyconsul.client.aio import LoopTransport
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.requests import Requests, encode, objects
+from pyconsul_cli.migration.cluster import ACL_DISABLED
 from pyconsul_cli.migration.diff import MARKER, TRANSACTION_BYTES_MAX, Changes, Pair, keys_to_copy
 
 TIMEOUT_S = 300.0
@@ -21,7 +22,6 @@ TIMEOUT_S = 300.0
 WAIT_S = 60.0
 ELECTION_S = 60.0
 """How long writes are retried while a cluster has no leader."""
-ACL_DISABLED = 401
 REPLACEMENT_CHARACTER = "\ufffd"
 """Replaces invalid UTF-8 in JSON."""
 

@@ -29,6 +29,7 @@ from pyconsul_cli.migration.agent_probe import AgentFiles, RpcProbe
 from pyconsul_cli.migration.arrival import await_calls, join_members, mark_nodes
 from pyconsul_cli.migration.cluster import LEFT, OTHER_HOST_TIMEOUT_S, Cluster, at_host, inspect_cluster, voters
 from pyconsul_cli.migration.preflight import check_clusters, compare_clusters
+from pyconsul_cli.migration.servers import compare_servers
 from pyconsul_cli.migration.verdict import Verdict, names
 from pyconsul_cli.progress import Progress
 from pyconsul_cli.temporary_file import temporary_file
@@ -112,7 +113,7 @@ class _Cutover:
         """The commands that the old and the new servers run."""
         self._can_transfer = target.itself.release >= TRANSFER_SINCE
         self._left: list[str] = []
-        """The servers that have left, in the order in which they can be restarted."""
+        """The servers that were told to leave, in the order in which they can be restarted."""
         self._warnings: set[str] = set()
         self._grace_from = 0.0
         """Since then, the target's leader keeps the nodes of absent agents."""
@@ -128,8 +129,9 @@ class _Cutover:
                 self._remove_follower(other)
             if not self._can_transfer:
                 self._await_reaping()
-            self._cluster.agents = inspect_cluster(self._old).agents  # some may have come or gone since the checks
+            self._update_agents()
             self._context.out(f"{one_line(name)} leaves. Nobody can write until the agents have moved.")
+            self._left.insert(0, name)
             leaving = _Leaving(lambda: self._old.settings)
             begun = self._copy(leaving)
         except (ClientError, CommandError, KeyboardInterrupt):
@@ -150,6 +152,12 @@ class _Cutover:
             f"{self._program}"
         )
         return 0
+
+    def _update_agents(self) -> None:
+        """Some may have come or left since the checks. Those that have failed since are still expected."""
+        now = inspect_cluster(self._old)
+        failed = {name: agent for name, agent in self._cluster.agents.items() if name in now.failed}
+        self._cluster.agents = failed | now.agents
 
     def _move_agents(self, begun: float, leaving: _Leaving) -> list[str]:
         """Returns those of which no call has arrived. ``begun``: when they began to drop the old leader."""
@@ -175,7 +183,8 @@ class _Cutover:
     def _restart_steps(self) -> str:
         agent = next((agent.address for agent in self._cluster.agents.values()), "")
         join = f". Then run on {self._cluster.name}: {self._program} join {agent}" if agent else ""
-        return f"start these again, in this order: {', '.join(map(one_line, self._left))}{join}"
+        ending = " (the agents' sessions and locks may end)" if self._cluster.name in self._left else ""
+        return f"restart these{ending}, in this order: {', '.join(map(one_line, self._left))}{join}"
 
     def _explain_ways_out(self, missing: list[str]) -> None:
         old, new = self._program, self._new_program
@@ -218,9 +227,11 @@ class _Cutover:
         )
 
     def _try_copy(self, probe: RpcProbe) -> None:
-        """Tries the new servers with the old state. They may need a moment to use its CA."""
+        """Tries the new servers with the old state, which has its own tokens. They may need a moment to use its CA."""
         for _ in range(TRIES):
-            if not (blockers := probe.run(self._old.settings.token, has_old_state=True).blockers):
+            blockers = compare_servers(self._old.settings, self._new.settings, self._cluster, self._target).blockers
+            blockers += probe.run(self._old.settings.token, has_old_state=True).blockers
+            if not blockers:
                 return
             time.sleep(RETRY_S)
         self._context.err("The old servers go on as before. The new ones have a copy of their state.")
@@ -252,13 +263,13 @@ class _Cutover:
 
         def is_out() -> bool:
             if leaving.error is not None:
+                self._left.remove(name)
                 raise leaving.error
             members = old.get("/v1/agent/members").json_objects()
             return any(each["Name"] == name and each["Status"] == LEFT for each in members) or not _has_leader(old)
 
         _until(is_out)
         begun = time.monotonic()
-        self._left.insert(0, name)
         if self._can_transfer:
             self._transfer_leadership()
         copied = seen = 0

@@ -2,24 +2,15 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 
 from pyconsul.client.http.client import Client
-from pyconsul.client.http.errors import ClientError
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.migration.agent_probe import silent_members
 from pyconsul_cli.migration.arrival import is_synced
-from pyconsul_cli.migration.cluster import (
-    OTHER_HOST_TIMEOUT_S,
-    Cluster,
-    at_host,
-    gossip_keys,
-    inspect_cluster,
-    voters,
-)
-from pyconsul_cli.migration.settings import compare_settings
+from pyconsul_cli.migration.cluster import Cluster, gossip_keys, require_rights, voters
+from pyconsul_cli.migration.servers import compare_servers
 from pyconsul_cli.migration.state_check import check_state
 from pyconsul_cli.migration.verdict import Verdict, names
 
@@ -44,7 +35,8 @@ def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -
     if old.itself.is_ours == new.itself.is_ours:
         raise CommandError("-agents moves them between Consul and pyconsul, and both clusters are of the same kind")
     for client, cluster in ((source, old), (target, new)):
-        _require_rights(client, cluster)
+        if cluster.settings.get("acl.enabled"):  # lists that are filtered by ACLs look complete
+            require_rights(client, RIGHTS, cluster.name)
     if not old.is_leader:
         leader = source.get("/v1/status/leader").json()
         name = next((name for name, server in old.servers.items() if server.rpc_address == leader), "")
@@ -64,23 +56,9 @@ def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -
         raise CommandError(f"both clusters have a node {taken[0]!r}: start the new server with another -node")
 
 
-def _require_rights(client: Client, cluster: Cluster) -> None:
-    """Lists that are filtered by ACLs look complete."""
-    if not cluster.settings.get("acl.enabled"):
-        return
-    checks = [
-        {"Resource": each, "Access": "write", "Segment": cluster.name if each == "agent" else ""} for each in RIGHTS
-    ]
-    response = client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
-    if lacking := [each["Resource"] for each in response.expect_ok().json_objects() if not each["Allow"]]:
-        raise CommandError(
-            f"the token for {cluster.url} lacks rights: write on {', '.join(lacking)}. Use a management token"
-        )
-
-
 def compare_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -> Verdict:
     """Raises ClientError."""
-    verdict = _compare_servers(target, old, new)
+    verdict = compare_servers(source.settings, target.settings, old, new)
     verdict.blockers += _gossip_blockers(source, target, old, new)
     verdict.losses += [
         f"datacenter {datacenter!r} cannot be asked until the new servers join it: see the command join -wan"
@@ -93,34 +71,8 @@ def compare_clusters(source: Client, target: Client, old: Cluster, new: Cluster)
     verdict.add(_check_agents(old, new))
     verdict.losses += _ending_with_servers(source, old)
     if old.settings.get("acl.enabled"):
+        verdict.blockers += _global_tokens_missing(source)
         verdict.losses += _unknown_with_acls(source, old)
-    return verdict
-
-
-def _compare_servers(target: Client, old: Cluster, new: Cluster) -> Verdict:
-    """Agents call all new servers, and each has a configuration of its own."""
-    settings, unasked = {new.name: new.settings}, []
-    for name in sorted(new.servers.keys() - {new.name}):
-        with Client(at_host(target.settings, new.servers[name].host)) as client:
-            client.timeout_s = OTHER_HOST_TIMEOUT_S
-            try:
-                other = inspect_cluster(client)
-            except ClientError:
-                other = new
-        if other.name == name:
-            settings[name] = other.settings
-        else:
-            unasked.append(name)
-    verdict = Verdict()
-    each = {name: compare_settings(old.settings, values, "{}") for name, values in settings.items()}
-    for name, values in settings.items():
-        alike = names([other for other in settings if each[other] == each[name]])
-        verdict.add(compare_settings(old.settings, values, alike))
-    if unasked:
-        verdict.losses.append(
-            f"the settings of {names(unasked)} are unknown, because their HTTP API cannot be asked from here: see "
-            f"that they are those of {new.name}"
-        )
     return verdict
 
 
@@ -170,6 +122,16 @@ def _ending_with_servers(source: Client, old: Cluster) -> Iterator[str]:
             yield f"service {service!r} on {name} ends with that server: register it at a client agent"
         if own := [session["Name"] or session["ID"] for session in sessions if session["Node"] == name]:
             yield f"the sessions of {name} end with that server, and so do their locks: {names(own)}"
+
+
+def _global_tokens_missing(source: Client) -> Iterator[str]:
+    """The new servers of a secondary datacenter cannot ask the primary yet."""
+    replication = source.get("/v1/acl/replication").json_object()
+    if replication["Enabled"] and not replication["ReplicatedTokenIndex"]:
+        yield (
+            f"only datacenter {replication['SourceDatacenter']!r} has the global tokens, so the new servers would not "
+            "know them: give the old ones acl.enable_token_replication and acl.tokens.replication first"
+        )
 
 
 def _unknown_with_acls(source: Client, old: Cluster) -> Iterator[str]:

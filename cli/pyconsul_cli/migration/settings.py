@@ -15,6 +15,7 @@ from pyconsul_cli.migration.verdict import Verdict
 Values = dict[str, Any]
 """By configuration key. A setting that a server does not show is missing."""
 
+OLD_SERVERS = "the old servers"
 RPC_TLS = "tls.internal_rpc."
 AUTO_CONFIG = "auto_config.authorization."
 _FIELDS_OF_AUTO_CONFIG = (
@@ -79,6 +80,7 @@ SETTINGS = (
     Setting("acl.down_policy", "ACLResolverSettings.ACLDownPolicy ACLDownPolicy", "extend-cache", _same, True),
     Setting("acl.enable_key_list_policy", "ACLEnableKeyListPolicy", False, _same, True),
     Setting("acl.enable_token_persistence", "ACLTokens.EnablePersistence ACLEnableTokenPersistence", False),
+    Setting("acl.enable_token_replication", "ACLTokenReplication", False),
     Setting("acl.token_ttl", "ACLResolverSettings.ACLTokenTTL ACLTokenTTL", "30s"),
     Setting("acl.policy_ttl", "ACLResolverSettings.ACLPolicyTTL ACLPolicyTTL", "30s"),
     Setting("acl.role_ttl", "ACLResolverSettings.ACLRoleTTL ACLRoleTTL", "0s"),
@@ -92,7 +94,7 @@ SETTINGS = (
         Setting(RPC_TLS + snake_case(name), f"TLS.InternalRPC.{name} {name}", False, _same, True)
         for name in ("VerifyOutgoing", "VerifyServerHostname")
     ),
-    Setting(f"{RPC_TLS}tls_min_version", "TLS.InternalRPC.TLSMinVersion TLSMinVersion", "TLSv1_2"),
+    Setting(f"{RPC_TLS}tls_min_version", "TLS.InternalRPC.TLSMinVersion TLSMinVersion", "TLSv1_2", _also),
     Setting("tls.https.verify_incoming", "TLS.HTTPS.VerifyIncoming VerifyIncomingHTTPS", False, _also),
     Setting("auto_encrypt.allow_tls", "AutoEncryptAllowTLS", False, _also, True),
     Setting(f"{AUTO_CONFIG}enabled", "AutoConfig.Authorizer.Enabled", False, _also, True),
@@ -163,7 +165,11 @@ def is_hidden(value: Any) -> bool:
     return value == HIDDEN or (isinstance(value, list) and HIDDEN in value)
 
 
-def compare_settings(old: Values, new: Values, name: str) -> Verdict:
+def compared_values(values: Values) -> tuple[str, ...]:
+    return tuple(json.dumps(values.get(setting.key)) for setting in SETTINGS if setting.suffices)
+
+
+def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SERVERS) -> Verdict:
     """``name``: of the new server."""
     verdict = Verdict()
     for key, _, _, suffices, blocks in SETTINGS:
@@ -172,6 +178,6 @@ def compare_settings(old: Values, new: Values, name: str) -> Verdict:
         if key not in old or key not in new or is_hidden(old[key]) or is_hidden(new[key]):
             verdict.losses.append(f"{key} cannot be compared, because a server does not show it: see that it is equal")
         elif not suffices(old[key], new[key]):
-            line = f"{key} is {json.dumps(old[key])} at the old servers, and {json.dumps(new[key])} at {name}"
+            line = f"{key} is {json.dumps(old[key])} at {old_name}, and {json.dumps(new[key])} at {name}"
             (verdict.blockers if blocks else verdict.losses).append(line)
     return verdict

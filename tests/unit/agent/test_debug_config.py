@@ -79,6 +79,7 @@ def test_what_is_no_secret_is_told() -> None:
     found = shown("-hcl", more)
     assert found["Watches"][1] == {"type": "key", "key": "a"}
     assert found["Checks"][2]["HTTP"] == "http://hidden@c/d"
+    assert shown("-hcl", "acl { enable_token_replication = true }")["ACLTokenReplication"] is True
 
 
 def test_collectors_find_out_whether_there_are_metrics_for_prometheus() -> None:

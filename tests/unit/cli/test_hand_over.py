@@ -19,7 +19,7 @@ from pyconsul.state.archive.state_reader import SKIPPED
 from pyconsul.testing.memory_server import server
 from pyconsul.version import BUILD_TAG
 from pyconsul_cli.command import Context
-from pyconsul_cli.migration import arrival, cluster, cutover, preflight, state_check
+from pyconsul_cli.migration import arrival, cluster, cutover, preflight, servers, state_check
 from pyconsul_cli.migration.agent_probe import RpcProbe
 from pyconsul_cli.migration.settings import SETTINGS, compare_settings, read_settings
 from pyconsul_cli.migration.verdict import Verdict
@@ -27,7 +27,7 @@ from tests.unit.cli.canned_agent import CannedAgent, Run
 
 CONSUL = "1.16.1:98e0a3e5"
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="
-UNASKED = "are unknown, because their HTTP API cannot be asked from here: see that they are those of new1"
+UNASKED = "are unknown, because their HTTP API cannot be asked from here: see that they are those of"
 
 
 def debug_config(layout: int = 0, **given: Any) -> dict[str, Any]:
@@ -69,6 +69,7 @@ class Cluster(CannedAgent):
         self.says("GET /v1/connect/ca/configuration", {"Provider": "consul"})
         self.says("GET /v1/snapshot", b"the state")
         self.says("POST /v1/internal/acl/authorize", [])
+        self.says("GET /v1/acl/replication", {"Enabled": False})
         for path in ("session/list", "catalog/nodes", *(f"config/{kind}" for kind in KINDS)):
             self.says(f"GET /v1/{path}", [])
         for each in self.names:
@@ -123,7 +124,8 @@ def test_what_would_stop_is_named_before_anything_is_done(two: tuple[Cluster, Cl
         f"Target: http://{new.address}, 3 servers, 0 client agents",
         "This will not work afterwards:",
         "  limits.kv_max_value_size is 1000000 at the old servers, and 524288 at new1",
-        f"  the settings of new2, new3 {UNASKED}",
+        f"  the settings of old2, old3 {UNASKED} old1",
+        f"  the settings of new2, new3 {UNASKED} new1",
         "  datacenter 'dc2' cannot be asked until the new servers join it: see the command join -wan",
         "  api-gateway 'edge': API gateways get no routes",
         "  service-defaults 'web': transparent proxies do not work",
@@ -156,6 +158,7 @@ def test_what_would_stop_is_named_before_anything_is_done(two: tuple[Cluster, Cl
         ("limits.rpc_max_conns_per_client", 0, False),
         ("limits.txn_max_req_len", 600_000, False),
         ("session_ttl_min", "1s", False),
+        ("tls.internal_rpc.tls_min_version", "TLSv1_3", False),
     ],
 )
 def test_a_setting_that_the_new_servers_lack_is_named(layout: int, key: str, value: Any, blocks: bool) -> None:
@@ -263,6 +266,7 @@ def test_the_printed_configuration_is_valid_and_needs_no_target(
         layout,
         acl__enabled=True,
         acl__default_policy="deny",
+        acl__enable_token_replication=True,
         primary_datacenter="dc0",
         dns_config__service_ttl={"*": "5s", 'a"b': "1s"},
         limits__kv_max_value_size=1_000_000,
@@ -277,14 +281,16 @@ def test_the_printed_configuration_is_valid_and_needs_no_target(
     (tmp_path / "new.hcl").write_text(f'{out}bind_addr = "127.0.0.1"')
     config = validate_files([str(tmp_path / "new.hcl")])
     assert config.encrypt_key and config.acl.default_policy == "deny" and config.primary_datacenter == "dc1"
+    assert config.acl.enable_token_replication
     assert config.limits.kv_max_value_size == 1_000_000 and config.dns.service_ttl == {"*": 5, 'a"b': 1}
 
 
-def test_only_agents_whose_call_has_arrived_have_moved(
-    two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def movable(two: tuple[Cluster, Cluster], monkeypatch: pytest.MonkeyPatch) -> tuple[Cluster, Cluster]:
+    """One old server, whose leaving takes no time."""
     old, new = two
-    old.says("GET /v1/agent/members", [old.members[0], *old.members[3:]])
+    del old.members[1:3]
+    old.says("GET /v1/agent/members", old.members)
     old.says("GET /v1/operator/raft/configuration", {"Servers": [{"Node": "old1", "Voter": True}]})
     old.says("GET /v1/kv/", b"No cluster leader", 500)
     old.says("PUT /v1/agent/leave", b"")
@@ -294,6 +300,11 @@ def test_only_agents_whose_call_has_arrived_have_moved(
     monkeypatch.setattr(cutover, "GRACE_S", math.inf)
     for module, name in ((arrival, "PATIENCE_S"), (arrival, "POLL_S"), (cutover, "LATE_S")):
         monkeypatch.setattr(module, name, 0.0)
+    return two
+
+
+def test_only_agents_whose_call_has_arrived_have_moved(movable: tuple[Cluster, Cluster], run: Run) -> None:
+    old, new = movable
 
     def move(second: dict[str, str]) -> tuple[int, str, str]:
         synced = {arrival.SEGMENT: ""}
@@ -307,6 +318,92 @@ def test_only_agents_whose_call_has_arrived_have_moved(
     assert step["Node"]["Node"] == {"Node": "web1", "Meta": {arrival.SEGMENT: "", arrival.MARK: "waiting"}}
     code, out, _ = move({})
     assert code == 0 and "Moved 2 client agents" in out
+
+
+def test_an_agent_that_fails_after_the_checks_has_not_moved(
+    movable: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = movable
+    new.says("GET /v1/catalog/nodes", [{"Node": "web1", "Meta": {arrival.SEGMENT: ""}}])
+    old.members[-1]["Status"] = cluster.FAILED
+    monkeypatch.setattr(Context, "confirm", lambda *_: not old.says("GET /v1/agent/members", old.members))
+    code, out, _ = run("migrate", f"-from=http://{old.address}", "-agents", environ=new.environ)
+    assert code == 1 and "These have not come: web2\n" in out
+
+
+def test_the_way_back_names_a_leader_that_is_still_leaving(
+    movable: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = movable
+
+    def interrupted(_: Client) -> bool:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(cutover, "_has_leader", interrupted)
+    monkeypatch.setattr(cutover._Leaving, "start", cutover._Leaving.run)
+    code, _, err = run("migrate", f"-from=http://{old.address}", "-agents", "-overwrite", environ=new.environ)
+    assert code == 130 and "sessions and locks may end), in this order: old1. " in err
+
+
+@pytest.mark.parametrize(("index", "code"), [(0, 1), (12, 0)])
+def test_a_secondary_datacenter_needs_the_global_tokens(
+    movable: tuple[Cluster, Cluster], run: Run, index: int, code: int
+) -> None:
+    old, new = movable
+    new.says("GET /v1/catalog/nodes", [{"Node": name, "Meta": {arrival.SEGMENT: ""}} for name in ("web1", "web2")])
+    for each in movable:
+        each.configure(acl__enabled=True)
+    old.says("GET /v1/acl/replication", {"Enabled": True, "SourceDatacenter": "dc0", "ReplicatedTokenIndex": index})
+    ended, _, err = run("migrate", f"-from=http://{old.address}", "-agents", "-overwrite", environ=new.environ)
+    assert ended == code and ("enable_token_replication" in err) == bool(code)
+    assert ("PUT /v1/agent/leave" in old.requests) != bool(code)
+
+
+def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
+    movable: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = movable
+    for each in movable:
+        each.configure(acl__enabled=True)
+    monkeypatch.setattr(cutover, "RETRY_S", 0.0)
+    monkeypatch.setattr(Context, "confirm", lambda *_: not new.says("GET /v1/acl/token/self", {"SecretID": "secret"}))
+    code, out, err = run("migrate", f"-from=http://{old.address}", "-agents", environ=new.environ)
+    assert code == 1 and "acl.tokens.default of new1 is not" in err and "secret" not in out + err
+    assert "PUT /v1/agent/leave" not in old.requests
+
+
+def test_each_old_server_is_compared_with_each_new_one() -> None:
+    def one(token: str | None = "", watches: int = 0, **given: Any) -> servers.Server:
+        return servers.Server(read_settings(debug_config(**given)), token, bool(watches))
+
+    old = {"old1": one("dns"), "old2": one(auto_encrypt__allow_tls=True, watches=1)}
+    new = {"new1": one("dns"), "new2": one(None), "new3": one(auto_encrypt__allow_tls=True)}
+    verdict = servers.compare(old, new)
+    assert verdict.blockers == ["auto_encrypt.allow_tls is true at old2, and false at new1, new2"]
+    assert [line.partition(":")[0] for line in verdict.losses] == [
+        "new3 lack the old servers' acl.tokens.default",
+        "the watches of old2 end with that server",
+    ]
+    assert servers.compare({"old1": one("dns", 1)}, {"new1": one("dns", 1)}) == Verdict()
+
+
+@pytest.mark.parametrize("way", ["-agents", "-snapshot", "-print-config"])
+def test_an_address_of_another_program_is_named(two: tuple[Cluster, Cluster], run: Run, way: str) -> None:
+    old, new = two
+    old.says("GET /v1/agent/self", {"status": "ok"})
+    code, _, err = run("migrate", f"-from=http://{old.address}", way, environ=new.environ)
+    assert code == 1 and f"http://{old.address} does not answer as an agent does" in err
+
+
+@pytest.mark.parametrize(("allowed", "code"), [(False, 1), (True, 2)])
+def test_a_snapshot_is_not_possible_without_the_right_to_it(
+    two: tuple[Cluster, Cluster], run: Run, allowed: bool, code: int
+) -> None:
+    old, new = two
+    old.says("GET /v1/agent/self", b"Permission denied", 403)
+    old.says("POST /v1/internal/acl/authorize", [{"Resource": "acl", "Allow": allowed}])
+    ended, _, err = run("migrate", f"-from=http://{old.address}", "-snapshot", "-check", environ=new.environ)
+    assert ended == code and (f"{old.address} lacks rights: write on acl" in err) != allowed
 
 
 def test_a_server_that_cannot_be_asked_leaves_by_hand(
@@ -330,7 +427,7 @@ def test_a_server_that_cannot_be_asked_leaves_by_hand(
     assert code == 1
     assert said.count("leaves. The others go on.") == said.count("Run there") == 2
     # The leader cannot be asked, either.
-    assert "Nothing has moved. To go on as before, start these again, in this order: old2, old3. " in err
+    assert "Nothing has moved. To go on as before, restart these, in this order: old2, old3. " in err
 
 
 def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(

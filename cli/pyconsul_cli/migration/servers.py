@@ -1,0 +1,96 @@
+"""Compares each old server with each new one: agents call them all, and each has a configuration of its own."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from copy import copy
+from typing import NamedTuple
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.settings import Settings
+from pyconsul_cli.migration.cluster import OTHER_HOST_TIMEOUT_S, Cluster, at_host, authorize, inspect_cluster
+from pyconsul_cli.migration.settings import OLD_SERVERS, Values, compare_settings, compared_values
+from pyconsul_cli.migration.verdict import Verdict, names
+
+
+class Server(NamedTuple):
+    """``default_token``: its secret; empty if there is none, None if the server's state does not have it."""
+
+    settings: Values
+    default_token: str | None
+    has_watches: bool
+
+
+def compare_servers(source: Settings, target: Settings, old: Cluster, new: Cluster) -> Verdict:
+    """Raises ClientError."""
+    found = _ask_servers(source, old), _ask_servers(target, new)
+    verdict = compare(*found)
+    for cluster, asked in zip((old, new), found, strict=True):
+        if unasked := sorted(cluster.servers.keys() - asked.keys()):
+            verdict.losses.append(
+                f"the settings of {names(unasked)} are unknown, because their HTTP API cannot be asked from here: see "
+                f"that they are those of {cluster.name}"
+            )
+    return verdict
+
+
+def compare(old: dict[str, Server], new: dict[str, Server]) -> Verdict:
+    verdict = Verdict()
+    for theirs, old_names in _alike(old):
+        for ours, new_names in _alike(new):
+            old_name = OLD_SERVERS if len(old_names) == len(old) else names(old_names)
+            verdict.add(compare_settings(theirs, ours, names(new_names), old_name))
+    tokens = {server.default_token for server in old.values()} - {"", None}
+    if other := [name for name, server in new.items() if server.default_token not in {"", None, *tokens}]:
+        verdict.blockers.append(
+            f"acl.tokens.default of {names(other)} is not that of the old servers: requests without a token would get "
+            "its rights"
+        )
+    if tokens and (lacking := [name for name, server in new.items() if server.default_token == ""]):
+        verdict.losses.append(
+            f"{names(lacking)} lack the old servers' acl.tokens.default: their DNS, and HTTP without a token, see less"
+        )
+    if not any(server.has_watches for server in new.values()):
+        verdict.losses += [
+            f"the watches of {name} end with that server: copy them to a new one"
+            for name, server in old.items()
+            if server.has_watches
+        ]
+    return verdict
+
+
+def _alike(servers: dict[str, Server]) -> list[tuple[Values, list[str]]]:
+    """Groups the names of servers that do not differ in a setting that is compared."""
+    groups: dict[tuple[str, ...], tuple[Values, list[str]]] = {}
+    for name, server in servers.items():
+        groups.setdefault(compared_values(server.settings), (server.settings, []))[1].append(name)
+    return list(groups.values())
+
+
+def _ask_servers(settings: Settings, cluster: Cluster) -> dict[str, Server]:
+    """Those whose HTTP API answers at the same port."""
+    found = {cluster.name: _server(settings, cluster)}
+    for name in cluster.servers.keys() - {cluster.name}:
+        with suppress(ClientError), Client(at_host(settings, cluster.servers[name].host)) as client:
+            client.timeout_s = OTHER_HOST_TIMEOUT_S
+            if (other := inspect_cluster(client)).name == name:
+                found[name] = _server(client.settings, other)
+    return dict(sorted(found.items()))
+
+
+def _server(settings: Settings, seen: Cluster) -> Server:
+    token = _default_token(settings) if seen.settings.get("acl.enabled") else ""
+    return Server(seen.settings, token, bool(seen.debug_config.get("Watches")))
+
+
+def _default_token(settings: Settings) -> str | None:
+    """``DebugConfig`` hides even whether there is one."""
+    settings = copy(settings)
+    settings.token = ""
+    with Client(settings) as client:
+        response = client.request("GET", "/v1/acl/token/self")
+        if response.status != 200:
+            return None if authorize(client, ["acl"]).status == 403 else ""
+    secret: str = response.json_object()["SecretID"]
+    return "" if secret == "anonymous" else secret
