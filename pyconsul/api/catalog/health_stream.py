@@ -148,13 +148,9 @@ class StreamQuery:
 async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:
     """The index and the JSON list of all instances, after each piece that ends with an index. Raises DecodeError."""
     rows: dict[tuple[str, str], bytes] = {}
-    unpacker, index = msgpack.Unpacker(), None
+    rest, index = b"", None
     async for piece in pieces:
-        try:
-            unpacker.feed(piece)
-            values = list(unpacker)
-        except (ValueError, msgpack.UnpackException) as error:
-            raise DecodeError(f"unreadable change of instances: {error}") from error
+        values, rest = _unpack(rest + piece)
         for value in values:
             index = None
             match value:
@@ -169,3 +165,16 @@ async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, 
         if values and index is not None:
             rows = dict(sorted(rows.items()))
             yield index, b"[%b]" % b",".join(rows.values())
+
+
+def _unpack(data: bytes) -> tuple[list[object], bytes]:
+    """The complete values, and the rest. An ``Unpacker`` takes too much memory for each stream to keep one."""
+    unpacker, values, end = msgpack.Unpacker(read_size=len(data) + 1), [], 0
+    try:
+        unpacker.feed(data)
+        for value in unpacker:
+            values.append(value)
+            end = unpacker.tell()
+    except (ValueError, msgpack.UnpackException) as error:
+        raise DecodeError(f"unreadable change of instances: {error}") from error
+    return values, data[end:]

@@ -5,15 +5,18 @@ from __future__ import annotations
 import asyncio
 import gc
 import random
+import tracemalloc
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 
+import msgpack
 import pytest
 
 from pyconsul.agent import cached_lookups
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.api import agent_cache
 from pyconsul.api.app import App
+from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.dns import wire
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsRequest, LocalDnsBackend
 from pyconsul.dns.names import SERVICE, ParsedName
@@ -234,6 +237,22 @@ async def test_requests_leave_no_cycles_which_would_leak_once_frozen(pair: Pair,
         gc.set_debug(0)
         gc.garbage.clear()
     assert not left & {"BlockedRequest", "StreamQuery", "_InFlight", "ResponseBody"}
+
+
+@pytest.mark.parametrize("size", [1, 5, 1000])
+async def test_a_waiting_stream_holds_little_memory(size: int) -> None:
+    data = b"".join(map(msgpack.packb, [["n2", "a", b"2"], ["n1", "a", b"1"], 70_000]))
+
+    async def pieces() -> AsyncIterator[bytes]:
+        for at in range(0, len(data), size):
+            yield data[at : at + size]
+
+    tracemalloc.start()
+    try:
+        found = [(each, tracemalloc.get_traced_memory()[0] < 30_000) async for each in read_stream(pieces())]
+    finally:
+        tracemalloc.stop()
+    assert found == [((70_000, b"[1,2]"), True)]
 
 
 @pytest.mark.parametrize(("limit", "value"), [("ENTRIES_MAX", 4), ("EMPTY_ENTRIES_MAX", 3)])
