@@ -184,7 +184,10 @@ class _Cutover:
         agent = next((agent.address for agent in self._cluster.agents.values()), "")
         join = f". Then run on {self._cluster.name}: {self._program} join {agent}" if agent else ""
         ending = " (the agents' sessions and locks may end)" if self._cluster.name in self._left else ""
-        return f"restart these{ending}, in this order: {', '.join(map(one_line, self._left))}{join}"
+        steps = f"restart these{ending}, in this order: {', '.join(map(one_line, self._left))}{join}"
+        if len(self._left) > 1:  # the agents' gossip can mark a restarted server as left again
+            steps += f"\n     Restart again any that {self._program} operator raft list-peers does not list in a minute"
+        return steps
 
     def _explain_ways_out(self, missing: list[str]) -> None:
         old, new = self._program, self._new_program

@@ -428,6 +428,7 @@ def test_a_server_that_cannot_be_asked_leaves_by_hand(
     assert said.count("leaves. The others go on.") == said.count("Run there") == 2
     # The leader cannot be asked, either.
     assert "Nothing has moved. To go on as before, restart these, in this order: old2, old3. " in err
+    assert "Restart again any that consul operator raft list-peers does not list" in err
 
 
 def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
