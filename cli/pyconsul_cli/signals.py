@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from contextlib import contextmanager
 
@@ -43,3 +44,24 @@ def on_end_signals(handler: Callable[[int, FrameType | None], None]) -> Iterator
     finally:
         for number, previous in before.items():
             signal.signal(number, previous)
+
+
+@contextmanager
+def outlasting_the_terminal() -> Iterator[None]:
+    """For work that must not stop halfway. After SIGHUP it goes on, and its output to a terminal is discarded.
+
+    SIGTERM raises KeyboardInterrupt, so that it can say how far it came.
+    """
+
+    def on_hangup(number: int, frame: FrameType | None) -> None:
+        with open(os.devnull, "wb") as nowhere:
+            for descriptor in terminals:
+                os.dup2(nowhere.fileno(), descriptor)
+
+    terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
+    before = signal.signal(signal.SIGHUP, on_hangup)
+    try:
+        with on_end_signals(signal.default_int_handler):
+            yield
+    finally:
+        signal.signal(signal.SIGHUP, before)

@@ -32,6 +32,7 @@ from pyconsul_cli.migration.preflight import check_clusters, compare_clusters
 from pyconsul_cli.migration.servers import compare_servers
 from pyconsul_cli.migration.verdict import Verdict, names
 from pyconsul_cli.progress import Progress
+from pyconsul_cli.signals import outlasting_the_terminal
 from pyconsul_cli.temporary_file import temporary_file
 from pyconsul_cli.terminal import one_line
 
@@ -78,7 +79,8 @@ def cut_over(context: Context, source: Settings, target: Settings) -> int:
             f"\nReplace the whole state of {new_cluster.url}, and move the agents to it?"
         ):
             raise CommandError("Nothing was changed.")
-        return _Cutover(context, old, new, old_cluster, new_cluster).run(probe, verdict)
+        with outlasting_the_terminal():
+            return _Cutover(context, old, new, old_cluster, new_cluster).run(probe, verdict)
 
 
 def _leader_of(source: Settings) -> Settings:

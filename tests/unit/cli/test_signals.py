@@ -23,3 +23,27 @@ def test_a_command_survives_them_and_its_child_does_not(agent: CannedAgent) -> N
         check=False,
     )
     assert (done.returncode, done.stderr) == (1, b"Error executing handler: signal: user defined signal 1\n")
+
+
+WORK = """
+import os, signal, sys
+from pyconsul_cli.signals import outlasting_the_terminal
+with outlasting_the_terminal():
+    print("begun", flush=True)
+    sys.stdin.read()
+    print("to a terminal that is gone", flush=True)
+    try:
+        signal.raise_signal(signal.SIGTERM)
+    except KeyboardInterrupt:
+        sys.exit(7)
+"""
+
+
+def test_work_goes_on_without_its_terminal_and_can_report_sigterm() -> None:
+    ours, theirs = os.openpty()
+    with subprocess.Popen([sys.executable, "-c", WORK], stdin=subprocess.PIPE, stdout=theirs) as child:
+        os.close(theirs)
+        with open(ours, "rb") as terminal:
+            assert terminal.readline().strip() == b"begun"
+        child.send_signal(signal.SIGHUP)
+    assert child.returncode == 7
