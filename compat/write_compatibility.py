@@ -48,6 +48,10 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | rules without effect | come with [a warning](reference/access-control.md#mistakes-in-rules) |
 | a service or check that an agent registers | needs permission for what it replaces, and for what an alias shows |
 | DNS: AAAA of a service or node whose address is a host name | the name's AAAA records. Consul asks for A |
+| DNS: a host with IPv4 and IPv6 | ANY gives both, and SRV without translation the main address. Consul prefers IPv6 |
+| DNS: a prepared query with `use_cache`, without `cache_max_age` | is cached for outages only; in Consul for days |
+| `/v1/acl/…` at a client agent without `acl.enabled` | is forwarded to the servers. Consul responds with 401 |
+| a script check that times out | obeys `failures_before_critical`. In Consul it is critical at once |
 | DNS: an address that nobody has, below `arpa` | NXDOMAIN. Consul says SERVFAIL |
 | a session that locks more than 8,000 keys | is refused the next one. Consul has no limit |
 | a JSON body of more than 2 MiB or 20,000 values | is refused. Consul has no limit, except for keys |

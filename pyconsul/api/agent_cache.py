@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 from urllib.parse import quote, urlencode
 
 from pyconsul.api.blocking import Wake, buffered, response_of
-from pyconsul.api.cached import AGE_SECONDS_MAX, CacheControl
+from pyconsul.api.cached import AGE_SECONDS_MAX, FILLS_CACHE, CacheControl
 from pyconsul.api.catalog.health_stream import STREAMING_HEAD, SUBSCRIBE, read_stream
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
@@ -89,7 +89,7 @@ class Entry:
         self.key = key
         self.rate = rate
         self.result: Result | None = None
-        self.is_borrowed = False
+        self.is_borrowed = self.wants_current = False
         self.error: Response | None = None
         self.valid_at: float | None = None
         self.checked_at: float | None = None
@@ -139,11 +139,13 @@ class AgentCache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    async def get(self, key: CacheKey, control: CacheControl, *, patient: bool) -> Found | Response:
+    async def get(
+        self, key: CacheKey, control: CacheControl, *, patient: bool, current: bool = False
+    ) -> Found | Response:
         """The result, or the error response.
 
         ``control`` applies to reads that are not refreshed. ``patient``: it waits for the fetch of such a read even if
-        ``stale-if-error`` would allow the old result.
+        ``stale-if-error`` would allow the old result. ``current``: a fetch for this read sees all earlier writes.
         """
         entry = self._entry(key)
         is_fresh = entry.result is not None and self._is_fresh(entry, control)
@@ -152,7 +154,7 @@ class AgentCache:
             return Found(entry, entry.result, self.age(entry))
         will_do = entry.result is not None and (key.refreshes or is_fresh)
         may_be_old = will_do or (entry.result is not None and self.age(entry) < control.stale_if_error)
-        outcome = asyncio.Event()
+        outcome, entry.wants_current = asyncio.Event(), current
         watch = self.watch(entry, outcome.set)
         try:
             with suppress(TimeoutError):
@@ -310,7 +312,10 @@ class AgentCache:
 
     async def _fetch(self, entry: Entry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
-        response = await response_of(self._send(_request(entry.key, index), entry.key.translated))
+        request = _request(entry.key, index)
+        if entry.wants_current:
+            request.headers[FILLS_CACHE], entry.wants_current = b"", False
+        response = await response_of(self._send(request, entry.key.translated))
         if response.status != 200:
             self._fail(entry, await buffered(response))
             return 0

@@ -1,7 +1,7 @@
 """Reads with ``?cached``: the headers, and what a server does for its own datacenter. HTTP reference, "Cached reads".
 
-A server has the whole state in memory, and replication keeps it fresh: that is its cache. Requests are served from it
-as stale reads, and ``X-Cache`` reports a repeated one as a hit. Only the responses of prepared queries are kept.
+A server has the whole state in memory, and replication keeps it fresh: that is its cache. A repeated request is served
+from it as a stale read, and ``X-Cache`` reports a hit. Only the responses of prepared queries are kept.
 For all that comes from elsewhere there is agent_cache.py.
 """
 
@@ -19,6 +19,9 @@ from pyconsul.system.clock import Clock
 REQUESTS_MAX = 10_000
 AGE_SECONDS_MAX = 3 * 24 * 3600.0
 """Of a response that is not refreshed."""
+
+FILLS_CACHE = b"Fills-Cache"
+"""Header of a stale read that should be current if there is a leader. Format 4; older servers ignore it."""
 
 _is_integer = re.compile(r"[+-]?[0-9]+").fullmatch
 

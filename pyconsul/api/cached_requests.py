@@ -50,7 +50,7 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
     key = CacheKey(path, selectors, call.effective_token, refreshes, client, translated)
 
     async def respond() -> Answer:
-        found = await cache.get(key, control, patient=True)
+        found = await cache.get(key, control, patient=True, current=call.options.mode is not ReadMode.STALE)
         if isinstance(found, Response):
             return found
         if refreshes and 0 < call.options.index >= found.result.index:

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from pyconsul.api.cached import parse_cache_control
+import msgspec
+
+from pyconsul.api.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.query import DEFAULT_OPTIONS, Query, ReadOptions
 from pyconsul.codec import numbers
@@ -109,3 +111,13 @@ def agent_cache_key(call: Call) -> Hashable:
     """The cache key for ``?cached``. It ignores ``passing``. Client agents do not share entries."""
     selectors = frozenset(pair for pair in call.query.selectors if pair[0] != b"passing")
     return call.api.backend.node_name, call.access_rules, call.argument, selectors
+
+
+def set_cached_mode(call: Call, *, hit: bool) -> None:
+    """Sets the mode of a read with ``?cached``, or of one that fills another agent's cache.
+
+    A miss sees all earlier writes while there is a leader, and works without one.
+    """
+    is_stale = hit or not call.api.consensus.leader_address()
+    mode = ReadMode.STALE if is_stale else ReadMode.DEFAULT if FILLS_CACHE in call.headers else call.options.mode
+    call.options = msgspec.structs.replace(call.options, mode=mode)

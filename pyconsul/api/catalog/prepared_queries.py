@@ -13,7 +13,7 @@ from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
-from pyconsul.api.cached import cache_head, parse_cache_control
+from pyconsul.api.cached import FILLS_CACHE, cache_head, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
 from pyconsul.api.catalog.queries import consistency_head
@@ -29,7 +29,7 @@ from pyconsul.api.endpoint import BlockingRead, Endpoint, Read, Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import by_handler, filtered
 from pyconsul.api.keys.txn import serialize_stored_service
-from pyconsul.api.params import agent_cache_key
+from pyconsul.api.params import agent_cache_key, set_cached_mode
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, list_of, ref
 from pyconsul.api.state_query import read_head, run_query
 from pyconsul.codec import json
@@ -44,7 +44,7 @@ from pyconsul.model.addresses import translated
 from pyconsul.model.catalog import HEALTH, Health
 from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response, text_response
-from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.server.backend import ReadMeta
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.server.tokens import resolve_token
 from pyconsul.state.fsm.commands import PreparedQueryDelete, PreparedQuerySet
@@ -383,8 +383,8 @@ class PreparedRead(BlockingRead):
         def respond(call: Call) -> Answer:
             query = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
-            if call.query.cached and call.api.config.http.use_cache:
-                call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
+            if (call.query.cached and call.api.config.http.use_cache) or FILLS_CACHE in call.headers:
+                set_cached_mode(call, hit=False)
             return run_query(call, query)
 
         return respond

@@ -5,19 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, cast
 
-import msgspec
-
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import JSON, BodyFormat, Forms
-from pyconsul.api.cached import cache_head
+from pyconsul.api.cached import FILLS_CACHE, cache_head
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
 from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody
 from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler
 from pyconsul.api.errors import error_response
-from pyconsul.api.params import agent_cache_key
+from pyconsul.api.params import agent_cache_key, set_cached_mode
 from pyconsul.api.state_query import SharedQuery, read_head, run_query
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Node, Service
@@ -198,7 +196,9 @@ class CachedRead(BlockingRead):
             query = make_query(call)
             if call.query.cached and call.api.config.http.use_cache:
                 query.hit = call.api.seen_requests.is_repeated(agent_cache_key(call))
-                call.options = msgspec.structs.replace(call.options, mode=ReadMode.STALE)
+                set_cached_mode(call, hit=query.hit)
+            elif FILLS_CACHE in call.headers:
+                set_cached_mode(call, hit=False)
             return run_query(call, query)
 
         return respond

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 
@@ -43,7 +44,7 @@ def test_work_goes_on_without_its_terminal_and_can_report_sigterm() -> None:
     ours, theirs = os.openpty()
     with subprocess.Popen([sys.executable, "-c", WORK], stdin=subprocess.PIPE, stdout=theirs) as child:
         os.close(theirs)
-        with open(ours, "rb") as terminal:
+        with os.fdopen(ours, "rb") as terminal:
             assert terminal.readline().strip() == b"begun"
         child.send_signal(signal.SIGHUP)
     assert child.returncode == 7

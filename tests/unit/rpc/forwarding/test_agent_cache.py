@@ -96,6 +96,7 @@ async def test_even_the_first_read_needs_no_leader(
 
     monkeypatch.setattr(pair.backend.consensus, "read_now", read_now)
     monkeypatch.setattr(pair.backend.consensus, "read_then", lambda mode, done: done(NoLeaderError()))
+    monkeypatch.setattr(pair.backend.consensus, "leader_address", str)
     if at_server:
         api = pair.server.api(TimeSlices(SystemClock()))
         api.config = pair.app.api.config
@@ -104,6 +105,22 @@ async def test_even_the_first_read_needs_no_leader(
     first, second = await pair.ask(target), await pair.ask(f"{target}&stale")
     assert (first.status, first.headers["X-Cache"], second.headers["X-Cache"]) == (200, "MISS", "HIT")
     assert [got.headers["X-Consul-Effective-Consistency"] for got in (first, second)] == ["leader", "stale"]
+
+
+@pytest.mark.parametrize("target", [*REFRESHED, QUERY])
+@pytest.mark.parametrize(("given", "mode"), [("", ReadMode.DEFAULT), ("&stale", ReadMode.STALE)])
+async def test_a_miss_sees_earlier_writes_while_there_is_a_leader(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, target: str, given: str, mode: ReadMode
+) -> None:
+    modes: list[ReadMode] = []
+
+    def read_now(asked: ReadMode) -> ReadMeta:
+        modes.append(asked)
+        return ReadMeta(True, 0, False)
+
+    monkeypatch.setattr(pair.backend.consensus, "read_now", read_now)
+    assert (await pair.ask(target + given)).status == 200
+    assert modes[0] is mode
 
 
 async def test_in_an_outage_a_query_has_the_result_that_another_address_got(pair: Pair) -> None:
