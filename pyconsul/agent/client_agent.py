@@ -173,6 +173,7 @@ class ClientAgent(MemberAgent):
         context = self.rpc.dialer.context
         if context is not None:
             use_pem(context, self._certificate.pem)
+        self.http.use_certificate(self._certificate.pem, self.config)
         self.local.tls.use_issued(self._certificate.pem)
         self._tasks.start(self._trust_roots(self._certificate.pem))
 
@@ -190,7 +191,6 @@ class ClientAgent(MemberAgent):
             except PyconsulError as error:
                 self._logger.warning("cannot get the roots of the Connect CA", extra=pairs(error=error))
             await asyncio.sleep(RETRY_SECONDS_MAX)
-        self.http.use_certificate(self._certificate.pem, self.config)
 
     def _configured(self, config: RuntimeConfig) -> None:
         self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds
