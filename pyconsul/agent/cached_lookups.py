@@ -12,8 +12,8 @@ import msgspec
 from pyconsul.acl.resolver import PERMISSION_DENIED
 from pyconsul.api.agent_cache import AgentCache, CacheKey
 from pyconsul.api.cached import CacheControl
-from pyconsul.api.cached_requests import rows_of
 from pyconsul.api.context import NO_PATH
+from pyconsul.codec.json import raw_items
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
 from pyconsul.dns.backend import NO_SERVICE, DnsRequest
@@ -105,7 +105,7 @@ async def _read(kind: str, datacenter: str, only_passing: bool, body: bytes) -> 
             result = _executed(body)
             instances = await _instances(result.Nodes or ())
             return LookupResult(instances, result.Datacenter, result.Service, result.DNS.get("TTL", ""))
-        instances = await _instances(rows_of(body))
+        instances = await _instances(raw_items(body))
     except msgspec.MsgspecError as error:
         raise DecodeError(f"unreadable response of a server: {error}") from error
     return LookupResult([each for each in instances if is_healthy(each.checks, only_passing)], datacenter)

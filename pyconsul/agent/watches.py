@@ -20,6 +20,7 @@ from pyconsul.client.http.client import Answer
 from pyconsul.client.http.environment import token_of
 from pyconsul.client.http.errors import AnswerError, SettingsError
 from pyconsul.client.http.urls import encode_query, escape_path
+from pyconsul.codec.json import raw_items
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response
 from pyconsul.net.http.streaming import LARGE_BYTES
@@ -40,7 +41,7 @@ class _LocalResponse(Answer):
         """Decodes a list item by item, so that a thread can do it without holding the GIL for long."""
         try:
             if self.body.startswith(b"["):
-                return [msgspec.json.decode(item) for item in msgspec.json.decode(self.body, type=list[msgspec.Raw])]
+                return [msgspec.json.decode(item) for item in raw_items(self.body)]
             return msgspec.json.decode(self.body)
         except (ValueError, msgspec.MsgspecError) as error:
             raise AnswerError(f"the answer is not JSON ({error})") from error

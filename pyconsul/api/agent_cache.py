@@ -204,7 +204,7 @@ class AgentCache:
         entry = self._entries.get(key)
         if entry is None:
             rate, burst = self._api.config.cache_entry_fetch_rate, self._api.config.cache_entry_fetch_max_burst
-            limit = RateLimit(rate, max(1, burst), self._now()) if 0 < (rate or 0) < math.inf else None
+            limit = RateLimit(rate, burst, self._now()) if 0 < rate < math.inf else None
             entry = self._entries[key] = Entry(key, limit)
             if key.client:
                 self._borrow(entry)

@@ -13,6 +13,7 @@ from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.api.catalog.queries import consistency_head
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import ReadOptions
+from pyconsul.codec.json import raw_items
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import PASSING
 from pyconsul.net.http.response import Answer, Response
@@ -28,7 +29,6 @@ class _Checked(msgspec.Struct):
     Checks: list[_Status] | None = None
 
 
-rows_of = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _checked = msgspec.json.Decoder(_Checked).decode
 _LEVEL = b'"ConsistencyLevel":"%b","NotModified":false'
 
@@ -69,16 +69,13 @@ class _BlockedOnCache:
         self._entry, self._before = found.entry, found.result
         self._options = options
         self._passing = passing
-        self._watch: Watch | None = None
 
     def has_changed(self) -> bool:
         now = self._entry.result
         return now is None or now.index > self._options.index or now.body != self._before.body
 
     def watch(self, wake: Wake) -> Watch:
-        if self._watch is None:  # it lasts until the request ends
-            self._watch = self._cache.watch(self._entry, wake)
-        return self._watch
+        return self._cache.watch(self._entry, wake)
 
     def respond(self) -> Answer:
         entry = self._entry
@@ -100,7 +97,7 @@ async def _response(result: Result, age: float | None, mode: ReadMode, passing: 
 
 async def _passing_rows(body: bytes) -> bytes:
     """The instances whose checks all pass. One entry serves requests with and without ``passing``."""
-    return b"[%b]" % b",".join([row async for row in in_steps(rows_of(body)) if _passes(row)])
+    return b"[%b]" % b",".join([row async for row in in_steps(raw_items(body)) if _passes(row)])
 
 
 def _passes(row: msgspec.Raw) -> bool:

@@ -35,6 +35,9 @@ _MARKUP = (
 )
 _encode = msgspec.json.Encoder().encode
 
+raw_items = msgspec.json.Decoder(list[msgspec.Raw]).decode
+"""Splits a list that an agent has encoded into its items, which stay encoded. Raises ``msgspec.DecodeError``."""
+
 
 def encode(value: object) -> bytes:
     """Compact JSON of dicts, lists, strings, numbers and None; fields in the order of the dict."""

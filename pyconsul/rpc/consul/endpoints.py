@@ -15,7 +15,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
-from pyconsul.codec.json import encode
+from pyconsul.codec.json import encode, raw_items
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import JSON_HEAD, Deferred, Response, StreamedResponse
@@ -55,7 +55,6 @@ _META_HEADER = re.compile(
 _NOTHING_TO_DELETE = re.compile(r"Cannot find (.+) to delete")
 """The text of a 404 over HTTP. Over RPC, Consul's agents expect another."""
 _MS = 1_000_000
-_rows = msgspec.json.Decoder(list[msgspec.Raw]).decode
 
 
 class EndpointRequest(NamedTuple):
@@ -141,7 +140,7 @@ async def chunks_of(response: Response, pause: Pause) -> AsyncIterator[bytes]:
 
 def rows_in(chunk: bytes) -> Iterator[list[msgspec.Raw]]:
     """The items of a list, in batches that fit a time slice."""
-    rows = _rows(chunk)
+    rows = raw_items(chunk)
     for begin in range(0, len(rows), BATCH_ROWS):
         yield rows[begin : begin + BATCH_ROWS]
 
