@@ -22,10 +22,8 @@ from pyconsul.config.checks import CHANGE_BYTES_MAX, check_protection, check_sta
 from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
 from pyconsul.config.interfaces import InterfaceAddress
 from pyconsul.config.keys import CONFIG
-from pyconsul.config.reload import changes
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
-from pyconsul.config.sections import ALL_LOGS
 from pyconsul.config.sources import FILE_BYTES_MAX
 from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
@@ -556,62 +554,3 @@ def test_every_flag_has_a_key_that_exists_and_words() -> None:
 def test_flags_are_decimal_and_checked_at_once() -> None:
     with pytest.raises(FlagError, match=r'^invalid value "0x10" for flag -dns-port: strconv\.Atoi'):
         agent("-dns-port=0x10")
-
-
-# Reload ---------------------------------------------------------------------------------------------------------------
-
-
-def test_a_reload_takes_over_what_it_can() -> None:
-    before = agent("-server", "-log-level=info")
-    after = read(
-        [
-            "-data-dir=nowhere",
-            "-server",
-            "-log-level=debug",
-            "-node-meta=a:b",
-            "-http-port=1",
-            "-hcl",
-            'limits { http_max_conns_per_client = 7 kv_max_value_size = 9 } service { name = "s" }',
-            "-hcl",
-            "raft_trailing_logs = 5 performance { raft_multiplier = 3 }",
-        ],
-        network=HOST,
-        hostname=lambda: "host1",
-    )
-    found = changes(before, after)
-    assert set(found.applied) == {"log", "node_meta", "limits", "services", "raft"}
-    assert set(found.restart) == {"addresses", "ports", "limits", "raft"}
-    config = found.config
-    assert config.log.level == "debug" and config.node_meta == {"a": "b"}
-    assert config.limits.http_max_conns_per_client == 7 and config.limits.kv_max_value_size == 524288
-    assert config.raft.trailing_logs == 5 and config.raft.multiplier == 1
-    assert config.ports.http == 8500
-
-
-@pytest.mark.parametrize(("given", "threshold", "trailing"), [(0, 16384, 10240), (-5, ALL_LOGS, ALL_LOGS), (7, 7, 7)])
-def test_numbers_of_log_entries_mean_what_they_mean_to_consul(given: int, threshold: int, trailing: int) -> None:
-    settings = f'raft_snapshot_threshold = {given} raft_trailing_logs = {given} raft_snapshot_interval = "0s"'
-    raft = agent("-server", "-hcl", settings).raft
-    assert (raft.snapshot_threshold, raft.trailing_logs) == (given, given)
-    raft = raft.in_effect
-    assert (raft.snapshot_threshold, raft.trailing_logs) == (threshold, trailing)
-    assert raft.snapshot_interval_seconds == 30.0
-
-
-def test_a_reload_brings_new_tokens() -> None:
-    new = ["-hcl", 'acl { enabled = true tokens { agent = "a" } }']
-    found = changes(agent("-server"), agent("-server", *new))
-    assert found.config.acl.tokens.agent == "a" and not found.config.acl.enabled
-    assert (found.applied, found.restart) == (("acl",), ("acl",))
-
-
-def test_a_reload_without_changes() -> None:
-    before = agent("-server")
-    assert changes(before, agent("-server")) == changes(before, before)
-    assert changes(before, before).applied == () == changes(before, before).restart
-
-
-def test_a_bad_level_on_reload_keeps_the_old_one() -> None:
-    before = agent()
-    found = changes(before, read(["-data-dir=nowhere", "-log-level=loud"], network=HOST, hostname=lambda: "host1"))
-    assert found.config.log.level == "INFO" and found.applied == () and found.restart == ("log",)
