@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -37,4 +38,13 @@ def test_a_client_agent(tmp_path: Path, release: Release, newer: str) -> None:
         client.start()
         wait_for("the client knows the server", lambda: sees(client, {server.name}))
         Everything(client, "x").run(release.format)
+
+        def cached() -> list[str]:
+            found = client.request("GET", "/v1/health/service/followed?cached").json()
+            return [each["Node"]["Node"] for each in found]
+
+        assert cached() == []
+        instance = {"Node": "far", "Address": "10.0.0.1", "Service": {"Service": "followed"}}
+        assert server.request("PUT", "/v1/catalog/register", json.dumps(instance).encode()).status == 200
+        wait_for("a cached read follows the change", lambda: cached() == ["far"])
     cluster.assert_no_tracebacks()

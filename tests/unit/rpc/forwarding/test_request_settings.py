@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
+import msgpack
 import pytest
 
 import pyconsul.api
 import pyconsul.rpc.federation
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints
+from pyconsul.rpc.forwarding.dns import CLIENT_DNS, register_dns_handler
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import SystemClock
@@ -94,6 +97,16 @@ async def test_an_older_client_agent_gets_the_settings_of_the_server() -> None:
         pair.is_old = True
         assert await is_translated(pair)
         assert (await pair.ask("/v1/kv/a", "PUT", b"12")).status == 413
+
+
+@pytest.mark.parametrize(("of_client", "applied"), [({}, True), ({"translate_wan_addrs": False}, False)])
+def test_dns_of_an_older_client_agent_is_translated_as_the_server_says(of_client: dict, applied: bool) -> None:
+    """Its settings lack the field."""
+    server, directory = Mock(), Mock()
+    register_dns_handler(server, directory, lambda: True)
+    _, on_question = server.register_for_clients.call_args.args
+    on_question(CLIENT_DNS.read(msgpack.packb(["web.service.dc2.consul", 1, "consul", of_client])), Mock())
+    assert directory.ask.call_args.args[0].settings.translate_wan_addrs is applied
 
 
 async def test_an_agent_of_consul_has_applied_its_own_limits() -> None:
