@@ -90,6 +90,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "operator raft remove-peer": ("operator_raft", "Take a dead server out of the replication"),
     "operator raft transfer-leader": ("operator_raft", "Hand the leadership to another server"),
     "operator usage instances": ("operator_usage", "Count services and their instances"),
+    "ready": ("ready", "Tell whether the agent can serve reads and writes"),
     "reload": ("reload", "Make the agent read its configuration again"),
     "rtt": ("rtt", "Estimate the round-trip time between two nodes"),
     "secure": ("secure", "Make all that an encrypted cluster with access control needs"),

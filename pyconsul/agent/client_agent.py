@@ -32,6 +32,7 @@ from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
 from pyconsul.rpc.forwarding.dns import RemoteDirectory
+from pyconsul.rpc.forwarding.readiness import ask_server
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, fetch_rules
@@ -129,6 +130,9 @@ class ClientAgent(MemberAgent):
 
     async def _leave_cluster(self) -> None:
         await self.lan.leave()
+
+    async def _why_not_serving(self, node: str) -> str:
+        return await ask_server(self.rpc, node)
 
     async def _read_key(self, key: str) -> bytes | None:
         target = f"/v1/kv/{quote(key)}?raw&stale".encode()

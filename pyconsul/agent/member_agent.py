@@ -51,6 +51,7 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
 EXIT_DELAY_SECONDS = 0.1
+LEAVING = "This agent is leaving the cluster, or stopping."
 
 
 class MemberAgent(AgentOperations):
@@ -117,6 +118,7 @@ class MemberAgent(AgentOperations):
         )  # fmt: skip
         self._started: list[Callable[[], Awaitable[None]]] = []
         self._left = False
+        self._was_ready = False
         self._make_core()
 
     # What servers and clients do differently
@@ -178,6 +180,10 @@ class MemberAgent(AgentOperations):
     async def _leave_cluster(self) -> None:
         """Leaves the gossip pools. Servers also leave Raft."""
 
+    @abstractmethod
+    async def _why_not_serving(self, node: str) -> str:
+        """As ``why_not_ready`` of server/readiness.py."""
+
     def _routes(self) -> Iterable[Route]:
         """The endpoints of this agent's HTTP API."""
         return ROUTES
@@ -198,6 +204,14 @@ class MemberAgent(AgentOperations):
 
     def datacenters(self) -> list[str]:
         return [self.datacenter]
+
+    async def why_not_ready(self) -> str:
+        if self._left or self.ended.is_set():
+            return LEAVING
+        # The own node counts only at the start: an agent goes on serving when somebody deregisters it.
+        reason = await self._why_not_serving("" if self._was_ready else self.node_name)
+        self._was_ready |= not reason
+        return reason
 
     # Lifecycle
 

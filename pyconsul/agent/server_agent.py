@@ -42,6 +42,7 @@ from pyconsul.server.coordinates import PERIOD_SECONDS, CoordinateBatches
 from pyconsul.server.leaderless import Leaderless, explain
 from pyconsul.server.membership import Membership, view_of
 from pyconsul.server.operators import Operators
+from pyconsul.server.readiness import NO_LEADER, why_not_ready
 from pyconsul.server.secondary.own_data import keeps_own_data
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.tags import server_tags
@@ -256,6 +257,10 @@ class ServerAgent(MemberAgent):
             lan.join_address,
             lan.name_conflicts().values(),
         )
+
+    async def _why_not_serving(self, node: str) -> str:
+        reason = await why_not_ready(self._server, node)
+        return f"{reason} {self.leaderless()}" if reason == NO_LEADER else reason
 
     def update_coordinate(self, coordinate: Coordinate) -> None:
         self._coordinates.add(coordinate)

@@ -24,6 +24,7 @@ from pyconsul.rpc.forwarding.ca import CaHandlers
 from pyconsul.rpc.forwarding.dns import register_dns_handler
 from pyconsul.rpc.forwarding.first_release import FirstReleaseHandlers
 from pyconsul.rpc.forwarding.http_service import HttpService
+from pyconsul.rpc.forwarding.readiness import ReadinessHandlers
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.tokens import TokenHandlers
 from pyconsul.rpc.wire.router import WanRouter
@@ -63,6 +64,7 @@ class ServerPort:
             CaHandlers(rpc, server.ca, resolver),
             self._certificates,
             TokenHandlers(rpc, server.consensus, resolver),
+            ReadinessHandlers(rpc, server),
         )
         self._translates = config.translate_wan_addrs
         register_dns_handler(rpc, directory, lambda: self._translates)

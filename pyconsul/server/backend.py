@@ -212,6 +212,9 @@ class AgentApi(Protocol):
     def leaderless(self) -> Leaderless | None:
         """Why this server knows of no leader; None if it knows of one. Raises CallerError (500) on a client agent."""
 
+    async def why_not_ready(self) -> str:
+        """Why this agent cannot serve reads and writes now; empty if it can. Takes less than a second."""
+
     def gossip_warnings(self) -> list[str]:
         """What is wrong with the LAN pool as a whole: each a sentence, followed by its remedy."""
 

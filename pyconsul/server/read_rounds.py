@@ -36,6 +36,11 @@ class ReadRounds:
         self._until_applied: list[tuple[int, int, float, list[ReadDone]]] = []
         """Rounds by the index that the store has to reach, each with the time when that became known."""
 
+    @property
+    def are_behind(self) -> bool:
+        """Whether confirmed reads wait for the store to catch up."""
+        return bool(self._until_applied)
+
     def add(self, done: ReadDone, lease: bool) -> None:
         """Calls ``done(True)`` when the store is recent enough, ``done(False)`` if that could not be confirmed."""
         (self._waiting_for_lease if lease else self._waiting).append(done)

@@ -263,6 +263,9 @@ class LocalAgent:
             return None
         return Leaderless("This server was told to have no leader.", "Tell it otherwise.")
 
+    async def why_not_ready(self) -> str:
+        return str(self.leaderless() or "")
+
     def gossip_warnings(self) -> list[str]:
         return []
 

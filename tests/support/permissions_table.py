@@ -121,6 +121,8 @@ TABLE: dict[str, Asked] = {
     "GET /v1/status/leader": Asked("/v1/status/leader"),
     "GET /v1/status/leaderless": Asked("/v1/status/leaderless"),
     "GET /v1/status/peers": Asked("/v1/status/peers"),
+    "GET /v1/status/ready": Asked("/v1/status/ready"),
+    "HEAD /v1/status/ready": Asked("/v1/status/ready"),
     "GET /v1/catalog/datacenters": Asked("/v1/catalog/datacenters"),
     "PUT /v1/catalog/register": Asked("/v1/catalog/register", {"Node": "n1", "Address": "10.0.0.9"}),
     "PUT /v1/catalog/deregister": Asked("/v1/catalog/deregister", {"Node": "n1", "ServiceID": "web"}),

@@ -1,10 +1,10 @@
-"""``/v1/status/…`` and ``/v1/catalog/datacenters``: served from local knowledge, so they work without a leader."""
+"""``/v1/status/…`` and ``/v1/catalog/datacenters``: they work without a leader."""
 
 from __future__ import annotations
 
 from pyconsul.api.cached import cache_head, parse_cache_control
 from pyconsul.api.call import Call
-from pyconsul.api.endpoint import GlobalEndpoint, Read, Route
+from pyconsul.api.endpoint import AgentEndpoint, GlobalEndpoint, Read, Route
 from pyconsul.api.params import agent_cache_key, consistency
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, TEXTS
 from pyconsul.codec import json
@@ -24,6 +24,19 @@ def peers(call: Call) -> Response:
 def leaderless(call: Call) -> Response:
     found = call.api.backend.agent.leaderless() or Leaderless("", "")
     return json_response({"Cause": found.cause, "Remedy": found.remedy, "Command": found.command})
+
+
+async def ready(call: Call) -> Response:
+    backend = call.api.backend
+    if call.datacenter not in ("", backend.datacenter):
+        raise CallerError(f"An agent reports only its own readiness: ask one in datacenter {call.datacenter!r}")
+    reason = await backend.agent.why_not_ready()
+    return text_response(503, reason) if reason else text_response(200, "Ready")
+
+
+def _ready_endpoint() -> AgentEndpoint:
+    statuses = {200: "It can", 503: "It cannot; the text tells why"}
+    return AgentEndpoint(ready, "Whether this agent can serve reads and writes now", "", statuses=statuses)
 
 
 def datacenters(call: Call) -> Response:
@@ -52,6 +65,7 @@ ROUTES = (
         ),
     ),
     Route("/v1/status/peers", GET=Read(peers, "The addresses of all Raft peers", "", response_schema=TEXTS)),
+    Route("/v1/status/ready", GET=_ready_endpoint(), HEAD=_ready_endpoint()),
 )
 DATACENTERS = Route(
     "/v1/catalog/datacenters", GET=GlobalEndpoint(datacenters, "Lists the known datacenters", "", "cached", TEXTS)

@@ -113,6 +113,8 @@ class RaftLoop:
         self._full_since = 0.0
         self._committed_index, self._committed_since = 0, 0.0
         """The commit index last seen, and since when writes have waited for it to advance."""
+        self.uncommitted_seconds = 0.0
+        """For how long the log has had uncommitted entries, without any of them being committed."""
         self.heard_from_leader = False
         self.last_contact = clock.monotonic()
         self.peers = Peers(core, transport)
@@ -293,6 +295,8 @@ class RaftLoop:
         self.reads.expire(now)
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
             self._fail_pending(LeadershipLostError(FULL_DISK_UNKNOWN))
+        is_stuck = self._committed_index == core.log.commit < core.last_index
+        self.uncommitted_seconds = self.uncommitted_seconds + self._tick_seconds if is_stuck else 0.0
         if not self._pending or core.log.commit != self._committed_index:
             self._committed_index, self._committed_since = core.log.commit, now
         elif now - self._committed_since >= STALLED_SECONDS:

@@ -28,6 +28,8 @@ FOR_EVERYBODY = {
     ("GET", "/v1/status/leader"),
     ("GET", "/v1/status/leaderless"),
     ("GET", "/v1/status/peers"),
+    ("GET", "/v1/status/ready"),
+    ("HEAD", "/v1/status/ready"),
     ("POST", "/v1/acl/login"),
     ("POST", "/v1/acl/logout"),
     ("POST", "/v1/internal/acl/authorize"),

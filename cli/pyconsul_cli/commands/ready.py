@@ -1,0 +1,65 @@
+"""``pyconsul ready``. It runs as a probe every few seconds, so it imports little."""
+
+from __future__ import annotations
+
+import time
+
+from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.codec.go_flags import DURATION, Flag
+from pyconsul_cli.command import Command, CommandError, Context
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from pyconsul.client.http.client import Client
+
+TIMEOUT_S = 2.0
+"""Per request. An agent that runs answers within a second."""
+PAUSE_S = 0.1
+NO_ENDPOINT = "The agent has no /v1/status/ready: it is Consul, or a pyconsul before 0.3.0."
+
+
+def run(context: Context) -> int:
+    context.no_arguments()
+    wait_s = context.flags.integer("wait") / 1e9
+    if wait_s < 0:
+        raise CommandError("-wait must not be negative")
+    client = context.client()
+    client.timeout_s = TIMEOUT_S
+    deadline = time.monotonic() + wait_s
+    told = ""
+    while error := _ask(client):
+        reason = _reason(error)
+        if time.monotonic() >= deadline or reason == NO_ENDPOINT:
+            raise CommandError(f"Not ready: {reason}") from error
+        if reason != told:
+            context.hint(f"Waiting: {reason}")
+            told = reason
+        time.sleep(PAUSE_S)
+    context.out("Ready")
+    return 0
+
+
+def _ask(client: Client) -> ClientError | None:
+    try:
+        client.get("/v1/status/ready")
+    except ClientError as error:
+        return error
+    return None
+
+
+def _reason(error: ClientError) -> str:
+    if isinstance(error, StatusError) and error.code == 503:
+        return error.body.decode(errors="replace").strip()
+    return NO_ENDPOINT if isinstance(error, StatusError) and error.code == 404 else str(error)
+
+
+COMMANDS = {
+    "ready": Command(
+        run,
+        sets="C",
+        flags=(Flag("wait", DURATION, "Keep asking for this long, also while the agent does not listen yet."),),
+        about="Tells whether the agent can serve reads and writes now, for health checks and scripts. It needs no "
+        "token.\n\nIt exits with 0 if so. Otherwise it prints the reason on stderr and exits with 1.",
+        examples=("ready", "ready -wait=30s"),
+    )
+}

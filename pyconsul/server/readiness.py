@@ -1,0 +1,89 @@
+"""Whether a server can serve reads and writes now. It asks the other servers, but writes nothing and awaits no leader.
+
+Reasons are whole sentences, and empty if it is ready. Reading them needs no token, so they name no nodes and no data.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyconsul.acl.resolver import ANONYMOUS_SECRET
+from pyconsul.errors import PyconsulError
+from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
+from pyconsul.server import rpc_methods
+from pyconsul.server.consensus_server import ConsensusServer
+
+CONFIRM_SECONDS_MAX = 0.5
+"""For the leader's confirmation. Kubernetes gives a probe one second by default."""
+STALLED_SECONDS = 5.0
+
+NO_LEADER = "There is no leader."
+NOT_A_PEER = "This server is not in the Raft configuration."
+RESTORING = "This server is restoring a snapshot from the leader."
+BEHIND = "This server is catching up with the leader."
+DISK_FULL = "This server's disk is full."
+LEADER_DISK_FULL = "The leader's disk is full."
+STALLED = "Writes are not committed: the servers' disks may be full or stalled."
+NO_QUORUM = "No quorum confirms that this server is still the leader."
+UNCONFIRMED = "The leader does not answer this server, or has lost its quorum."
+NO_ACLS = "The leader is setting up access control."
+NO_NODE = "The leader has not registered this agent's node as alive yet."
+
+
+async def why_not_ready(server: ConsensusServer, node: str) -> str:
+    """``node``: must also be in the catalog as alive, as its sessions and locks need; empty for none."""
+    if reason := _known_reason(server):
+        return reason
+    try:
+        async with asyncio.timeout(CONFIRM_SECONDS_MAX):
+            reason = await _ask_leader(server)
+    except (TimeoutError, PyconsulError):
+        reason = _unconfirmed(server)
+    return _known_reason(server) or reason or _missing_state(server, node)
+
+
+def _known_reason(server: ConsensusServer) -> str:
+    raft, core = server.raft, server.raft.core
+    if not server.consensus.leader_address():
+        return NO_LEADER
+    if raft.disk_full:
+        return DISK_FULL
+    if server.snapshots.installing:
+        return RESTORING
+    if all(each.id != core.id for each in core.configuration.servers):
+        return NOT_A_PEER
+    return STALLED if raft.uncommitted_seconds >= STALLED_SECONDS else ""
+
+
+async def _ask_leader(server: ConsensusServer) -> str:
+    """Does what a consistent read does. A follower then tries the connection by which it forwards writes."""
+    consensus = server.consensus
+    confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+    server.raft.read_index(lambda result: None if confirmed.done() else confirmed.set_result(result), lease=False)
+    if not await confirmed:
+        return _unconfirmed(server)
+    address = consensus.leader_address()
+    if consensus.is_leader or not address:
+        return ""
+    has_space = await consensus.pool.client(address).invoke(rpc_methods.HAS_DISK_SPACE, None, CONFIRM_SECONDS_MAX)
+    return "" if has_space else LEADER_DISK_FULL
+
+
+def _unconfirmed(server: ConsensusServer) -> str:
+    raft = server.raft
+    if raft.core.applied_index < raft.core.commit_index or raft.reads.are_behind:
+        return BEHIND
+    return NO_QUORUM if raft.is_leader else UNCONFIRMED
+
+
+def _missing_state(server: ConsensusServer, node: str) -> str:
+    """What the first leader writes within moments of its election."""
+    store = server.consensus.store
+    owns_acls = server.config.initial_management is not None and server.duties.secondary is None
+    # The policies come first, the anonymous token last. A leader that has ACLs disabled writes neither.
+    if owns_acls and len(store.acl.policies) > 0 and ANONYMOUS_SECRET not in store.acl.tokens:
+        return NO_ACLS
+    if not node:
+        return ""
+    check = store.catalog.check(node, SERF_CHECK_ID)
+    return "" if check is not None and check.status == PASSING else NO_NODE

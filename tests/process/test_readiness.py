@@ -1,0 +1,78 @@
+"""``/v1/status/ready`` and ``pyconsul ready`` with real agents."""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from pyconsul.agent.member_agent import LEAVING
+from pyconsul.rpc.forwarding.readiness import NO_REPLY, NO_SERVERS, SERVER_NOT_READY
+from pyconsul.server.readiness import NO_LEADER
+from pyconsul.testing.processes import AgentProcess, Cluster, run_command, wait_for
+
+pytestmark = pytest.mark.slow
+
+READY = "/v1/status/ready"
+SECRET = "0f2b7a52-5d6c-4c0e-9a37-6f1f3f6a8e11"
+ACLS = f'acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{SECRET}" }} }}'
+
+
+def reason(agent: AgentProcess, token: str = "") -> str:
+    response = agent.request("GET", READY, token=token)
+    assert response.status in (200, 503), response
+    return "" if response.status == 200 else response.body.decode()
+
+
+def lock_at_once(agent: AgentProcess) -> None:
+    """Takes a lock right after the first 200."""
+    wait_for(f"{agent.name} is ready", lambda: not reason(agent))
+    created = agent.request("PUT", "/v1/session/create")
+    assert created.status == 200, created
+    agent.kv_put(f"lock/{agent.name}?acquire={created.json()['ID']}", b"")
+
+
+def test_the_command_waits_for_an_agent_that_does_not_listen_yet(tmp_path: Path) -> None:
+    with Cluster(tmp_path, 1, token=SECRET) as cluster, ThreadPoolExecutor() as threads:
+        (agent,) = cluster.agents
+        agent.arguments = ["-dev", "-bind", agent.address, "-client", agent.address, "-hcl", ACLS]
+        refused = run_command("ready", address=agent.address)
+        assert (refused.returncode, refused.stdout) == (1, "") and "connection refused" in refused.stderr
+        waiting = threads.submit(run_command, "ready", "-wait=50s", address=agent.address)
+        agent.start(wait=False)
+        lock_at_once(agent)
+        assert (waiting.result().returncode, waiting.result().stdout, waiting.result().stderr) == (0, "Ready\n", "")
+
+        assert agent.request("HEAD", READY, token="unknown").status == 200
+        assert agent.request("GET", f"{READY}?dc=dc1&stale").status == 200
+        assert agent.request("GET", f"{READY}?dc=dc2").status == 400
+
+        node = agent.request("GET", "/v1/agent/self").json()["Config"]["NodeName"]
+        assert agent.request("PUT", "/v1/catalog/deregister", json.dumps({"Node": node}).encode()).status == 200
+        wait_for("it stays ready without its node", lambda: not reason(agent), 20)
+
+
+def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) -> None:
+    with Cluster(tmp_path, 2, ["-hcl", ACLS], token=SECRET) as cluster, ThreadPoolExecutor() as threads:
+        first, second = cluster.agents
+        client = cluster.new_client(9, ["-retry-interval", "100ms"])
+        client.start(wait=False)
+        wait_for("the client knows no server", lambda: reason(client, "unknown") == NO_SERVERS)
+        first.start(wait=False)
+        wait_for("the client reports its server", lambda: reason(client) == SERVER_NOT_READY + NO_LEADER)
+        assert reason(first, "unknown").startswith(f"{NO_LEADER} The cluster waits for 1 more server.")
+        told = run_command("ready", "-wait=200ms", address=first.address)
+        assert (told.returncode, told.stderr) == (1, f"Not ready: {reason(first)}\n")
+
+        second.start(wait=False)
+        list(threads.map(lock_at_once, (first, second, client)))
+
+        second.pause()  # whether it leads or follows, the other one has no quorum
+        assert reason(first) and reason(client).startswith((SERVER_NOT_READY, NO_REPLY))
+        second.resume()
+        wait_for("all are ready again", lambda: not any(map(reason, (first, second, client))))
+
+        threads.submit(second.request, "PUT", "/v1/agent/leave")
+        wait_for("the server reports that it leaves", lambda: reason(second) == LEAVING)
