@@ -156,7 +156,8 @@ class Authorizer:
         """``right``: a permission, as a resource with ``read``, ``list`` or ``write``, for example ``key:read``.
 
         ``key_prefix:write``: all keys that begin with ``name``, whether they exist or not. Intentions for ``*`` concern
-        all services: writing them needs the permission on every service, reading them on any.
+        all services: writing them needs the permission on every service, reading them on any. ``any_intention:write``:
+        the intentions of at least one service.
         """
         decided = self._decisions.get((right, name))
         if decided is None:
@@ -200,6 +201,8 @@ class Authorizer:
         least = _LEVELS[access]
         if kind == "key_prefix":
             return self._allows_all("key", name, least)
+        if kind == "any_intention":
+            return self._allows_any("intention", least)
         if kind == "intention" and name == b"*":
             return self._allows_all(kind, b"", _WRITE) if access == "write" else self._allows_any(kind, _READ)
         if kind in _FALLBACK and kind not in self._kinds:

@@ -19,8 +19,11 @@ from pyconsul.net.http.response import Response, json_response
 
 REQUESTS_MAX = 64
 
-_ACCESS: dict[str, tuple[str, ...]] = dict.fromkeys((*NAMED, *UNNAMED, "intention"), ("read", "write"))
+_ACCESS: dict[str, tuple[str, ...]] = dict.fromkeys((*NAMED, *UNNAMED), ("read", "write"))
+_ACCESS["intention"] = ("read", "write", "write-any")
 _ACCESS["key"] = ("read", "list", "write", "write-prefix")
+_PERMISSIONS = {"write-prefix": "key_prefix:write", "write-any": "any_intention:write"}
+"""The access levels that concern many names."""
 
 _REQUEST = (Field("Resource", "resource", TEXT), Field("Segment", "segment", TEXT), Field("Access", "access", TEXT))
 
@@ -55,7 +58,7 @@ def authorize(call: Call) -> Response:
             raise CallerError(f"Invalid ACL resource requested: {quote(kind)}")
         if level.lower() not in _ACCESS[kind]:
             raise CallerError(f"Invalid access level for {kind} resource: {level}")
-        permission = "key_prefix:write" if level.lower() == "write-prefix" else f"{kind}:{level.lower()}"
+        permission = _PERMISSIONS.get(level.lower(), f"{kind}:{level.lower()}")
         named = {"Segment": segment} if segment else {}
         answers.append({"Resource": kind, **named, "Access": level, "Allow": rules.as_written(permission, segment)})
     return json_response(answers)

@@ -97,6 +97,22 @@ async def test_operators_cannot_delete_what_lets_them_in(site: LocalApi) -> None
     assert await records(site) == before
 
 
+@pytest.mark.parametrize(
+    ("rules", "allowed"),
+    [
+        ('service "db" { policy = "read" intentions = "write" }', True),
+        ('service_prefix "team-" { policy = "read" intentions = "write" }', True),
+        ('service_prefix "" { policy = "write" }', False),
+    ],
+)
+async def test_whether_any_intention_may_be_written(site: LocalApi, rules: str, allowed: bool) -> None:
+    await site.ask("PUT", "/v1/acl/policy", {"Name": "some", "Rules": rules}, token=ADMIN)
+    token = await site.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "some"}]}, token=ADMIN)
+    asked = [{"Resource": "intention", "Access": "write-any"}]
+    for secret, expected in ((token["SecretID"], allowed), (ADMIN, True)):
+        assert (await site.ask("POST", "/v1/internal/acl/authorize", asked, token=secret))[0]["Allow"] == expected
+
+
 async def test_identities_permit_their_own_service_and_node_in_their_datacenters(site: LocalApi) -> None:
     web, db = {"ServiceName": "web"}, {"ServiceName": "db", "Datacenters": ["dc2"]}
     here, remote = {"NodeName": "n1", "Datacenter": "dc1"}, {"NodeName": "n2", "Datacenter": "dc2"}
