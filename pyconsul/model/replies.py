@@ -8,8 +8,8 @@ from pyconsul.codec.fields import ANY, BYTES, DURATION, list_of, nested
 from pyconsul.model.common import TIME, ZERO_TIME, named_fields, time_to_json
 
 INTENTION = named_fields(
-    "ID? Description? SourceNS SourceName DestinationNS DestinationName SourceType Action? Permissions? Meta? "
-    "Precedence CreatedAt? UpdatedAt? Hash? CreateIndex ModifyIndex",
+    "ID? Description? SourceNS SourceName DestinationNS DestinationName SourcePeer? SourceType Action? "
+    "Permissions? JWT? Meta? Precedence CreatedAt? UpdatedAt? Hash? CreateIndex ModifyIndex",
     CreatedAt=TIME, UpdatedAt=TIME, Hash=BYTES,
 )  # fmt: skip
 REPLICATION = named_fields(

@@ -17,11 +17,15 @@ Intention = tuple[ConfigEntry, Source]
 BY_DEFAULT = "Default behavior configured by ACLs"
 
 
-def all_intentions(store: Store) -> Iterator[Intention]:
+def all_intentions(store: Store, *, peered: bool = False) -> Iterator[Intention]:
+    """``peered``: also those whose source is a service of a cluster peer. They come from Consul, by a snapshot or by
+    replication, and never apply to the local service of the same name.
+    """
     whole, acl_filter = (store.unfiltered, store.acl_filter) if isinstance(store, FilteredStore) else (store, None)
     for entry in whole.config_entries.of_kind(INTENTIONS):
         for source in entry.fields["Sources"] if acl_filter is None else acl_filter.sources(entry):
-            yield entry, source
+            if peered or "Peer" not in source:
+                yield entry, source
 
 
 def matching_intentions(store: Store, by: str, name: str) -> list[Intention]:
@@ -31,15 +35,15 @@ def matching_intentions(store: Store, by: str, name: str) -> list[Intention]:
     """
     return by_precedence(
         (entry, source)
-        for entry, source in all_intentions(store)
+        for entry, source in all_intentions(store, peered=by == "destination")
         if (source["Name"] in (name, "*") if by == "source" else entry.name.lower() in (name.lower(), "*"))
     )
 
 
 def by_precedence(rules: Iterable[Intention]) -> list[Intention]:
-    def rank(rule: Intention) -> tuple[int, str, str]:
+    def rank(rule: Intention) -> tuple[int, str, str, str]:
         entry, source = rule
-        return -source["Precedence"], source["Name"], entry.name
+        return -source["Precedence"], source.get("Peer", ""), source["Name"], entry.name
 
     return sorted(rules, key=rank)
 
@@ -47,7 +51,7 @@ def by_precedence(rules: Iterable[Intention]) -> list[Intention]:
 def deciding_intention(store: Store, source: str, destination: str) -> Intention | None:
     """The intention that decides this connection; None: the default policy applies."""
     rules = matching_intentions(store, "destination", destination)
-    return next((rule for rule in rules if rule[1]["Name"] in (source, "*")), None)
+    return next((rule for rule in rules if rule[1]["Name"] in (source, "*") and "Peer" not in rule[1]), None)
 
 
 def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> list[str]:

@@ -47,7 +47,7 @@ from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
 
 Change = Callable[[list[Source]], list[Source] | None]
-"""Returns the new sources of a destination; None: nothing to change."""
+"""Returns the new local sources of a destination; None: nothing to change."""
 
 NOT_FOUND = "Intention not found"
 _SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
@@ -109,10 +109,12 @@ def serialize_intention(rule: Intention) -> dict[str, Any]:
         "SourceName": source["Name"],
         "DestinationNS": "default",
         "DestinationName": entry.name,
+        "SourcePeer": source.get("Peer"),
         "SourceType": source["Type"],
         "Action": source.get("Action", ""),
         "Permissions": source.get("Permissions"),
-        "Meta": source.get("LegacyMeta") or entry.fields.get("Meta"),
+        "JWT": entry.fields.get("JWT"),
+        "Meta": source.get("LegacyMeta") or (None if "LegacyID" in source else entry.fields.get("Meta")),
         "Precedence": source["Precedence"],
         "CreatedAt": source.get("LegacyCreateTime"),
         "UpdatedAt": source.get("LegacyUpdateTime"),
@@ -152,7 +154,7 @@ def _local(name: str) -> str:
 
 def intentions(call: Call) -> CatalogQuery:
     def body(store: Store) -> list[dict[str, Any]]:
-        return list(call.apply_filter(serialize_intention(rule) for rule in by_precedence(all_intentions(store))))
+        return list(call.apply_filter(map(serialize_intention, by_precedence(all_intentions(store, peered=True)))))
 
     return intentions_query(call, body)
 
@@ -292,7 +294,11 @@ async def upsert(call: Call) -> Response:
     _pair(given)  # drops source and destination: the query names them
 
     def replace(sources: list[Source]) -> list[Source]:
-        return [*(each for each in sources if each["Name"] != source), _source(source, given)]
+        new = _source(source, given)
+        entry = call.api.consensus.store.config_entries.get(INTENTIONS, destination)
+        if entry is not None and new.get("LegacyMeta") == entry.fields.get("Meta"):
+            new.pop("LegacyMeta", None)  # the entry's metadata, sent back as it was read
+        return list(({each["Name"]: each for each in sources} | {source: new}).values())
 
     await _change(call.api, destination, replace)
     return json_response(True)
@@ -341,12 +347,13 @@ async def _change(api: Api, destination: str, change: Change) -> None:
         entries = api.consensus.store.config_entries
         old = entries.get(INTENTIONS, destination)
         fields = {} if old is None else from_record(INTENTIONS, old.fields)  # drops fields that older versions stored
-        stored = fields.get("Sources", [])
+        stored = [each for each in fields.get("Sources", ()) if "Peer" not in each]
+        peered = [each for each in fields.get("Sources", ()) if "Peer" in each]
         sources = change(stored)
         if sources is None:
             return
         cas_index = old.modify_index if old is not None else 0
-        if sources:
+        if sources or peered:
             name, fields = old.name if old is not None else destination, {**fields, "Sources": sources}
             if len(sources) < len(stored):  # no validation, so that another version's data cannot block a delete
                 new = ConfigEntry(INTENTIONS, name, fields)
@@ -354,6 +361,8 @@ async def _change(api: Api, destination: str, change: Change) -> None:
                 new = validated_entry(INTENTIONS, name, fields)
                 raise_first(write_conflicts(entries, new))
                 await check_chains(api, INTENTIONS, name, new.fields)
+            if peered:  # validation refuses them, but they stay
+                new.fields["Sources"] = sorted([*new.fields["Sources"], *peered], key=lambda each: -each["Precedence"])
             written = await api.consensus.write(ConfigEntrySet(new, cas_index))
         else:
             written = await api.consensus.write(ConfigEntryDelete(INTENTIONS, destination, cas_index))

@@ -51,6 +51,46 @@ async def test_sources_of_older_versions_can_be_changed(site: LocalApi) -> None:
     assert {each["SourceName"]: each["Action"] for each in found} == {"web": "allow", "evil": "deny"}
 
 
+async def test_a_source_of_a_peer_is_not_the_local_service_of_that_name(site: LocalApi) -> None:
+    """Such sources come from Consul, by a snapshot or by replication."""
+    peered = {"Name": "web", "Action": "allow", "Precedence": 9, "Type": "consul", "Peer": "east"}
+    others = {"Name": "*", "Action": "deny", "Precedence": 8, "Type": "consul"}
+    entry = ConfigEntry("service-intentions", "db", {"Sources": [peered, others]})
+    await site.backend.consensus.write(ConfigEntrySet(entry))
+    pair = "source=web&destination=db"
+
+    async def sources(path: str = "") -> list[str]:
+        found = await site.ask("GET", INTENTIONS + path)
+        listed = next(iter(found.values())) if path else found
+        return [f"{each.get('SourcePeer', '')}/{each['SourceName']}" for each in listed]
+
+    assert await site.ask("GET", f"{INTENTIONS}/check?{pair}") == {"Allowed": False}
+    await site.ask("GET", f"{INTENTIONS}/exact?{pair}", status=404)
+    assert await sources("/match?by=source&name=web") == ["/*"]
+    await site.ask("PUT", f"{INTENTIONS}/exact?{pair}", {"Action": "deny"})
+    assert await sources() == await sources("/match?by=destination&name=db") == ["/web", "east/web", "/*"]
+    for source in ("web", "*"):
+        await site.ask("DELETE", f"{INTENTIONS}/exact?source={source}&destination=db")
+    assert await sources() == ["east/web"]
+
+
+async def test_writing_back_an_intention_leaves_its_config_entry_as_it_was(site: LocalApi) -> None:
+    provider = {"Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": {"Local": {"Filename": "keys.json"}}}
+    await site.ask("PUT", "/v1/config", provider)
+    shared = {"Meta": {"team": "data"}, "JWT": {"Providers": [{"Name": "okta"}]}}
+    sources = [{"Name": name, "Action": "allow"} for name in ("web", "api")]
+    await site.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources, **shared})
+    before = await site.ask("GET", "/v1/config/service-intentions/db")
+    exact = f"{INTENTIONS}/exact?source=web&destination=db"
+    found = await site.ask("GET", exact)
+    assert {name: found[name] for name in shared} == shared
+    await site.ask("PUT", exact, found)
+    after = await site.ask("GET", "/v1/config/service-intentions/db")
+    assert after | {"ModifyIndex": 0} == before | {"ModifyIndex": 0}
+    made = await site.ask("POST", INTENTIONS, {"SourceName": "old", "DestinationName": "db", "Action": "deny"})
+    assert "Meta" not in await site.ask("GET", f"{INTENTIONS}/{made['ID']}")
+
+
 async def test_intentions_are_filtered(site: LocalApi) -> None:
     for source, action in (("web", "allow"), ("*", "deny")):
         await site.ask("PUT", f"{INTENTIONS}/exact?source={source}&destination=db", {"Action": action})
