@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pyconsul.api import openapi
-from pyconsul.api.acl import authorize, bootstrap, logins, policies, roles, tokens
+from pyconsul.api.acl import authorize, bootstrap, logins, policies, readable_keys, roles, tokens
 from pyconsul.api.agent import checks, control, events, host, metrics, monitor, profiles, services
 from pyconsul.api.agent import health as agent_health
 from pyconsul.api.agent import tokens as agent_tokens
-from pyconsul.api.catalog import coordinates, health, lists, prepared_queries, registration, ui, usage
+from pyconsul.api.catalog import coordinates, health, lists, prepared_queries, registration, ui, ui_search, usage
 from pyconsul.api.cluster import docker_damages, keyring, operator, peerings, snapshot, status
 from pyconsul.api.endpoint import Route
 from pyconsul.api.keys import history, kv, sessions, txn, ui_sessions
@@ -25,6 +25,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
         *lists.ROUTES,
         *gateways.ROUTES,
         *ui.ROUTES,
+        *ui_search.ROUTES,
         *topology.ROUTES,
     ),
     "Health": health.ROUTES,
@@ -46,6 +47,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
     "Access control": (
         *bootstrap.ROUTES,
         *authorize.ROUTES,
+        *readable_keys.ROUTES,
         *tokens.ROUTES,
         *policies.ROUTES,
         *roles.ROUTES,

@@ -78,6 +78,7 @@ LISTS = (
     "/v1/internal/ui/nodes",
     "/v1/internal/ui/services",
     "/v1/internal/ui/sessions",
+    "/v1/internal/ui/instance-search?has=e",
     "/v1/coordinate/nodes",
     "/v1/session/list",
     "/v1/query",

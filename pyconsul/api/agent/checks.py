@@ -19,6 +19,7 @@ from pyconsul.api.schemas import map_of, ref
 from pyconsul.codec.fields import TEXT, Field, Reader, a_map
 from pyconsul.codec.filters import Filters, Predicate
 from pyconsul.codec.numbers import parse_bool
+from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules
@@ -190,12 +191,25 @@ async def update(call: Call) -> Response:
     return EMPTY
 
 
+def require_intended_node(call: Call) -> None:
+    """Raises CallerError (409) if ``if-node`` names another agent, as happens behind a load balancer."""
+    intended, own = call.query.get("if-node"), own_node(call)
+    if intended and intended.lower() != own.lower():
+        raise CallerError(
+            f"Nothing was done: the request is for the agent of node {quote(intended)}, but reached {quote(own)}. "
+            "Send it to that agent's own address",
+            409,
+        )
+
+
 async def node_maintenance(call: Call) -> Response:
+    require_intended_node(call)
     await call.api.local.set_maintenance("", _enable(call), call.query.get("reason"))
     return EMPTY
 
 
 async def service_maintenance(call: Call) -> Response:
+    require_intended_node(call)
     service_id = call.argument_text
     enable = _enable(call)
     if service_id not in call.api.local.state.services:
@@ -221,6 +235,7 @@ def _enable(call: Call) -> bool:
 _REPORT = (Field("Status", "status", TEXT), Field("Output", "output", TEXT))
 
 
+OTHER_NODE = {409: "The agent is not the one that if-node names"}
 NO_CHECK = {404: "The agent has no such check"}
 
 
@@ -284,9 +299,10 @@ ROUTES = (
             node_maintenance,
             "Takes the node out of use, or back",
             "node:write",
-            "enable reason",
+            "enable reason if-node",
             resource=own_node,
             check=check_enable,
+            statuses=OTHER_NODE,
         ),
     ),
 )

@@ -6,10 +6,12 @@ from typing import Any
 
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.agent.checks import (
+    OTHER_NODE,
     find_ignoring_case,
     may_alias,
     may_replace_check,
     may_write_service,
+    require_intended_node,
     service_maintenance,
     trusted_catalog,
 )
@@ -75,6 +77,7 @@ async def _may_register(call: Call, found: list[tuple[Service, list[CheckDefinit
 
 
 async def deregister(call: Call) -> Response:
+    require_intended_node(call)
     service_id = call.argument_text
     if not await call.api.local.deregister_service(service_id):
         raise CallerError(UNKNOWN_SERVICE.format(service_id), 404)
@@ -196,8 +199,9 @@ ROUTES = (
             deregister,
             "Removes a service with its checks",
             "service:write",
+            "if-node",
             guard=may_write_service,
-            statuses=NO_SERVICE,
+            statuses=NO_SERVICE | OTHER_NODE,
         ),
     ),
     Route(
@@ -206,10 +210,10 @@ ROUTES = (
             service_maintenance,
             "Takes a service out of use, or back",
             "service:write",
-            "enable reason",
+            "enable reason if-node",
             guard=may_write_service,
             check=require_argument("Missing service ID"),
-            statuses=NO_SERVICE,
+            statuses=NO_SERVICE | OTHER_NODE,
         ),
     ),
 )

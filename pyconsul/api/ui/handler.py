@@ -6,6 +6,7 @@ Every path that is not a file returns ``index.html``, whose script routes by the
 
 from __future__ import annotations
 
+import html
 from urllib.parse import quote
 
 from pyconsul.api.context import Api
@@ -18,6 +19,7 @@ from pyconsul.net.http.response import Response
 ASSETS = "assets/"
 ALLOW = b"Allow: GET,HEAD\r\n"
 ACCESS_PLACEHOLDER = b'data-access=""'
+NODE_PLACEHOLDER = b'data-node=""'
 
 
 class UiHandler:
@@ -43,7 +45,9 @@ class UiHandler:
             if asset is None:
                 return Response(404)
         if name in ("", INDEX):
-            asset = Asset(asset.body.replace(ACCESS_PLACEHOLDER, b'data-access="%b"' % self._access(request)))
+            page = asset.body.replace(ACCESS_PLACEHOLDER, b'data-access="%b"' % self._access(request))
+            node = html.escape(self._api.backend.node_name).encode()  # no secret: refusals of /v1/agent/self name it
+            asset = Asset(page.replace(NODE_PLACEHOLDER, b'data-node="%b"' % node))
         return self._serve(request, name or INDEX, asset)
 
     def _access(self, request: Request) -> bytes:

@@ -23,6 +23,7 @@ FOR_EVERYBODY = {
     ("GET", "/v1/catalog/datacenters"),
     ("GET", "/v1/connect/ca/roots"),
     ("GET", "/v1/coordinate/datacenters"),
+    ("GET", "/v1/internal/acl/readable-keys"),
     ("GET", "/v1/internal/ui/metrics-proxy/{path}"),
     ("GET", "/v1/openapi.json"),
     ("GET", "/v1/status/leader"),

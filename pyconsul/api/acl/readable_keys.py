@@ -1,0 +1,33 @@
+"""``/v1/internal/acl/readable-keys``: where the web UI starts with a token for some keys (docs/design/ui.md).
+
+Consul has no such endpoint. A listing cannot tell: the keys may not exist yet, and listing may need ``key:list``.
+"""
+
+from __future__ import annotations
+
+from pyconsul.api.acl.authorize import AuthorizeEndpoint
+from pyconsul.api.call import Call
+from pyconsul.api.endpoint import Route
+from pyconsul.api.guards import by_handler
+from pyconsul.api.schemas import ANY_OBJECT, list_of
+from pyconsul.net.http.response import Response, json_response
+
+
+def readable_keys(call: Call) -> Response:
+    rules = call.access.authorizer.rules
+    names = sorted((rule.name, rule.prefix) for rule in rules if rule.kind == "key" and rule.level != "deny")
+    return json_response([{"Name": name, "Prefix": prefix} for name, prefix in names])
+
+
+ROUTES = (
+    Route(
+        "/v1/internal/acl/readable-keys",
+        GET=AuthorizeEndpoint(
+            readable_keys,
+            "The keys and prefixes that the token's rules allow it to read",
+            "",
+            response_schema=list_of(ANY_OBJECT),
+            guard=by_handler,
+        ),
+    ),
+)

@@ -1,0 +1,87 @@
+"""``/v1/internal/ui/instance-search``: finds service instances for the web UI's search (docs/design/ui.md).
+
+Consul has no such endpoint. Its lists can be filtered, but not limited: a short word would return the whole catalog.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.call import Call
+from pyconsul.api.endpoint import Route, UiRead
+from pyconsul.api.guards import filtered
+from pyconsul.api.schemas import ANY_OBJECT
+from pyconsul.api.state_query import read_head
+from pyconsul.model.catalog import Service
+from pyconsul.net.http.response import Response, json_response
+from pyconsul.system.time_slices import in_batches
+
+RESULTS_MAX = 100
+
+
+class Match(NamedTuple):
+    """A matching instance. The best one sorts first."""
+
+    rank: int
+    id: str
+    node: str
+    service: str
+    address: str
+    tags: Sequence[str]
+
+
+def _rank(word: str, service_id: str, host: str, address: str) -> int:
+    if word in (service_id, host, address):
+        return 0
+    return 1 if service_id.startswith(word) else 2
+
+
+async def search(call: Call) -> Response:
+    """Matches ID, address with port, and tags, ignoring case."""
+    wanted, unwanted = ([word.lower() for word in call.query.all(name)] for name in ("has", "lacks"))
+    meta = await call.api.consensus.read(call.options.mode)
+    catalog, acl_filter = call.api.consensus.store.catalog, AclFilter(call.access)
+    best: list[Match] = []
+    total = 0
+
+    def find(some: Sequence[Service]) -> None:
+        nonlocal total
+        for service in acl_filter.rows(some):
+            node = catalog.node(service.node)
+            if node is None or acl_filter.node(node) is None:
+                continue
+            host, tags = service.address or node.address, service.tags or ()
+            address = f"{host}:{service.port}" if service.port else host
+            text = "\n".join((service.id, address, *tags)).lower()
+            if all(map(text.__contains__, wanted)) and not any(map(text.__contains__, unwanted)):
+                total += 1
+                rank = _rank(wanted[0] if wanted else "", service.id.lower(), host.lower(), address.lower())
+                best.append(Match(rank, service.id, node.node, service.service, address, tags))
+        best.sort()
+        del best[RESULTS_MAX:]
+
+    for _ in in_batches(catalog.services(), find):
+        await call.api.time_slices.next()
+    instances = [
+        {"ID": each.id, "Service": each.service, "Node": each.node, "Address": each.address, "Tags": list(each.tags)}
+        for each in best
+    ]
+    head = read_head(catalog.node_services_index, meta) + acl_filter.head
+    return json_response({"Total": total, "Instances": instances}, head=head)
+
+
+ROUTES = (
+    Route(
+        "/v1/internal/ui/instance-search",
+        GET=UiRead(
+            search,
+            "Finds service instances by ID, address or tag, for the web UI",
+            "node:read service:read",
+            "has lacks",
+            ANY_OBJECT,
+            guard=filtered,
+        ),
+    ),
+)

@@ -1,0 +1,94 @@
+"""What the servers do for the web UI's search, first page and actions."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyconsul.api.catalog import ui_search
+from pyconsul.testing.local_api import LocalApi
+from pyconsul.testing.local_backend import tokens_of
+
+ROOT = "11111111-2222-3333-4444-555555555555"
+INSTANCES = (
+    ("n1", "10.0.0.1", {"ID": "a-web-4", "Service": "web", "Port": 80}),
+    ("n1", "10.0.0.1", {"ID": "web-40", "Service": "web", "Port": 81, "Tags": ["Primary"]}),
+    ("n2", "10.0.0.11", {"ID": "Web-4", "Service": "web", "Port": 80}),
+    ("n2", "10.0.0.11", {"ID": "db", "Service": "db", "Address": "192.0.2.7", "Tags": ["primary"]}),
+)
+
+
+@pytest.fixture
+async def site() -> LocalApi:
+    site = LocalApi()
+    site.api.resolver = await tokens_of(site.backend, ROOT, default=False)
+    for node, address, service in INSTANCES:
+        await site.ask(
+            "PUT", "/v1/catalog/register", {"Node": node, "Address": address, "Service": service}, token=ROOT
+        )
+    return site
+
+
+async def token_with(site: LocalApi, rules: str) -> str:
+    await site.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": rules}, token=ROOT)
+    return str((await site.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "p"}]}, token=ROOT))["SecretID"])
+
+
+async def search(site: LocalApi, query: str, token: str = ROOT) -> tuple[int, list[str]]:
+    found: Any = await site.ask("GET", f"/v1/internal/ui/instance-search?{query}", token=token)
+    return found["Total"], [each["ID"] for each in found["Instances"]]
+
+
+@pytest.mark.parametrize(
+    ("query", "ids"),
+    [
+        ("has=WEB-4", ["Web-4", "web-40", "a-web-4"]),
+        ("has=primary", ["db", "web-40"]),
+        ("has=primary&has=web", ["web-40"]),
+        ("has=primary&lacks=web", ["db"]),
+        ("has=10.0.0.1", ["a-web-4", "web-40", "Web-4"]),
+        ("has=10.0.0.1:81", ["web-40"]),
+        ("has=192.0.2", ["db"]),
+        ("has=.*", []),
+    ],
+)
+async def test_instances_are_found_best_first(site: LocalApi, query: str, ids: list[str]) -> None:
+    assert await search(site, query) == (len(ids), ids)
+
+
+async def test_all_matches_count_but_only_the_best_are_listed(site: LocalApi, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ui_search, "RESULTS_MAX", 1)
+    assert await search(site, "has=web-4") == (3, ["Web-4"])
+
+
+async def test_an_instance_is_found_only_with_permission_on_node_and_service(site: LocalApi) -> None:
+    token = await token_with(site, 'node "n2" { policy = "read" } service "web" { policy = "read" }')
+    assert await search(site, "has=", token) == (1, ["Web-4"])
+    assert await search(site, "has=", "") == (0, [])
+
+
+async def test_a_token_learns_which_keys_it_may_read(site: LocalApi) -> None:
+    rules = 'key_prefix "a/b/" { policy = "write" } key_prefix "a/b/c" { policy = "deny" } key "k" { policy = "read" }'
+    token = await token_with(site, rules + ' service "web" { policy = "read" }')
+    found = await site.ask("GET", "/v1/internal/acl/readable-keys", token=token)
+    assert found == [{"Name": "a/b/", "Prefix": True}, {"Name": "k", "Prefix": False}]
+    assert await site.ask("GET", "/v1/internal/acl/readable-keys") == []
+
+
+@pytest.mark.parametrize(
+    "target", ["maintenance?enable=true", "service/maintenance/web?enable=true", "service/deregister/web?"]
+)
+async def test_an_agent_refuses_what_is_meant_for_another(target: str) -> None:
+    site = LocalApi()
+    await site.ask("PUT", "/v1/agent/service/register", {"Name": "web"})
+
+    async def state() -> list[Any]:
+        return [await site.ask("GET", f"/v1/agent/{what}") for what in ("services", "checks")]
+
+    before = await state()
+    refused = await site.respond("PUT", f"/v1/agent/{target}&if-node=other")
+    assert refused.status == 409 and b'node "other"' in refused.body
+    assert await state() == before
+    assert (await site.respond("PUT", f"/v1/agent/{target}&if-node={site.backend.node_name.upper()}")).status == 200
+    assert await state() != before
