@@ -99,7 +99,7 @@ def test_nothing_is_asked_that_is_refused(site: Site, secret: str) -> None:
 def test_a_refused_page_stays_and_appears_after_logging_in(site: Site) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     expect(page.get_by_text("You may not see this key")).to_be_visible()
-    expect(page.get_by_text("This takes the right key:read on app/motd")).to_be_visible()
+    expect(page.get_by_text("This needs the permission key:read on app/motd")).to_be_visible()
     log_in(site, UNKNOWN)
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("The agent does not know this token")

@@ -23,7 +23,7 @@ export interface Answer<T> {
 }
 
 export interface CallOptions {
-  query?: Record<string, string | number | undefined>;
+  query?: Record<string, string | number | string[] | undefined>;
   body?: BodyInit;
   signal?: AbortSignal;
   /** Seconds that the agent may wait for a change before it answers. */
@@ -32,13 +32,15 @@ export interface CallOptions {
   accept?: number[];
   /** Instead of the one that the page uses. */
   token?: string;
+  /** Asks the agent's own datacenter, whichever the page shows. */
+  local?: boolean;
 }
 
 /** An agent that does not begin to answer a read for so long is stuck. Writes are not given up: they may still happen. */
 const ANSWER_MS = 10_000;
 
-/** What no other datacenter is asked for: tokens have the same rights there. */
-const OF_HERE = /^(agent\/|catalog\/datacenters|internal\/acl\/)/;
+/** What no other datacenter is asked for. */
+const OF_HERE = /^(agent\/|catalog\/datacenters)/;
 
 /** Since when (ms) the agent is unreachable; null while it answers. */
 export const unreachableSince = signal<number | null>(null);
@@ -79,10 +81,10 @@ async function send(
   const headers: Record<string, string> = {};
   const secret = options.token ?? token.value;
   if (secret) headers["X-Consul-Token"] = secret;
-  const dc = datacenter !== ownDatacenter && !OF_HERE.test(path) ? datacenter : undefined;
+  const dc = datacenter !== ownDatacenter && !options.local && !OF_HERE.test(path) ? datacenter : undefined;
   const query = Object.entries({ ...options.query, dc, wait: options.wait && `${options.wait}s` })
     .filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${name}=${encodeURIComponent(value as string)}`)
+    .flatMap(([name, value]) => [value].flat().map((each) => `${name}=${encodeURIComponent(each as string)}`))
     .join("&");
   const abort = new AbortController();
   const stop = () => abort.abort();

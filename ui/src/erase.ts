@@ -16,6 +16,20 @@ async function erase(path: string, recurse: boolean, seen: Map<string, number>):
   return data === true;
 }
 
+/** Drops what this tab has of the values of erased keys. */
+function forgetHere(keys: string[], concerns: (key: string) => boolean): void {
+  keys.forEach(dropDraft);
+  withdrawActions(concerns);
+  discardValues(concerns);
+  forgottenAt.value = Date.now();
+}
+
+/** Forgets the history of a key, unless it exists again. */
+export async function forgetDeleted(key: string): Promise<void> {
+  if (!(await erase(key, false, new Map()))) throw new Error(`Nothing was forgotten: ${key} was created again meanwhile.`);
+  forgetHere([key], (each) => each === key);
+}
+
 /** Erases keys, and folders unless `alone`, with one request each. The paths are erasable; `entries` is what the person confirmed. */
 export async function eraseAll(paths: string[], alone: boolean, entries: RawEntry[], report: (progress: Progress) => void, signal: AbortSignal): Promise<Progress> {
   const progress: Progress = { done: 0, sent: 0, total: entries.length, failed: [] };
@@ -30,19 +44,14 @@ export async function eraseAll(paths: string[], alone: boolean, entries: RawEntr
       if (!(await erase(path, recurse, seen))) why = `${path} was changed meanwhile, so nothing of it was deleted or forgotten. Close this and look again.`;
     } catch (error) {
       if (!(error instanceof HttpError)) return { ...progress, broken: errorText(error) };
-      if (error.status === 404) {
+      if (error.status === 404 || error.status === 501) {
         const left = progress.done > progress.failed.length ? "Nothing more" : "Nothing";
         return { ...progress, broken: `${left} was deleted: this agent cannot delete and forget in one step. Upgrade it, or delete without forgetting.` };
       }
       why = error.message;
     }
     if (why) for (const key of keys) progress.failed.push({ key, why });
-    else {
-      keys.forEach(dropDraft);
-      withdrawActions(concerns);
-      discardValues(concerns);
-      forgottenAt.value = Date.now();
-    }
+    else forgetHere(keys, concerns);
     progress.sent = progress.done += keys.length;
     report({ ...progress });
   }

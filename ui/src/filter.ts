@@ -25,9 +25,9 @@ function terms(search: string, fields: string[]): Term[] {
   return found;
 }
 
-/** The words that a search wants to find, in small letters. */
-export function wordsOf(search: string): string[] {
-  return terms(search, []).filter(({ not }) => !not).map(({ text }) => text);
+/** The words that a search wants to find, or those that it has `excluded`, in small letters. */
+export function wordsOf(search: string, excluded = false): string[] {
+  return terms(search, []).filter(({ not }) => not === excluded).map(({ text }) => text);
 }
 
 export function matcher(search: string, fields: string[] = []): (row: Searchable) => boolean {

@@ -58,6 +58,11 @@ export function shellWord(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
+/** As the first argument after a command's flags, which it must not be taken for. */
+export function shellArgument(text: string): string {
+  return (text.startsWith("-") ? "-- " : "") + shellWord(text);
+}
+
 export function joinWords(words: string[], last = "and"): string {
   if (words.length < 2) return words.join("");
   return `${words.slice(0, -1).join(", ")} ${last} ${words[words.length - 1]}`;

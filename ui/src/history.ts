@@ -3,7 +3,6 @@ import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { HttpError, call } from "./api";
 import { formatWhen, shorten } from "./format";
-import { isElsewhere } from "./router";
 import { type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
 
 interface Version {
@@ -52,8 +51,10 @@ const BUSY_PAUSE_MS = 1000;
 const BUSY_PAUSE_MAX_MS = 30_000;
 export const CHANGES_MAX = 1000;
 
-/** False once the servers have said that they keep none; those of other datacenters are not asked. */
-export const historyKept = signal(!isElsewhere);
+/** False once the servers have said that they keep none. */
+export const historyKept = signal(true);
+/** They keep none because they run Consul or an older release, not because it is switched off. */
+export const historyUnsupported = signal(false);
 let noneUntil = 0;
 /** When this page had something forgotten last: what was read before is not shown. */
 export const forgottenAt = signal(0);
@@ -65,8 +66,10 @@ async function readPast(prefix: string, query: Query, again = (tries: number) =>
   for (let tries = 1; ; tries++) {
     const stale = Date.now() < forgottenAt.peek() + BEHIND_MS ? undefined : "";
     const { data, status, warnings } = await call<{ Changes: Change[]; Next: string }>(
-      "GET", keyUrl(addressablePart(prefix), "history"), { query: { stale, ...wanted }, accept: [404, 429] },
+      "GET", keyUrl(addressablePart(prefix), "history"), { query: { stale, ...wanted }, accept: [404, 429, 501] },
     );
+    historyUnsupported.value = status === 501;
+    if (status === 501) return null;
     if (status === 404) return warnings.length > 0 ? { changes: [], more: false, warnings } : null;
     if (status === 200) {
       const changes = data.Changes.filter(({ Key }) => ("recurse" in query ? Key.startsWith(prefix) : Key === prefix));
@@ -95,7 +98,7 @@ export function usePast(prefix: string, query: Query, version: unknown): Past | 
     };
   }, []);
   useEffect(() => {
-    if (version === undefined || isElsewhere || Date.now() < noneUntil) return undefined;
+    if (version === undefined || Date.now() < noneUntil) return undefined;
     let newest = true;
     const timer = setTimeout(() => {
       const began = (own.began = Date.now());

@@ -111,7 +111,7 @@ class Watch<T> implements Live<T> {
     batch(() => {
       this.data.value = undefined;
       this.status.value = 403;
-      this.error.value = new HttpError(403, right ? `This takes the right ${right}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
+      this.error.value = new HttpError(403, right ? `This needs the permission ${right}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
     });
   }
 

@@ -1,8 +1,8 @@
 // What this person may do, as the agent answers it. What is refused is neither offered nor asked for.
 import { computed, effect, signal } from "@preact/signals";
-import { HttpError, call, partly } from "./api";
+import { type Answer, HttpError, call, partly } from "./api";
 import type { Route } from "./paths";
-import { location_ } from "./router";
+import { isElsewhere, location_ } from "./router";
 import { token } from "./settings";
 
 type Access = "unknown" | "off" | "on" | "closed";
@@ -16,19 +16,20 @@ export const access = signal<Access>(told);
 /** The agent does not know the token that the page uses, so it refuses everything. */
 export const tokenUnknown = signal(false);
 
-/** What the agent asks for, as in "key:read", and on what. */
+/** A permission, as in "key:read", and on what. */
 export type Right = [string, string?];
 
 const RETRY_MS = 2000;
 const FRESH_MS = 10_000;
 const AT_ONCE_MAX = 64;
+const UNANSWERED = [401, 403, 404, 405, 501];
 
 const answers = signal<ReadonlyMap<string, boolean>>(new Map());
 const asked = new Set<string>();
 let askedAt = 0;
 let queued: string[] = [];
 
-/** Whether the right (as in "key:write") on something is given; undefined until the agent has said so. */
+/** Whether the permission (as in "key:write") on something is given; undefined until the agent has said so. */
 export function may(right: string, segment = ""): boolean | undefined {
   if (access.value === "off") return true;
   if (access.value === "closed") return !right.endsWith(":write");
@@ -36,6 +37,18 @@ export function may(right: string, segment = ""): boolean | undefined {
   const question = `${right} ${segment}`;
   if (!asked.has(question)) queue([question]);
   return answers.value.get(question);
+}
+
+/** Like `may`, once the agent has answered. */
+export function allowed(right: string, segment = ""): Promise<boolean> {
+  return new Promise((resolve) => {
+    const stop = effect(() => {
+      const answer = may(right, segment);
+      if (answer === undefined) return;
+      resolve(answer);
+      queueMicrotask(() => stop());
+    });
+  });
 }
 
 function queue(questions: string[]): void {
@@ -49,6 +62,16 @@ export function askAgain(): void {
   if (access.peek() !== "closed" && Date.now() - askedAt > FRESH_MS) queue([...answers.peek().keys()]);
 }
 
+/** Policies can be limited to datacenters, so the one that is shown decides. If it cannot tell, the agent's own does. */
+async function authorize(questions: string[]): Promise<Answer<{ Allow: boolean }[]>> {
+  const body = JSON.stringify(questions.map((question) => {
+    const [, resource, level, segment] = question.match(/^(.*?):(\S+) (.*)$/s) as string[];
+    return { Resource: resource, Access: level, Segment: segment };
+  }));
+  const there = isElsewhere && await call<{ Allow: boolean }[]>("POST", "internal/acl/authorize", { body, accept: [...UNANSWERED, 500] });
+  return there && there.status === 200 ? there : call("POST", "internal/acl/authorize", { body, accept: UNANSWERED, local: true });
+}
+
 /** Everything that was wanted since the last time, in one request. */
 async function ask(): Promise<void> {
   const questions = queued.slice(0, AT_ONCE_MAX);
@@ -57,13 +80,7 @@ async function ask(): Promise<void> {
   const current = token.peek();
   askedAt = Date.now();
   try {
-    const { data, status } = await call<{ Allow: boolean }[]>("POST", "internal/acl/authorize", {
-      body: JSON.stringify(questions.map((question) => {
-        const [, resource, level, segment] = question.match(/^(.*?):(\S+) (.*)$/s) as string[];
-        return { Resource: resource, Access: level, Segment: segment };
-      })),
-      accept: [401, 403, 404, 405, 501],
-    });
+    const { data, status } = await authorize(questions);
     if (token.peek() !== current) return;
     if (status === 200) {
       access.value = "on";
@@ -91,7 +108,7 @@ function rightOf(route: Route, query: URLSearchParams): Right | null {
     case "docker": return ["key:write", "docker/"];
     case "node": return ["session:write", route.name];
     case "acls": return ["acl:write"];
-    default: return null; // nothing is written there, or the right depends on a name
+    default: return null; // nothing is written there, or the permission depends on a name
   }
 }
 
@@ -109,7 +126,7 @@ export const refusal = computed(() => {
     : `${token.value ? "The token that this page uses" : "Without a token this page"} may not write here`;
 });
 
-/** Forgets the answers for another token; asks again on another page, because rights can change. */
+/** Forgets the answers for another token; asks again on another page, because permissions can change. */
 export function startPermissions(): void {
   let last = token.peek();
   effect(() => {

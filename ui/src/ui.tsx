@@ -50,7 +50,7 @@ interface ButtonProps {
   iconOnly?: boolean;
   /**
    * It changes something in the cluster: off while nothing can be written, and not there where that is refused. With
-   * a right, if it needs another than the page.
+   * a permission, if it needs another than the page.
    */
   writes?: boolean | Right;
   disabled?: boolean;
@@ -147,9 +147,13 @@ function Refused({ what, text }: { what: string; text: string }): JSX.Element {
   return (
     <Notice level="warn" title={`You may not see ${what}`}>
       <p>{text.replace(/\.$/, "")}.</p>
-      {access.value !== "off" && <p><Button icon="user" onClick={() => { loginOpen.value = true; }}>Log in with {token.value ? "another" : "a"} token</Button></p>}
+      {access.value !== "off" && <p class="actions"><LoginButton /><Link class="button plain" to="">Go to what you may see</Link></p>}
     </Notice>
   );
+}
+
+export function LoginButton(): JSX.Element {
+  return <Button icon="user" onClick={() => { loginOpen.value = true; }}>Log in with {token.value ? "another" : "a"} token</Button>;
 }
 
 /** A long path breaks behind its slashes first. */
@@ -305,6 +309,7 @@ export function Confirm({ title, children, confirm, cancel = "Cancel", danger, w
   const [busy, setBusy] = useState(false);
   const run = async () => {
     setBusy(true);
+    setError("");
     try {
       await onConfirm();
       onClose();
@@ -317,7 +322,7 @@ export function Confirm({ title, children, confirm, cancel = "Cancel", danger, w
     <Dialog title={title} onClose={onClose} wide={wide}>
       <div class="dialog-body">
         {children}
-        {error && <Notice level="bad" title={error} />}
+        <div role="alert">{error && <Notice level="bad" title={error} />}</div>
       </div>
       <div class="dialog-actions">
         <Button onClick={onClose}>{cancel}</Button>

@@ -8,7 +8,7 @@ import { formatBytes, plural } from "../format";
 import { historyKept, usePast } from "../history";
 import { type Progress, type RawEntry, type Write, commonFolder, copying, deletion, listBelow, moving, readKey, restoring, valueSize, writeAll } from "../kv";
 import { folderPath, keyPath } from "../paths";
-import { go, isElsewhere, location_ } from "../router";
+import { go, location_ } from "../router";
 import { Button, Dialog, Loading, Notice, toast } from "../ui";
 import { Gaps } from "./kv-history";
 
@@ -60,8 +60,7 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
   const mustType = job.kind === "delete" && (entries?.length ?? 0) > TYPED_FROM;
   const [forget, setForget] = useState(false);
   const [verb, past] = VERBS[forget ? "erase" : job.kind];
-  // The servers of another datacenter are not asked, and keep a history unless it is switched off.
-  const recorded = historyKept.value || isElsewhere;
+  const recorded = historyKept.value;
 
   useEffect(() => {
     let stopped = false;

@@ -17,12 +17,13 @@ import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Empty, Link, Loading, PageHead, Waiting, toast } from "../ui";
 import { type Job, BulkDialog, collect } from "./kv-bulk";
-import { DeletedButton, DeletedKeys } from "./kv-history";
+import { DeletedButton, DeletedKeys, NoHistory } from "./kv-history";
 import { ImportDialog } from "./kv-import";
 import { BookmarkButton, Places } from "./kv-places";
 import { KeyPanel } from "./kv-key";
 import { SearchBelow } from "./kv-search";
 import { TreeButton } from "./kv-tree";
+import { ReadableKeys } from "./limited";
 
 interface Row {
   /** The whole key or prefix. */
@@ -231,6 +232,8 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
         </>
       )}
 
+      {!searching && !deleted && rows.length === 0 && (there || missing || names.error.value) && <ReadableKeys dc={dc} prefix={prefix} />}
+      <NoHistory dc={dc} asked={query.get("deleted") === "1"} />
       {job && <BulkDialog dc={dc} job={job} onClose={() => { setJob(null); setSelected(new Set()); }} />}
       {importing && <ImportDialog prefix={prefix} onClose={() => setImporting(false)} />}
     </>

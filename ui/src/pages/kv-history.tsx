@@ -3,14 +3,15 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { errorText } from "../api";
 import { fromBase64 } from "../bytes";
+import { forgetDeleted, isErasable } from "../erase";
 import { formatBytes, formatNumber, plural } from "../format";
-import { CHANGES_MAX, type Change, type Past, isKept, readChange, readDeleted, usePast, whenByWhom } from "../history";
+import { CHANGES_MAX, type Change, type Past, historyKept, historyUnsupported, isKept, readChange, readDeleted, usePast, whenByWhom } from "../history";
 import { formatJson, jsonProblem } from "../json";
 import { type RawEntry, putKey, readKey } from "../kv";
 import { keyPath } from "../paths";
-import { location_, setQuery } from "../router";
+import { isElsewhere, location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
-import { Badge, Button, Empty, Link, Loading, Notice, toast } from "../ui";
+import { Badge, Button, Confirm, Empty, Link, Loading, Notice, toast } from "../ui";
 import { restore } from "./kv-bulk";
 import { DiffText, readable } from "./kv-diff";
 import { undo } from "./kv-editor";
@@ -83,6 +84,7 @@ export function KeyHistory({ dc, entryKey, current, past, onMore }: HistoryProps
   return (
     <>
       <Gaps past={past} />
+      {!current && <div class="toolbar"><ForgetButton entryKey={entryKey} /></div>}
       <ChangeView key={chosen.Index} facts={chosen} current={current} />
       <DataTable label={`Changes of ${entryKey}`} columns={columns} rows={changes} rowKey={({ Index }) => String(Index)} />
       {more && <Button onClick={onMore}>Show older changes</Button>}
@@ -162,11 +164,38 @@ async function bringBack(key: string, { Value, Flags }: Version, current: RawEnt
 /** For a key that is gone: what took it away, and the way back. */
 export function Deletion({ deletion }: { deletion: Change }): JSX.Element {
   return (
-    <p class="actions">
+    <div class="actions">
       <span>It was deleted {whenByWhom(deletion)}.</span>
       <Button icon="up" writes onClick={() => void bringBackAll(deletion.Key, [deletion])}>Restore it</Button>
-    </p>
+      <ForgetButton entryKey={deletion.Key} />
+    </div>
   );
+}
+
+/** For a key that is deleted. */
+function ForgetButton({ entryKey }: { entryKey: string }): JSX.Element | null {
+  const [asked, setAsked] = useState(false);
+  if (!isErasable(entryKey)) return null;
+  const forget = async () => {
+    await forgetDeleted(entryKey);
+    toast(`Forgot the history of ${entryKey}`);
+  };
+  return (
+    <>
+      <Button icon="trash" kind="danger" writes onClick={() => setAsked(true)}>Forget its history</Button>
+      {asked && (
+        <Confirm title={`Forget the history of ${entryKey}`} confirm="Forget" danger writes onConfirm={forget} onClose={() => setAsked(false)}>
+          <p>This drops all former values of <code class="break">{entryKey}</code>, so it cannot be restored any more. Backups and the Raft log may still hold the values.</p>
+        </Confirm>
+      )}
+    </>
+  );
+}
+
+/** Why there is no history. That it is switched off is said only to those who `asked` for it. */
+export function NoHistory({ dc, asked }: { dc: string; asked: boolean }): JSX.Element | null {
+  if (historyKept.value || !(asked || historyUnsupported.value)) return null;
+  return <p class="hint">The servers of {dc} keep no history of keys{historyUnsupported.value && ": they run Consul or an older release of pyconsul"}.</p>;
 }
 
 async function bringBackAll(prefix: string, deletions: Change[]): Promise<void> {
@@ -224,7 +253,7 @@ export function DeletedKeys({ dc, prefix, version, quiet }: DeletedProps): JSX.E
             {plural(deletions.length, "deleted key")}{" "}
             {deletions.length > 1 && <Button icon="up" kind="small" writes onClick={() => void bringBackAll(prefix, deletions)}>{isPart ? "Restore these" : "Restore all"}</Button>}
           </h2>
-          {isPart && <p class="hint">These are the last {formatNumber(CHANGES_MAX)}. Others appear when these are back; <code>pyconsul kv undo</code> brings back any number at once.</p>}
+          {isPart && <p class="hint">These are the last {formatNumber(CHANGES_MAX)}. Others appear when these are back; <code>pyconsul kv undo{isElsewhere && ` -datacenter=${dc}`}</code> brings back any number at once.</p>}
           <DataTable label={`Deleted keys of ${prefix || "the root"}`} columns={columns} rows={deletions} rowKey={({ Key }) => Key} sortParameter="deleted-sort" />
         </>
       )}

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { asText, fromBase64, imageType } from "../bytes";
-import { formatBytes, formatTime, shellWord } from "../format";
+import { formatBytes, formatTime, shellArgument, shellWord } from "../format";
 import { draftOf, dropDraft } from "../drafts";
 import { CHANGES_MAX, type Change, historyKept, usePast, whenByWhom } from "../history";
 import { type RawEntry, addressablePart, download, flagsName, isAddressable, isOwn, keyUrl } from "../kv";
@@ -10,11 +10,12 @@ import { useLive } from "../live";
 import { createPath, folderPath, keyPath } from "../paths";
 import { visited } from "../places";
 import { datacenter, go, href, isElsewhere, location_ } from "../router";
+import { token } from "../settings";
 import { Button, CopyButton, Empty, Facts, Link, Loading, Notice, PageHead, Tabs, Waiting, copy } from "../ui";
 import { BulkDialog, type Job, parentOf } from "./kv-bulk";
 import { DiffText, readable } from "./kv-diff";
 import { Editor } from "./kv-editor";
-import { Deletion, KeyHistory, historyPath } from "./kv-history";
+import { Deletion, KeyHistory, NoHistory, historyPath } from "./kv-history";
 import { BookmarkButton } from "./kv-places";
 import { Crumbs } from "./kv-folder";
 import { SessionBox } from "./session-box";
@@ -56,6 +57,7 @@ export function KeyPage({ dc, entryKey }: { dc: string; entryKey: string }): JSX
       {asked
         ? <KeyHistory dc={dc} entryKey={entryKey} current={entry} past={past} onMore={() => setLimit(CHANGES_MAX)} />
         : <KeyPanel dc={dc} entryKey={entryKey} latest={past?.changes[0]} />}
+      <NoHistory dc={dc} asked={location_.value.query.get("view") === "history"} />
     </>
   );
 }
@@ -190,7 +192,8 @@ function Meta({ dc, entry, latest }: { dc: string; entry: RawEntry; latest?: Cha
   const link = window.location.origin + href(keyPath(dc, entry.Key));
   const { host, origin } = window.location;
   const address = USUAL_HOSTS.includes(host) ? "" : origin;
-  const command = `pyconsul kv get ${address && `-http-addr=${address} `}${isElsewhere ? `-datacenter=${datacenter} ` : ""}${shellWord(entry.Key)}`;
+  const command = `pyconsul kv get ${address && `-http-addr=${address} `}${isElsewhere ? `-datacenter=${datacenter} ` : ""}${shellArgument(entry.Key)}`;
+  const curl = `curl ${token.value && '-H "X-Consul-Token: $CONSUL_HTTP_TOKEN" '}${shellWord(url)}`;
   const python = `import pyconsul\n\nvalue = pyconsul.Client(${[address && JSON.stringify(address), isElsewhere && `datacenter=${JSON.stringify(datacenter)}`].filter(Boolean).join(", ")}).kv[${JSON.stringify(entry.Key)}]\n`;
   return (
     <section aria-label="About this key">
@@ -206,13 +209,26 @@ function Meta({ dc, entry, latest }: { dc: string; entry: RawEntry; latest?: Cha
       />
       <p class="actions">
         <Button icon="link" kind="small" onClick={() => void copy(link, "the link")}>Copy link</Button>
-        {isAddressable(entry.Key) && <Button icon="copy" kind="small" onClick={() => void copy(`curl ${url.includes("'") ? `"${url}"` : `'${url}'`}`, "the curl command")}>Copy as curl</Button>}
+        {isAddressable(entry.Key) && <Button icon="copy" kind="small" onClick={() => void copy(curl, "the curl command")}>Copy as curl</Button>}
         <Button icon="copy" kind="small" onClick={() => void copy(command, "the command")}>Copy as command</Button>
         <Button icon="copy" kind="small" onClick={() => void copy(python, "the Python code")}>Copy as Python</Button>
-        {isAddressable(entry.Key) && <a class="button small" href={raw} target="_blank" rel="noopener noreferrer">Raw value</a>}
+        <RawLink entry={entry} url={token.value === "" && isAddressable(entry.Key) ? raw : undefined} />
       </p>
     </section>
   );
+}
+
+/**
+ * A link cannot send the token in a header, so without a `url` it leads to a copy in the browser. That copy has the
+ * origin of the web UI: its type must be plain text, whatever the value looks like.
+ */
+function RawLink({ entry, url }: { entry: RawEntry; url?: string }): JSX.Element {
+  const local = useMemo(
+    () => (url ? "" : URL.createObjectURL(new Blob([fromBase64(entry.Value) as BlobPart], { type: "text/plain;charset=utf-8" }))),
+    [entry.Value, url],
+  );
+  useEffect(() => () => URL.revokeObjectURL(local), [local]);
+  return <a class="button small" href={url ?? local} target="_blank" rel="noopener noreferrer">Raw value</a>;
 }
 
 /** A hand-typed path without /edit: the folder if there is one (Docker writes a key `docker/nodes` too), else the key. */

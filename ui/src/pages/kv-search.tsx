@@ -16,6 +16,7 @@ import { Button, Empty, Link, Loading, Notice } from "../ui";
 const VALUES_BYTES_MAX = 16 * 1024 * 1024;
 const VALUES_KEYS_MAX = 20_000;
 const HITS_MAX = 100_000;
+export const TYPING_PAUSE_MS = 200;
 
 interface Hit {
   key: string;
@@ -60,7 +61,7 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
         },
         (problem) => !stopped && setError(errorText(problem)),
       );
-    }, 200);
+    }, TYPING_PAUSE_MS);
     return () => {
       stopped = true;
       clearTimeout(timer);
@@ -87,7 +88,7 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
           type="search"
           autoFocus
           aria-label={prefix ? `Search all keys below ${prefix}` : "Search all keys"}
-          placeholder={children === undefined ? "Parts of a key" : "Parts of a name"}
+          placeholder={children === undefined ? "Parts of a key" : "A name, tag, ID or address"}
           value={text}
           spellcheck={false}
           onInput={(event) => setQuery("q", event.currentTarget.value)}

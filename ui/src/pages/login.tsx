@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { type Token, linkNames, tokenName } from "../acl";
 import { call, errorText } from "../api";
+import { chooseAgain } from "../first-page";
 import { formatDate } from "../format";
 import { useLive } from "../live";
 import { access, tokenUnknown } from "../permissions";
@@ -12,6 +13,7 @@ import { Button, Dialog, Facts, Loading, Notice, toast } from "../ui";
 export function logOut(): void {
   setToken("", false);
   toast("Logged out");
+  void chooseAgain(false);
 }
 
 /** In the header, where there is access control. */
@@ -61,11 +63,12 @@ function LoginForm({ onClose }: { onClose: () => void }): JSX.Element {
     try {
       // 401: ACLs are off, so any token does; 404: this agent has no such endpoint. Nothing is asked: whoever is known
       // may ask, a recovery token too, which has no entry among the tokens.
-      const { status, data } = await call<unknown>("POST", "internal/acl/authorize", { body: "[]", accept: [401, 403, 404], token: secret });
+      const { status, data } = await call<unknown>("POST", "internal/acl/authorize", { body: "[]", accept: [401, 403, 404], token: secret, local: true });
       if (status === 403 && String(data).includes("ACL not found")) throw new Error("The agent does not know this token");
       setToken(secret, keep);
       toast(status === 401 || status === 404 ? "The token is set; this agent does not check tokens" : "Logged in");
       onClose();
+      void chooseAgain(true);
     } catch (problem) {
       setError(errorText(problem));
     }
