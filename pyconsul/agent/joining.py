@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
-import re
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any
 
+from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
-from pyconsul.errors import CallerError, ConfigError
+from pyconsul.errors import CallerError, RetryError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
 
 REJOIN_PAUSE_SECONDS = 2.0
 REJOIN_PAUSE_SECONDS_MAX = 30.0
+LOOKUP_SECONDS = 60.0
+BOOTSTRAP_LOOKUP_SECONDS = 10.0
 
 
 def join_error_text(errors: Sequence[str]) -> str:
@@ -44,12 +47,23 @@ async def join_once(pool: GossipPool, address: str) -> list[str]:
     return name_conflict_warnings(pool)
 
 
-def check_retry_addresses(config: JoinConfig) -> None:
-    """Raises ConfigError for ``provider=…`` addresses. It names only the provider: the rest may hold credentials."""
-    for flag, addresses in (("-retry-join", config.retry), ("-retry-join-wan", config.retry_wan)):
-        for address in addresses:
-            if provider := re.search(r"provider=\"?[\w-]*\"?", address):
-                raise ConfigError(f"{flag}: {provider[0]!r}: cloud auto-join is not supported; use addresses")
+async def discover(entry: str, logger: logging.Logger, cluster: str, timeout_seconds: float) -> list[str]:
+    """The addresses that ``provider=…`` or ``exec=…`` stands for. After an error, which is logged, there are none."""
+    from pyconsul.agent.auto_join.lookup import look_up  # most agents never need it
+
+    try:
+        found = await look_up(entry, timeout_seconds)
+    except RetryError as error:
+        logger.error("Cannot discover address", extra=pairs(cluster=cluster, address=redact_entry(entry), error=error))
+        return []
+    logger.info("Discovered servers", extra=pairs(cluster=cluster, servers=" ".join(found)))
+    return found
+
+
+async def discover_before_bootstrap(config: JoinConfig, logger: logging.Logger) -> list[str]:
+    """The addresses of all lookups in ``retry_join``. The agent's start waits for them, so they get less time."""
+    lookups = (discover(entry, logger, "LAN", BOOTSTRAP_LOOKUP_SECONDS) for entry in filter(is_lookup, config.retry))
+    return [address for found in await asyncio.gather(*lookups) for address in found]
 
 
 def has_other_members(pool: GossipPool) -> bool:
@@ -74,13 +88,16 @@ class RetryJoin:
     """Retries joining until one address works. The agent's own does not count while others fail: all servers may have
     the same list, and the network may not be up yet.
 
-    ``retry_max``: the number of retries, after which ``on_exhausted`` is called; 0 for no limit.
+    The plain addresses together and each lookup are sources with attempts of their own, so that a cloud that does not
+    reply delays no other.
+
+    ``retry_max``: the number of retries that all sources get before ``on_exhausted`` is called; 0 for no limit.
     """
 
     def __init__(
         self,
         pool: GossipPool,
-        addresses: Sequence[str],
+        entries: Sequence[str],
         interval_seconds: float,
         retry_max: int,
         logger: logging.Logger,
@@ -88,41 +105,60 @@ class RetryJoin:
         name: str = "LAN",
     ) -> None:
         self._pool = pool
-        self._addresses = addresses
+        self._addresses = [entry for entry in entries if not is_lookup(entry)]
+        self._lookups = list(dict.fromkeys(filter(is_lookup, entries)))
         self._interval_seconds = interval_seconds
         self._retry_max = retry_max
         self._logger = logger
         self._on_exhausted = on_exhausted
         self._name = name
+        self._unexhausted: set[str | None] = {*self._lookups, *([None] if self._addresses else [])}
+        self._has_joined = False
 
     async def run(self) -> None:
-        attempt = 0
-        logger = self._logger
-        logger.info("Joining cluster...", extra=pairs(cluster=self._name))
-        while True:
-            joined, errors = await self._pool.join(self._addresses)
+        self._logger.info("Joining cluster...", extra=pairs(cluster=self._name))
+        async with asyncio.TaskGroup() as group:
+            for lookup in self._lookups:
+                group.create_task(self._retry(lookup))
+            if self._addresses:
+                await self._retry(None)
+
+    async def _retry(self, lookup: str | None) -> None:
+        """The attempts of one source; None is that of the plain addresses."""
+        logger, name = self._logger, self._name
+        for attempt in itertools.count(1):
+            addresses = await discover(lookup, logger, name, LOOKUP_SECONDS) if lookup else self._addresses
+            joined, errors = await self._pool.join(addresses) if addresses else (0, [])
             if joined and (not errors or has_other_members(self._pool)):
-                logger.info(f"({self._name}) joined", extra=pairs(number_of_nodes=joined))
+                self._has_joined = True
+                logger.info(f"({name}) joined", extra=pairs(number_of_nodes=joined))
                 logger.info(
-                    "Join cluster completed. Synced with initial agents",
-                    extra=pairs(cluster=self._name, num_agents=joined),
+                    "Join cluster completed. Synced with initial agents", extra=pairs(cluster=name, num_agents=joined)
                 )
                 return
-            attempt += 1
+            if self._is_over():
+                return
             if self._retry_max and not joined and attempt > self._retry_max:
-                logger.error(
-                    "Retry join failed",
-                    extra=pairs(error=f"agent: max join {self._name} retry exhausted, exiting"),
-                )
-                self._on_exhausted()
-                return
+                self._unexhausted.discard(lookup)
+                if not self._unexhausted:
+                    error = f"agent: max join {name} retry exhausted, exiting"
+                    logger.error("Retry join failed", extra=pairs(error=error))
+                    self._on_exhausted()
+                    return
             # A linear backoff: at first other hosts are often just starting too, and Consul's 30 s would be felt.
-            pause = min(self._interval_seconds, float(attempt))
+            # Not for lookups, since clouds limit the rate of requests.
+            pause = self._interval_seconds if lookup else min(self._interval_seconds, float(attempt))
+            error = join_error_text(errors).strip() if addresses else "No servers to join"
             logger.warning(
-                "Join cluster failed, will retry",
-                extra=pairs(cluster=self._name, retry_interval=f"{pause:g}s", error=join_error_text(errors).strip()),
+                "Join cluster failed, will retry", extra=pairs(cluster=name, retry_interval=f"{pause:g}s", error=error)
             )
             await asyncio.sleep(pause)
+            if self._is_over():
+                return
+
+    def _is_over(self) -> bool:
+        """Whether another source has found the cluster, or has used up the last retry."""
+        return not self._unexhausted or (self._has_joined and has_other_members(self._pool))
 
 
 def joins(

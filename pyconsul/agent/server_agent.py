@@ -14,6 +14,7 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.coordinates import nearest_datacenters
 from pyconsul.agent.gauges import ServerGauges
 from pyconsul.agent.info import Stats
+from pyconsul.agent.joining import discover_before_bootstrap
 from pyconsul.agent.leaderless_log import log_reasons
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.raft_info import raft_stats
@@ -152,7 +153,7 @@ class ServerAgent(MemberAgent):
         self._port.auto_encrypt.gossip_key = lambda: self.lan.primary_key
         self._started.append(self._port.stop)
         try:
-            await server.start()
+            await server.start(partial(discover_before_bootstrap, self.config.join, self._logger))
         except BaseException:
             server.close_unstarted()
             raise

@@ -11,6 +11,7 @@ import msgspec
 from pyconsul.acl.agent_tokens import AgentTokens
 from pyconsul.api.mesh.config_kinds import DECODE_ERROR_PREFIX, entry_of
 from pyconsul.codec.duration import format_seconds
+from pyconsul.codec.join_entry import is_lookup
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.setting import matching_fields
 from pyconsul.errors import CallerError, ConfigError
@@ -38,7 +39,7 @@ def server_config(config: RuntimeConfig, node_id: str, data_dir: Path) -> Server
         advertise_address=config.addresses.rpc_advertise.host,
         rpc_port=config.addresses.rpc_bind.port,
         bootstrap=config.bootstrap or config.dev,
-        join=config.join.retry,
+        join=tuple(entry for entry in config.join.retry if not is_lookup(entry)),
         raft=config.raft.in_effect,
         ca_config=dict(config.connect.ca_config) if config.connect.enabled else None,
         bootstrap_entries=tuple(bootstrap_entries(config)),

@@ -14,7 +14,6 @@ from pyconsul.agent.definition_validation import validate_definitions
 from pyconsul.agent.definitions import configured_checks, configured_services
 from pyconsul.agent.dns import dns_settings
 from pyconsul.agent.http_listeners import socket_owner
-from pyconsul.agent.joining import check_retry_addresses
 from pyconsul.agent.node_id import check_node_id
 from pyconsul.agent.settings import bootstrap_entries
 from pyconsul.agent.watch_plans import plans_of
@@ -40,7 +39,6 @@ def check_before_banner(config: RuntimeConfig) -> None:
     for _ in bootstrap_entries(config):
         pass
     validate_definitions(config)
-    check_retry_addresses(config.join)
 
 
 @redacted_errors()

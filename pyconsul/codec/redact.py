@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from pyconsul.codec.join_entry import HIDDEN as HIDDEN
+from pyconsul.codec.join_entry import redact_entry
 from pyconsul.errors import ConfigError
-
-HIDDEN = "hidden"
 
 _SECRET_PATH = re.compile(r"(?:^encrypt|tokens?|secret(?:_?id)?|password|private_?key|headers?|body)(?:$|[.\[])", re.I)
 _SECRET_FLAG = re.compile(r"--?(?:encrypt|hcl|[\w-]*(?:token|secret|password))", re.I)
@@ -19,6 +19,8 @@ _SECRET_NAME = re.compile(rf"{_WORDS}|^(?:encrypt|headers?|body)$", re.I)
 """Field names that hold secrets, including the headers and bodies of HTTP requests."""
 _AFTER_NAME = re.compile(rf"((?:{_WORDS})[^\s=:]*(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*\"|\S)*", re.I)
 """Matches ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for messages."""
+_LOOKUP = re.compile(r"^exec=|(?<!\S)provider=")
+"""An entry of ``retry_join`` that is no address."""
 
 # User input gets here through the log: all repetitions that may backtrack are bounded, to keep the time linear.
 _NAME = r"(?:(?:token|secret|passw|[_-]key|apikey)[\w.-]{0,40}(?<!file)|\bencrypt|(?<=[?&])key)=(?!<hidden>|true|false)"
@@ -31,7 +33,9 @@ _IN_TEXTS = tuple(
         r"(\w:)[^\s/@:]{1,200}(?=@\w)",  # the same without a scheme
         rf"([?&][\w.-]{{0,40}}?{_NAME})[^\s&\"']+",  # in a query
         rf"({_NAME})(?!{HIDDEN}&)(?:{_QUOTED}|\S+?(?=[\"':,\])]{{0,4}}(?:\s|\Z)))",  # as in a join string
+        rf"(\bprovider=[^\n]{{1,200}}?(?:{_WORDS})\w{{0,20}}(?: {{1,9}}=|= )).+",  # the same with spaces around "="
         r"((?<![\w+/]))(?:[a-z0-9+/]{22}==|[a-z0-9+/]{43}=)(?![\w=])",  # a gossip key
+        rf"((?<![^\s\"'\[=])exec=[^\s\"']{{1,300}} )(?!{HIDDEN}\b)[^\n]+",  # the arguments of a join command
     )
 )
 
@@ -82,4 +86,6 @@ def without_secrets(value: Any, name: str = "") -> Any:
         return [without_secrets(item, name) for item in value]
     if is_below and value:
         return HIDDEN
+    if isinstance(value, str) and _LOOKUP.search(value):
+        return redact(redact_entry(value))
     return redact(_AFTER_NAME.sub(rf"\1{HIDDEN}", value)) if isinstance(value, str) else value

@@ -62,7 +62,7 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True):
 
 class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
     retry: tuple[str, ...] = setting(
-        "retry_join", None, "Member to join (no provider=…), tried again until one answers.", flag="retry-join"
+        "retry_join", None, "Member to join, provider=… or exec=…; retried until one works.", flag="retry-join"
     )
     retry_wan: tuple[str, ...] = setting(
         "retry_join_wan", None, "The same for other datacenters.", flag="retry-join-wan"

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.codec.duration import parse_duration
+from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.codec.quote import quote
 from pyconsul.config.addresses import ListenAddress, Network, expand_template, parse_ip
 from pyconsul.config.keys import CONFIG
@@ -186,8 +187,20 @@ class Values:
         """Addresses or host names of peers. A template may expand to several; with ``split``, any string may."""
         result: list[str] = []
         for text in self.strings(path):
-            result.extend(self.expand(path, text).split() if split or "{{" in text else [text])
+            if not split and is_lookup(text):
+                result.append(self._lookup(path, text))
+            else:
+                result.extend(self.expand(path, text).split() if split or "{{" in text else [text])
         return tuple(filter(None, result))
+
+    def _lookup(self, path: str, entry: str) -> str:
+        """It stays one entry when its templates are replaced. Their errors would repeat its secrets."""
+        try:
+            return expand_template(entry, self.network)
+        except ConfigError:
+            why = "a template in {{ }} is invalid or finds no address"
+            self.errors.append(f"{path}: error parsing {quote(redact_entry(entry))}: {why}")
+            return ""
 
     def listeners(self, protocol: str, client: Sequence[str], port: int) -> tuple[ListenAddress, ...]:
         """Where a protocol listens: on its own addresses or, by default, on the client addresses. Empty if its port is

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError, RpcError
@@ -24,6 +24,7 @@ from pyconsul.system.tasks import Tasks
 
 PEERS_TRIES = 6
 PEERS_SECONDS = 2.0
+PEERS_AT_ONCE = 32
 TWO_CLUSTERS = "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer."
 OTHER_CLUSTER = (
     "A server of another cluster has joined this one. No server is added to Raft until it is gone: stop it, delete "
@@ -32,6 +33,9 @@ OTHER_CLUSTER = (
 )
 PEERS_REPORTED = "Existing Raft peers reported by server, disabling bootstrap mode"
 CHECK_AGAIN_SECONDS = 1.0
+
+Discover = Callable[[], Awaitable[Sequence[str]]]
+"""Looks up the join addresses that are not in the configuration, such as those of cloud auto-join."""
 
 
 class Bootstrapper:
@@ -60,31 +64,38 @@ class Bootstrapper:
         self._logger = logger
         self._querying = False
 
-    async def should_bootstrap_alone(self) -> bool:
+    async def should_bootstrap_alone(self, discover: Discover | None) -> bool:
         """Whether this server bootstraps alone: in bootstrap mode, with an empty data directory, if no cluster
         exists.
         """
         core = self._raft.core
-        return self._config.bootstrap and not core.last_index and not core.term and not await self.cluster_exists()
+        if not self._config.bootstrap or core.last_index or core.term:
+            return False
+        return not await self.cluster_exists(await discover() if discover else ())
 
     def bootstrap_alone(self, address: str) -> None:
         """Bootstraps a single-server cluster. ``address``: this server's advertised RPC address."""
         self._raft.core.bootstrap(Configuration((Server(self._config.node_id, address, True),)))
 
-    async def cluster_exists(self) -> bool:
+    async def cluster_exists(self, discovered: Sequence[str] = ()) -> bool:
         """Whether a join address belongs to a server that has Raft peers: then this one has only lost its disk.
 
         Bootstrapping again would cause a split brain, and the two leaders would overwrite each other's log.
         """
-        for member in self._config.join:
-            try:
-                address = join_host_port(split_host_port(member, 0)[0], self._config.rpc_port)
-            except PeerError:
-                continue
-            if await self._query_peers(address):
-                self._logger.warning(PEERS_REPORTED, extra=pairs(server=member))
+        members = [*self._config.join, *discovered]
+        for start in range(0, len(members), PEERS_AT_ONCE):
+            if any(await asyncio.gather(*map(self._has_peers, members[start : start + PEERS_AT_ONCE]))):
                 return True
         return False
+
+    async def _has_peers(self, member: str) -> bool:
+        try:
+            address = join_host_port(split_host_port(member, 0)[0], self._config.rpc_port)
+        except PeerError:
+            return False
+        if peers := await self._query_peers(address):
+            self._logger.warning(PEERS_REPORTED, extra=pairs(server=member))
+        return bool(peers)
 
     async def may_join(self, server: ServerInfo) -> bool:
         """Whether a leader may add this server to the Raft configuration."""

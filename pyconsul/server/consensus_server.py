@@ -17,7 +17,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import Role
 from pyconsul.server import leaving
-from pyconsul.server.bootstrapper import Bootstrapper
+from pyconsul.server.bootstrapper import Bootstrapper, Discover
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.ca_rpc import ForwardingCa
 from pyconsul.server.config import ELECTION_TICKS, ServerConfig
@@ -140,10 +140,10 @@ class ConsensusServer:
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
 
-    async def start(self) -> None:
+    async def start(self, discover: Discover | None = None) -> None:
         """Opens the server port and starts consensus. Raises ConfigError if the port is not available."""
         core, connections = self.raft.core, self.connections
-        founds = await self.bootstrap.should_bootstrap_alone()
+        founds = await self.bootstrap.should_bootstrap_alone(discover)
         for part in (ConsensusHandlers(self.consensus, self._expiry), self.operators, self.ca, self._full_disk):
             part.register(connections.rpc)
         await connections.listen()

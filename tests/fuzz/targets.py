@@ -21,6 +21,7 @@ from pyconsul.api.query import Query
 from pyconsul.codec import json
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.filters import Filters
+from pyconsul.codec.join_entry import parse_pairs, redact_entry
 from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.url import parse_url
 from pyconsul.codec.utf8 import to_text
@@ -379,6 +380,12 @@ def user_event(data: bytes, turn: Turn) -> None:
     EventBuffer().receive(EVENT_PREFIX + "deploy", data, 1, "host-1", SERVICES)
 
 
+def join_entry(data: bytes, turn: Turn) -> None:
+    """An entry of ``retry_join``."""
+    redact_entry(to_text(data))
+    parse_pairs(to_text(data))
+
+
 TARGETS: dict[str, Target] = {
     "http": http,
     "http-response": http_response,
@@ -404,4 +411,5 @@ TARGETS: dict[str, Target] = {
     "snapshot": snapshot,
     "archive": archive,
     "rules": rules,
+    "join-entry": join_entry,
 }

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.agent.joining import RetryJoin
 from pyconsul.gossip.member import ALIVE
 
@@ -39,3 +40,79 @@ async def test_who_reached_only_itself_tries_again(monkeypatch: pytest.MonkeyPat
     gave_up: list[bool] = []
     await RetryJoin(pool, ["a", "b"], 30.0, 0, logging.getLogger("test"), lambda: gave_up.append(True)).run()
     assert pool.joins == 2 and not gave_up
+
+
+class Network:
+    """A pool that reaches the addresses in ``up``, and lookups that give the items of ``results`` one by one."""
+
+    config = SimpleNamespace(name="self")
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, up: set[str], **results: list[Any]) -> None:
+        self.up, self.results = up, results
+        self.reached: list[str] = []
+        self.gave_up = 0
+        monkeypatch.setattr("pyconsul.agent.auto_join.lookup.look_up", self.look_up)
+
+    async def look_up(self, entry: str, timeout_seconds: float) -> list[str]:
+        result = self.results[entry.removeprefix("exec=").split()[0]].pop(0)
+        if result is None:
+            raise DiscoveryError("it failed")
+        return await result() if callable(result) else result
+
+    def members(self) -> list[Any]:
+        return [SimpleNamespace(name=name, status=ALIVE) for name in self.reached]
+
+    async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
+        reached = [address for address in addresses if address in self.up]
+        self.reached += reached
+        return len(reached), ["refused"] * (len(addresses) - len(reached))
+
+    async def run(self, *entries: str, retry_max: int = 0) -> None:
+        def give_up() -> None:
+            self.gave_up += 1
+
+        pool: Any = self
+        await RetryJoin(pool, entries, 0.0, retry_max, logging.getLogger("test"), give_up).run()
+
+
+async def test_each_attempt_looks_up_anew(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    network = Network(monkeypatch, {"b"}, find=[None, [], ["a"], ["a", "b"]])
+    await network.run("exec=find secret")
+    assert network.reached == ["b"]
+    error, warning, *_ = (vars(record)["pairs"] for record in caplog.records if record.levelno >= logging.WARNING)
+    assert (error["address"], str(error["error"])) == ("exec=find hidden", "it failed")
+    assert warning["error"] == "No servers to join"
+
+
+async def test_a_lookup_that_hangs_delays_no_other_source(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def hang() -> list[str]:
+        while not network.reached:
+            await asyncio.sleep(0)
+        return []
+
+    network = Network(monkeypatch, {"b"}, slow=[hang], find=[None, None, ["b"]])
+    await network.run("exec=slow", "a", "exec=find")
+    assert network.reached == ["b"]
+
+
+async def test_all_sources_are_joined(monkeypatch: pytest.MonkeyPatch) -> None:
+    network = Network(monkeypatch, {"a", "b", "c"}, east=[["b"]], west=[["c"]])
+    await network.run("a", "exec=east", "exec=west")
+    assert sorted(network.reached) == ["a", "b", "c"]
+
+
+async def test_the_own_address_does_not_end_a_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
+    network = Network(monkeypatch, {"self", "b"}, find=[None, None, ["b"]])
+    await network.run("self", "exec=find", retry_max=1)
+    assert (network.reached, network.gave_up) == (["self", "b"], 0)
+
+
+async def test_every_source_gets_its_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def slowly() -> list[str]:
+        for _ in range(10):
+            await asyncio.sleep(0)
+        return []
+
+    network = Network(monkeypatch, set(), find=[slowly] * 3)
+    await network.run("a", "exec=find", retry_max=2)
+    assert (network.results["find"], network.gave_up) == ([], 1)

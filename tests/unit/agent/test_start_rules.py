@@ -49,9 +49,9 @@ REFUSED = {
     'recursors = ["a:b"]': "recursors: ",
     'log_level = "loud"': "Invalid log level: loud",
     'node_id = "x"': "failed to setup node ID: specified NodeID is invalid: uuid string is wrong length",
-    'retry_join = ["provider=aws"]': "-retry-join: 'provider=aws': cloud auto-join is not supported; use addresses",
 }
 TAKEN = [
+    'retry_join = ["provider=aws", "provider=nosuch a", "exec=nosuch"] retry_join_wan = ["provider=k8s"]',
     'check { id = "x" alias_service = "web" }',
     'check { id = "x" ttl = "10s" status = "Passing" }',
     'service { name = "w" check { ttl = "10s" status = "ok" } }',

@@ -36,8 +36,11 @@ def refusal(*words):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ('retry_join = ["provider=aws secret_access_key=SECRET"]', "-retry-join: 'provider=aws': cloud auto-join"),
-        ('retry_join_wan = ["anything=SECRET provider=os"]', "-retry-join-wan: 'provider=os': cloud auto-join"),
+        ('retry_join_wan = ["anything=SECRET provider=os a={{"]', "retry_join_wan: error parsing"),
+        ('retry_join = ["exec=find SECRET {{ SECRET }}"]', 'error parsing "exec=find hidden": a template'),
+        ('retry_join = [["exec=find SECRET", "provider=os password = SECRET"]]', "'retry_join[0]' expected type"),
+        ('retry_join "exec=find SECRET"', "exec=find hidden"),
+        ('retry_join "provider=os password = SECRET"', "password =hidden"),
         (r'retry_join = ["provider=os password=\"a SECRET\" a={{ b }}"]', "retry_join: error parsing"),
         ('retry_join = [["provider=linode api_token=SECRET", "a"]]', "'retry_join[0]' expected type"),
         ('retry_join "provider=aws secret_access_key=SECRET"', "expected start of object"),
@@ -67,6 +70,8 @@ def test_refused_values(text, said):
     "words",
     [
         ["-retry-join", "provider=aws", f"secret_access_key={SECRET}"],
+        ["-retry-join=exec=find", SECRET],
+        ["oops", "-retry-join", f"exec=find '{SECRET}'"],
         ["oops", "-encrypt", SECRET],
         ["oops", f"-encrypt={SECRET}"],
         ["oops", "-hcl", f'acl {{ tokens {{ agent = "{SECRET}" }} }}'],
@@ -116,6 +121,8 @@ def test_the_log(line_of):
     "text",
     [
         'auto_config { authorization { static { jwks_url = "https://me:SECRET@a/" } } }',
+        'retry_join = ["exec=find SECRET", "exec=A=SECRET find", "provider=a key = SECRET", "provider=a SECRET"]',
+        r'retry_join_wan = ["provider=os other=\"a SECRET\"", "provider=aws endpoint=https://me:SECRET@a"]',
         'telemetry { statsd_address = "me:SECRET@a:1" }',
         'watches { type = "nodes" args = ["run", "-token", "SECRET"] }',
     ],

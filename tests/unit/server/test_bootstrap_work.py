@@ -50,6 +50,11 @@ async def test_who_joins_a_cluster_founds_none(peers: dict[str, list[str]], foun
     assert await work(peers).cluster_exists() is found
 
 
+async def test_a_cluster_may_be_at_the_last_of_many_discovered_addresses() -> None:
+    discovered = [f"10.0.1.{number}" for number in range(100)]
+    assert await work({"10.0.1.99:8300": ["10.0.1.99:8300"]}).cluster_exists(discovered)
+
+
 @pytest.mark.parametrize(
     ("bootstrap", "status", "peers", "is_another"),
     [

@@ -1,0 +1,111 @@
+"""``provider=aws``: instances of EC2 or tasks of ECS with a tag."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from pyconsul.agent.auto_join.errors import DiscoveryError, missing_extra, reading, scrubbed
+from pyconsul.agent.auto_join.http import API_SECONDS, metadata
+from pyconsul.codec.redact import redact
+
+DESCRIBED_TASKS_MAX = 100
+"""The limit of DescribeTasks."""
+
+
+def addresses(pairs: Mapping[str, str]) -> list[str]:
+    try:
+        import boto3
+        from botocore import config, exceptions
+    except ModuleNotFoundError:
+        raise missing_extra("boto3", "aws") from None
+    service = "ecs" if pairs.get("service") == "ecs" else "ec2"
+    endpoint = pairs.get("endpoint") or None
+    if endpoint and "://" not in endpoint:
+        endpoint = f"https://{endpoint}"
+    given = [pairs.get(key) or None for key in ("access_key_id", "secret_access_key", "session_token")]
+    settings = config.Config(connect_timeout=5, read_timeout=API_SECONDS, retries={"total_max_attempts": 2})
+    region = pairs.get("region") or own_region()
+    secrets: tuple[str | None, ...] = ()
+    try:
+        session = boto3.Session(*(given if given[0] and given[1] else ()), region_name=region)
+        credentials = session.get_credentials()
+        if credentials is None:
+            raise DiscoveryError("no credentials in the entry, the environment, ~/.aws or the role of this machine")
+        secrets = tuple(credentials.get_frozen_credentials()[:3])
+        client = session.client(service, endpoint_url=endpoint, config=settings)
+        return list((_tasks if service == "ecs" else _instances)(client, pairs))
+    except exceptions.ClientError as error:
+        said = error.response.get("Error", {})
+        first_line = str(said.get("Message", "")).partition("\n")[0]  # the others repeat the request
+        text = f"{error.operation_name} failed: {said.get('Code')}: {first_line}"
+        raise DiscoveryError(scrubbed(text, *secrets)) from None
+    except (exceptions.ConnectionError, exceptions.ReadTimeoutError, exceptions.ProfileNotFound) as error:
+        raise DiscoveryError(scrubbed(redact(str(error)), *secrets)) from None
+    except exceptions.InvalidRegionError:
+        raise DiscoveryError("invalid region") from None
+    except exceptions.BotoCoreError as error:
+        raise DiscoveryError(f"boto3 failed with {type(error).__name__}") from None
+
+
+def instance_metadata_url() -> str:
+    is_ipv6 = os.environ.get("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "").lower() == "ipv6"
+    usual = "http://[fd00:ec2::254]" if is_ipv6 else "http://169.254.169.254"
+    return (os.environ.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") or usual).rstrip("/")
+
+
+def own_region() -> str:
+    """That of this task or instance."""
+    try:
+        with reading("the response"):
+            if task_url := os.environ.get("ECS_CONTAINER_METADATA_URI_V4"):
+                return str(json.loads(metadata(f"{task_url}/task"))["TaskARN"].split(":")[3])
+            return str(json.loads(_identity_document())["region"])
+    except DiscoveryError as error:
+        raise DiscoveryError(f"the entry has no region, and the metadata service gave none: {error}") from None
+
+
+def _identity_document() -> str:
+    if os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true":
+        raise DiscoveryError("AWS_EC2_METADATA_DISABLED is set")
+    url = f"{instance_metadata_url()}/latest"
+    try:
+        token = metadata(f"{url}/api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "60"}, "PUT")
+        headers = {"X-aws-ec2-metadata-token": token}
+    except DiscoveryError:  # version 1 of the service needs no token
+        headers = {}
+    return metadata(f"{url}/dynamic/instance-identity/document", headers)
+
+
+def _all(client: Any, operation: str, field: str, **arguments: Any) -> list[Any]:
+    return [item for page in client.get_paginator(operation).paginate(**arguments) for item in page.get(field, ())]
+
+
+def _instances(ec2: Any, pairs: Mapping[str, str]) -> Iterator[str]:
+    filters = [
+        {"Name": f"tag:{pairs.get('tag_key', '')}", "Values": [pairs.get("tag_value", "")]},
+        {"Name": "instance-state-name", "Values": ["running"]},
+    ]
+    kind = pairs.get("addr_type")
+    for reservation in _all(ec2, "describe_instances", "Reservations", Filters=filters):
+        for instance in reservation.get("Instances", ()):
+            if kind == "public_v6":
+                for interface in instance.get("NetworkInterfaces", ()):
+                    yield from (each["Ipv6Address"] for each in interface.get("Ipv6Addresses", ()))
+            elif address := instance.get("PublicIpAddress" if kind == "public_v4" else "PrivateIpAddress"):
+                yield address
+
+
+def _tasks(ecs: Any, pairs: Mapping[str, str]) -> Iterator[str]:
+    tag = {"key": pairs.get("tag_key", ""), "value": pairs.get("tag_value", "")}
+    family = {"family": pairs["ecs_family"]} if pairs.get("ecs_family") else {}
+    for cluster in [pairs["ecs_cluster"]] if pairs.get("ecs_cluster") else _all(ecs, "list_clusters", "clusterArns"):
+        arns = _all(ecs, "list_tasks", "taskArns", cluster=cluster, desiredStatus="RUNNING", **family)
+        for start in range(0, len(arns), DESCRIBED_TASKS_MAX):
+            some = arns[start : start + DESCRIBED_TASKS_MAX]
+            for task in ecs.describe_tasks(cluster=cluster, tasks=some, include=["TAGS"])["tasks"]:
+                if task.get("desiredStatus") == "RUNNING" and tag in task.get("tags", ()):
+                    details = [each for attached in task.get("attachments", ()) for each in attached.get("details", ())]
+                    yield from [each["value"] for each in details if each["name"] == "privateIPv4Address"][:1]

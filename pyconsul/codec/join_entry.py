@@ -1,0 +1,109 @@
+"""Entries of ``retry_join`` that are no addresses: ``provider=aws tag_key=a …`` as in go-discover, and ``exec=…``."""
+
+from __future__ import annotations
+
+import re
+
+from pyconsul.codec.quote import quote
+from pyconsul.errors import DecodeError
+
+EXEC = "exec="
+HIDDEN = "hidden"
+
+PUBLIC_KEYS = frozenset({
+    "addr_type", "address_type", "credentials_file", "ecs_cluster", "ecs_family", "endpoint", "field_selector",
+    "host_network", "kubeconfig", "label_selector", "namespace", "project_name", "provider", "region", "service",
+    "tag_name", "tag_value", "zone_pattern",
+})  # fmt: skip
+"""The values of all other keys are treated as secrets."""
+
+_WHITESPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+_TOKEN = re.compile(r' *+(?:(=)|"((?:[^"\\]++|\\.)*+)("|\\?)|([^ =]+))', re.S)
+_ESCAPE = re.compile(
+    rb'\\(?:([abfnrtv\\"])|x([0-9a-fA-F]{2})|([0-3][0-7]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8}))|[\\\n]'
+)
+_SHORT = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
+
+
+def is_lookup(entry: str) -> bool:
+    """Whether the entry says how to find addresses, instead of being one."""
+    return entry.startswith(EXEC) or "provider=" in entry
+
+
+def parse_pairs(entry: str) -> dict[str, str]:
+    """Raises DecodeError in go-discover's words, but without any text that may be part of a secret."""
+    pairs: dict[str, str] = {}
+    tokens = _TOKEN.finditer(entry.strip(_WHITESPACE))
+    name = key = ""
+    for token in tokens:
+        if token[1]:
+            remedy = f'enclosing double-quote needed {name}="value-with-=-symbol"'
+            raise DecodeError(f"{name}: - equals in key's value, {remedy}")
+        after_secret = bool(pairs) and key not in PUBLIC_KEYS  # it may go on after a space
+        key = _text(token, f"{name}: error with key=value pair")
+        name = key if re.fullmatch("[a-z_]{0,24}", key) else HIDDEN
+        suspect = HIDDEN if after_secret and key not in PUBLIC_KEYS else name
+        if key in pairs:
+            raise DecodeError(f"{name}: duplicate key")
+        equals, value = next(tokens, None), next(tokens, None)
+        if equals is None or not equals[1]:
+            raise DecodeError(f"{suspect}: missing '='")
+        if value is None or value[1]:
+            raise DecodeError(f"{suspect}: missing value")
+        pairs[key] = _text(value, f"{name}:")
+    return pairs
+
+
+def _text(token: re.Match[str], error_prefix: str) -> str:
+    _, quoted, end, plain = token.groups()
+    if plain is not None:
+        return plain.strip(_WHITESPACE)
+    if end != '"':
+        raise DecodeError(f"{error_prefix} {'unterminated escape sequence' if end else 'unbalanced quotes'}")
+    try:
+        return _ESCAPE.sub(_unescape, quoted.encode(errors="surrogateescape")).decode(errors="surrogateescape")
+    except (ValueError, OverflowError):
+        raise DecodeError(f"{error_prefix} invalid syntax") from None
+
+
+def _unescape(escape: re.Match[bytes]) -> bytes:
+    """As in Go's strings. Raises ValueError or OverflowError."""
+    short, hexadecimal, octal, narrow, wide = escape.groups()
+    if short:
+        return bytes([_SHORT[short[0]]])
+    if hexadecimal or octal:
+        return bytes([int(hexadecimal, 16) if hexadecimal else int(octal, 8)])
+    if narrow or wide:
+        return chr(int(narrow or wide, 16)).encode()
+    raise ValueError("a line break, or an unknown escape")
+
+
+def provider_of(entry: str) -> str:
+    """The provider's name for messages, also of an entry that cannot be parsed."""
+    found = re.search(r'provider= *("?)([\w-]{1,24})\1(?!\S)', entry)
+    return found[2] if found else HIDDEN
+
+
+def program_of(entry: str) -> str:
+    """The program of ``exec=…`` for messages."""
+    found = re.match(rf"{EXEC} *([\w./~+-]+)(?!\S)", entry)
+    return found[1] if found else HIDDEN
+
+
+def redact_entry(entry: str) -> str:
+    """The entry without a command's arguments, and with only the values of ``PUBLIC_KEYS``."""
+    if entry.startswith(EXEC):
+        return f"{EXEC}{program_of(entry)}{f' {HIDDEN}' if len(entry.split()) > 1 else ''}"
+    if not is_lookup(entry):
+        return entry
+    try:
+        pairs = parse_pairs(entry)
+    except DecodeError:
+        return f"provider={provider_of(entry)} {HIDDEN}"
+    if "provider" in pairs:
+        pairs["provider"] = provider_of(entry)
+    return " ".join(f"{_quoted(key)}={_quoted(pairs[key]) if key in PUBLIC_KEYS else HIDDEN}" for key in pairs)
+
+
+def _quoted(text: str) -> str:
+    return text if re.fullmatch(r'[^\s="\\]+', text) else quote(text)

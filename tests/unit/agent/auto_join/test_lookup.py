@@ -1,0 +1,93 @@
+"""The process of a lookup, and ``exec=``."""
+
+import asyncio
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from pyconsul.agent.auto_join import exec as command
+from pyconsul.agent.auto_join.errors import DiscoveryError
+from pyconsul.agent.auto_join.lookup import look_up
+from pyconsul.testing.config import agent_config
+
+ADDRESSES = ["10.0.0.1", "10.0.0.1:9301", "::1", "[::1]", "[fe80::1%3]:9301", "a.example.", "a:9301", "localhost"]
+
+
+def test_a_command_prints_addresses():
+    assert command.addresses(f"exec=printf '%s\\n\\t' {' '.join(ADDRESSES)}") == ADDRESSES
+
+
+@pytest.mark.parametrize(
+    ("entry", "error"),
+    [
+        ("exec=", "the command is empty"),
+        ("exec=echo 'a", "unbalanced quotes"),
+        ("exec=/nowhere s3cr3t", "fork/exec /nowhere: no such file or directory"),
+        ("exec=TOKEN=s3cr3t find", "fork/exec hidden: no such file or directory"),
+        ("exec=sh -c 'echo s3cr3t >&2; exit 3'", "sh: exit status 3. Run it by hand to see its messages"),
+        ("exec=echo ::1 s3cr3t", "word 2 that echo printed is not an address"),
+        ("exec=echo ::1 ; echo ::2", "word 2 that echo printed is not an address"),
+        ("exec=yes ::1", "yes printed more than 262144 bytes"),
+    ],
+)
+def test_errors_of_a_command(entry, error):
+    with pytest.raises(DiscoveryError) as caught:
+        command.addresses(entry)
+    assert str(caught.value) == error
+
+
+@pytest.mark.parametrize(
+    ("entry", "error"),
+    [
+        ("provider=azure a=b", "discover: unknown provider azure: .*aws, gce, k8s.*exec=COMMAND"),
+        ("provider=exec", "discover: unknown provider exec"),
+        ('provider=""', "discover: no provider"),
+        ("provider=aws region", "discover: region: missing '='"),
+    ],
+)
+async def test_entries_that_start_nothing(entry, error):
+    with pytest.raises(DiscoveryError, match=error):
+        await look_up(entry, 60)
+
+
+def test_a_template_does_not_split_an_entry():
+    own = '{{ GetAllInterfaces | include "network" "127.0.0.0/8" | limit 1 | attr "address" }}'
+    config = agent_config(retry_join=[f"provider=aws tag_value={own} b=c", f"exec=find {own}"])
+    assert config.join.retry == ("provider=aws tag_value=127.0.0.1 b=c", "exec=find 127.0.0.1")
+
+
+@pytest.mark.slow
+async def test_a_command_gets_the_environment_and_no_secret_is_in_arguments(tmp_path, monkeypatch):
+    for name in ("LANG", "LC_ALL", "LC_CTYPE"):
+        monkeypatch.delenv(name, raising=False)
+    script = f"echo noise >&2; echo $LC_CTYPE ::1 ::1; cat /proc/$PPID/cmdline > {tmp_path}/arguments"
+    assert await look_up(f"exec=sh -c '{script}' s3cr3t", 60) == ["::1"]
+    arguments = (tmp_path / "arguments").read_text()
+    assert arguments.startswith(sys.executable) and "s3cr3t" not in arguments
+
+
+@pytest.mark.slow
+async def test_an_error_comes_back():
+    with pytest.raises(DiscoveryError, match=r"^discover-gce: the entry has no project_name, .* status 404$"):
+        await look_up("provider=gce", 60)
+
+
+@pytest.mark.slow
+async def test_the_time_limit():
+    with pytest.raises(DiscoveryError, match="discover-exec: no result within 10ms"):
+        await look_up("exec=sleep 600", 0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cancelled", [True, False])
+async def test_no_process_is_left(tmp_path: Path, cancelled: bool):
+    os.mkfifo(fifo := tmp_path / "held")
+    task = asyncio.ensure_future(look_up(f"exec=sh -c 'exec 3>{fifo}; sleep 600 >&3 {'' if cancelled else '&'}'", 60))
+    with await asyncio.to_thread(fifo.open) as held:
+        if cancelled:
+            task.cancel()
+        await asyncio.wait([task])
+        assert await asyncio.to_thread(held.read) == ""  # its last writer is gone
+    assert task.cancelled() if cancelled else task.result() == []
