@@ -22,7 +22,7 @@ INTERFACES = "needs its own network interfaces; unit tests cover the banner"
 NAME = "agent: {}".format
 EXCEPTIONS = {
     NAME("HTTP address in use only"): "the log has the same errors on one line",
-    NAME("retry-join unknown provider"): "cloud discovery is not supported; the agent says so before the banner",
+    NAME("retry-join unknown provider"): "the error also names the providers that there are, and `exec=`",
     NAME("leave that takes too long"): "a single server becomes the leader at once, so it can leave in time",
     NAME("raft.db is damaged"): "the log has another format; the error names the file, the position and the remedy",
     NAME("data directory in use by another server"): "the agent refuses at once and says why; Consul's waits for ever",
