@@ -16,6 +16,7 @@ python3 dev.py bundle   dist/pyconsul: everything as one executable file, for
 python3 dev.py deb      the same as a package for Debian and Ubuntu, with its
                         systemd unit
 python3 dev.py rpm      the same for Red Hat, SUSE and their relatives
+python3 dev.py image    dist/pyconsul-image.tar: for `docker load` and podman
 python3 dev.py reference
                         rewrites the generated parts of docs/reference
 python3 dev.py site     dist/site: the documentation, to open there or to copy
@@ -39,12 +40,11 @@ VENV = ROOT / ".venv"
 BIN = VENV / ("Scripts" if os.name == "nt" else "bin")
 TOOLS = "[test,ui-test,site]"
 """What commands need beside pyconsul itself."""
-OTHER_TOOLS = {"serve": "", "wheel": "", "bundle": "[bundle]", "deb": "[bundle]", "rpm": "[bundle]"}
+PACKAGES = ("bundle", "deb", "rpm", "image")
+OTHER_TOOLS = {"serve": "", "wheel": "", **dict.fromkeys(PACKAGES, "[bundle]")}
 """What these need instead."""
 
-COMMANDS = (
-    "serve", "test", "coverage", "check", "ready", "wheel", "bundle", "deb", "rpm", "reference", "site", "release",
-)  # fmt: skip
+COMMANDS = ("serve", "test", "coverage", "check", "ready", "wheel", *PACKAGES, "reference", "site", "release")
 
 CHECKS = (
     ["ruff", "check", "."],
@@ -150,7 +150,7 @@ def main(argv: list[str]) -> int:
         return check()
     if argv[0] == "wheel":
         return wheel()
-    if argv[0] in {"bundle", "deb", "rpm", "reference", "site"}:
+    if argv[0] in {*PACKAGES, "reference", "site"}:
         return run(str(BIN / "python"), str(ROOT / "packaging" / f"{argv[0]}.py"), *argv[1:])
     return 0
 

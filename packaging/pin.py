@@ -1,6 +1,6 @@
-"""Renews ``pins/``: the newest versions, today, of all packages that the program is made of.
+"""Renews ``pins/``: the newest versions, today, of all packages that the program and its image are made of.
 
-Build the program after that, and run its tests.
+It needs apt and Debian's keys. Build the program after that, and run its tests.
 """
 
 from __future__ import annotations
@@ -8,16 +8,21 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import subprocess
 import tempfile
 import tomllib
 from pathlib import Path
 
+import debian
 import pip
 import rattler
+import system
 from fetch import HERE, PLATFORMS, VERSION, WHEELS, get_python, pins_of_python, pip_options
 
 ROOT = Path(__file__).resolve().parent.parent
+
+DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 LIBRARIES = {
     "bzip2",
@@ -74,7 +79,44 @@ def pin_packages() -> None:
     WHEELS.write_text("".join(f"{line}\n" for line in sorted(lines, key=str.lower)))
 
 
+def _debian_index(machine: str) -> dict[str, dict[str, str]]:
+    """The fields of each package, as apt has checked them by Debian's signature. The machine's own apt is untouched."""
+    with tempfile.TemporaryDirectory() as name:
+        Path(name, "sources.list").write_text(f"deb [signed-by={DEBIAN_KEYS}] {debian.mirror()} {debian.SUITE} main\n")
+        Path(name, "lists").mkdir()
+        settings = {
+            "APT::Architecture": debian.ARCHITECTURES[machine],
+            "APT::Architectures": debian.ARCHITECTURES[machine],
+            "APT::Sandbox::User": "root",
+            "Acquire::IndexTargets::deb::DEP-11::DefaultEnabled": "false",
+            "Acquire::Languages": "none",
+            "Dir::Cache": name,
+            "Dir::Etc::SourceList": f"{name}/sources.list",
+            "Dir::Etc::SourceParts": os.devnull,
+            "Dir::State::Lists": f"{name}/lists",
+            "Dir::State::Status": os.devnull,
+        }
+        options = [f"-o{key}={value}" for key, value in settings.items()]
+        subprocess.run(["apt-get", "-qq", "--error-on=any", *options, "update"], check=True)
+        index = subprocess.run(["apt-cache", *options, "dumpavail"], stdout=subprocess.PIPE, text=True, check=True)
+    packages = (dict(re.findall(r"^(\S+): (.*)", text, re.MULTILINE)) for text in index.stdout.strip().split("\n\n"))
+    return {fields["Package"]: fields for fields in packages}
+
+
+def pin_system(machine: str) -> None:
+    """Of what the packages depend on, only libraries: all else is for their installation."""
+    index, names = _debian_index(machine), list(system.PACKAGES)
+    for name in names:
+        needed = f"{index[name].get('Pre-Depends', '')},{index[name].get('Depends', '')}"
+        for library in re.findall(r"(?:^|,) ?((?:z?lib|gcc-)[\w.+-]+)", needed):
+            if library not in names:
+                names.append(library)
+    lines = (f"{index[name]['SHA256']}  {index[name]['Filename']}\n" for name in sorted(names))
+    debian.pins_of_system(machine).write_text("".join(lines))
+
+
 if __name__ == "__main__":
     for machine in PLATFORMS:
         pin_python(machine)
+        pin_system(machine)
     pin_packages()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from compat.docker_engine.machine import Machine
 from pyconsul.testing.processes import LOG_TAIL_LINES, wait_for
-from tests.support.tutorial import Host
+from tests.support.tutorial import Host, hosts_in_namespaces
 
 COMMAND_S = 60.0
 IMAGE = "busybox"
@@ -143,6 +143,16 @@ def engines_on(
             engine.kill_machine()
             engine.show_log()
         remove_cgroups()
+
+
+@contextlib.contextmanager
+def engine_with(image: Path, folder: Path, path: str) -> Iterator[Engine]:
+    """One that runs, and has loaded that archive."""
+    with hosts_in_namespaces(folder) as hosts, engines_on(hosts[:1], folder, path, lambda _: {}) as (engine,):
+        engine.start()
+        engine.wait_until_serving()
+        engine.docker("load", f"--input={image}")
+        yield engine
 
 
 def remove_cgroups() -> None:

@@ -1,0 +1,1 @@
+"""The programs that only the container image has (docs/reference/container.md)."""

@@ -1,0 +1,222 @@
+"""``docker-entrypoint.sh``: completes the container's command, prepares its folders, gives up root, and runs it."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from pyconsul.codec.go_flags import FlagError
+from pyconsul.config.flags import AGENT_FLAGS
+from pyconsul.config.interfaces import host_interfaces
+from pyconsul.config.sources import from_command_line
+from pyconsul.errors import ConfigError
+from pyconsul.system.oserrors import errno_text
+from pyconsul_cli.command import CommandError
+from pyconsul_cli.container import surroundings
+from pyconsul_cli.container.users import User, become, execute, find_user
+from pyconsul_cli.registry import COMMANDS, GROUPS
+
+DATA_DIR, CONFIG_DIR = "/consul/data", "/consul/config"
+OLD_DATA_DIR, OLD_UID = "/data", 8500
+"""The volume and the user of pyconsul's images before 0.3.0."""
+IN_MEMORY = "/dev/shm"
+"""It can be written when the root cannot."""
+LOCAL_FILE = "local.json"
+PROGRAMS = ("consul", "pyconsul")
+
+
+def main(words: Sequence[str]) -> int:
+    try:
+        command = _prepare(words, os.environ)
+    except CommandError as error:
+        _say(str(error))
+        return 1
+    return execute(command)
+
+
+def _say(text: str) -> None:
+    """On stderr, since stdout may be JSON or a command's result."""
+    print(f"==> {text}", file=sys.stderr, flush=True)
+
+
+def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
+    config_dir = environ.get("CONSUL_CONFIG_DIR") or CONFIG_DIR
+    data_dir = environ.get("CONSUL_DATA_DIR") or DATA_DIR
+    addresses = [*address_flag("bind", environ), *address_flag("client", environ)]
+    words = words or default_command()
+    command = with_program(words)
+    is_ours = command[0] in PROGRAMS
+    is_agent = is_ours and command[1:2] == ["agent"]
+    named = configured_data_dir(command[2:]) if is_agent else ""
+    if words[0] == "agent":
+        if not environ.get("CONSUL_DATA_DIR") and not _flag_values(words[1:], "data-dir"):
+            data_dir = choose_data_dir(data_dir, named)
+        folders = [] if _names_folder(words[1:], config_dir) else [f"-config-dir={config_dir}"]
+        command[2:2] = [f"-data-dir={data_dir}", *folders, *addresses]
+    user = None
+    if os.getuid() == 0 and "CONSUL_DISABLE_PERM_MGMT" not in environ:
+        user = choose_user(environ, [named, *command[1:]])
+    drops_root = is_ours and command[1:2] != ["docker-network"] and user is not None and _can_become(user, environ)
+    if user and drops_root:
+        _hand_over(user, data_dir, config_dir)
+    if text := environ.get("CONSUL_LOCAL_CONFIG"):
+        reads_folder = is_agent and _names_folder(command[2:], config_dir)
+        command += write_local_config(text, config_dir, user, elsewhere=IN_MEMORY if reads_folder else "")
+    if user and drops_root:
+        _drop_root(user, low_ports="CONSUL_ALLOW_PRIVILEGED_PORTS" in environ)
+    if is_ours and "TMPDIR" not in environ and not os.access("/tmp", os.W_OK):
+        os.environ["TMPDIR"] = data_dir if os.access(data_dir, os.W_OK) else IN_MEMORY
+    return command
+
+
+def default_command() -> list[str]:
+    """Published ports need more than 127.0.0.1. On the host's network, that would open the server to all."""
+    if surroundings.has_own_network():
+        return ["agent", "-dev", "-client", "0.0.0.0"]
+    _say("The container shares its network, so -client 0.0.0.0 is left out. To have it: agent -dev -client 0.0.0.0")
+    return ["agent", "-dev"]
+
+
+def with_program(words: Sequence[str]) -> list[str]:
+    """``consul`` is implied before one of its commands, and before a flag."""
+    implied = words[0].startswith("-") or words[0] in COMMANDS or words[0] in GROUPS
+    return ["consul", *words] if implied else list(words)
+
+
+def address_flag(flag: str, environ: Mapping[str, str]) -> list[str]:
+    """``-bind`` or ``-client``, as its variables say. Raises CommandError for an interface without an address."""
+    variable = f"CONSUL_{flag.upper()}"
+    if given := environ.get(variable):
+        return given.split()
+    if not (name := environ.get(f"{variable}_INTERFACE")):
+        return []
+    addresses = [each for each in host_interfaces() if each.ip.version == 4]
+    for address in addresses:
+        if address.name == name:
+            _say(f"Found address '{address.ip}' for interface '{name}', setting {flag} option...")
+            return [f"-{flag}={address.ip}"]
+    known = ", ".join(dict.fromkeys(each.name for each in addresses))
+    raise CommandError(f"Could not find IP for interface '{name}', exiting. {variable}_INTERFACE may be: {known}")
+
+
+def _flag_values(flags: Sequence[str], name: str) -> list[str]:
+    """Nothing for an invalid command line, which the agent reports."""
+    try:
+        parsed = AGENT_FLAGS.parse(flags)
+    except FlagError:
+        return []
+    if name not in parsed.given:
+        return []
+    return parsed.strings(name) if name == "config-file" else [parsed.string(name)]
+
+
+def _names_folder(flags: Sequence[str], folder: str) -> bool:
+    return os.path.realpath(folder) in map(os.path.realpath, _flag_values(flags, "config-file"))
+
+
+def configured_data_dir(flags: Sequence[str]) -> str:
+    """What the agent's own flags and their files say. Nothing if they are invalid, which the agent reports."""
+    try:
+        return str(from_command_line(flags).tree.get("data_dir") or "")
+    except (FlagError, ConfigError):
+        return ""
+
+
+def choose_data_dir(usual: str, configured: str) -> str:
+    """Consul's image overrides a file's ``data_dir``, and ours before 0.3.0 did not. So the data decides, and before
+    there is any, where a volume is mounted. Raises CommandError if both have data."""
+    if not configured or os.path.realpath(configured) == os.path.realpath(usual):
+        return usual
+    used = [folder for folder in (configured, usual) if os.path.exists(f"{folder}/node-id")]
+    if len(used) == 2:
+        raise CommandError(f"Both {configured} (data_dir) and {usual} hold an agent's data: choose one with -data-dir")
+    if used:
+        return used[0]
+    if surroundings.is_on_chosen_volume(configured) and not surroundings.is_on_chosen_volume(usual):
+        return configured
+    _say(f"The data is kept in {usual}, not in {configured} (data_dir). To change that: -data-dir={configured}")
+    return usual
+
+
+def choose_user(environ: Mapping[str, str], words: Sequence[str]) -> User:
+    """``consul``, unless the command works with files of the earlier images' user."""
+    usual = find_user("pyconsul" if OLD_UID in _owners(words) else "consul")
+    return find_user(environ.get("CONSUL_UID") or str(usual.uid), environ.get("CONSUL_GID") or str(usual.gid))
+
+
+def _owners(words: Sequence[str]) -> Iterator[int]:
+    """Of the working directory, of each path among the words, and of what is in them or around them."""
+    paths = [Path(path) for word in words if (path := word.rpartition("=")[2].removeprefix("@")).startswith("/")]
+    for path in (*Path(OLD_DATA_DIR).glob("*"), *paths, Path.cwd()):
+        found = [path, *path.parents]
+        with suppress(OSError):
+            found += path.iterdir() if path != Path("/") else ()
+        for each in found:
+            with suppress(OSError):
+                yield each.stat().st_uid
+
+
+def _can_become(user: User, environ: Mapping[str, str]) -> bool:
+    """Raises CommandError if it cannot, although the user was asked for."""
+    if user.uid == 0:
+        return False
+    if surroundings.may_change_user():
+        return True
+    problem = "The container lacks the capabilities SETUID and SETGID, so it cannot give up root"
+    remedy = f"Start it with --user {user.uid}:{user.gid}"
+    if environ.get("CONSUL_UID") or environ.get("CONSUL_GID"):
+        raise CommandError(f"{problem} for CONSUL_UID and CONSUL_GID. {remedy}")
+    _say(f"{problem}. {remedy}")
+    return False
+
+
+def _hand_over(user: User, *folders: str) -> None:
+    """The folders, but not what is in them. One that is read-only or on NFS may do as it is; else the agent says so."""
+    for folder in folders:
+        with suppress(OSError):
+            os.makedirs(folder, exist_ok=True)
+            if os.stat(folder).st_uid != user.uid:
+                os.chown(folder, user.uid, user.gid)
+
+
+def _drop_root(user: User, *, low_ports: bool) -> None:
+    try:
+        become(user, low_ports=low_ports)
+    except OSError as error:
+        right = " with NET_BIND_SERVICE, for CONSUL_ALLOW_PRIVILEGED_PORTS" if low_ports else ""
+        raise CommandError(
+            f"Cannot become user {user.uid}:{user.gid}{right}: {errno_text(error)}. "
+            "With CONSUL_DISABLE_PERM_MGMT, the container's user is kept"
+        ) from error
+
+
+def write_local_config(text: str, folder: str, owner: User | None, *, elsewhere: str) -> list[str]:
+    """Into the folder, else below ``elsewhere``: then the flag for that file is returned. Raises CommandError."""
+    path = f"{folder}/{LOCAL_FILE}"
+    try:
+        _write_secret(path, text, owner)
+    except OSError as error:
+        problem = f"CONSUL_LOCAL_CONFIG cannot be written to {path}: {errno_text(error)}"
+    else:
+        return []
+    if elsewhere:
+        import tempfile
+
+        with suppress(OSError):
+            descriptor, path = tempfile.mkstemp(f"-{LOCAL_FILE}", "consul-", elsewhere)
+            os.close(descriptor)
+            _write_secret(path, text, owner)
+            _say(f"{problem}. It is read from {path}, after all other files")
+            return [f"-config-file={path}"]
+    raise CommandError(f"{problem}. Mount a tmpfs there, or name another folder in CONSUL_CONFIG_DIR")
+
+
+def _write_secret(path: str, text: str, owner: User | None) -> None:
+    """Root follows no link in a folder of the agent's user."""
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
+        file.write(os.fsencode(f"{text}\n"))
+        if owner and surroundings.may_change_user():
+            os.fchown(file.fileno(), owner.uid, owner.gid)

@@ -1,0 +1,92 @@
+"""The image's health check: ``pyconsul ready`` at the address where the container's agent listens.
+
+Where there is nothing to ask, it passes: an engine acts on "unhealthy", and that would hit containers that work.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from pyconsul.codec.go_flags import FlagError
+from pyconsul.config.addresses import ListenAddress, is_any
+from pyconsul.config.build import read
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.errors import ConfigError
+from pyconsul_cli import main as cli
+
+READY = "/v1/status/ready"
+PYTHON = "/usr/lib/pyconsul/bin/python"
+SCRIPTS = ("consul", "pyconsul", "main.py")
+
+
+class NothingToAsk(Exception):
+    """The text says why."""
+
+
+def main(_words: Sequence[str]) -> int:
+    try:
+        environ = client_settings(_configuration())
+    except NothingToAsk as reason:
+        print(f"Not checked: {reason}")
+        return 0
+    return cli.main(["ready"], environ=environ)
+
+
+def _configuration() -> RuntimeConfig:
+    for process, flags in agents():
+        with suppress(OSError):  # another user's is closed; it is the container's, unless a script has changed it
+            os.chdir(process / "cwd")
+        try:
+            return read(flags)
+        except (FlagError, ConfigError) as error:
+            raise NothingToAsk(f"the agent's configuration cannot be read: {error}") from error
+    raise NothingToAsk("no agent runs in this container")
+
+
+def agents(proc: Path = Path("/proc")) -> Iterator[tuple[Path, list[str]]]:
+    """Process and flags of each. With ``--pid host``, other containers show, too, but have other mounts."""
+    mounts = (proc / "self/mountinfo").read_bytes()
+    for process in sorted(proc.glob("[0-9]*"), key=lambda path: int(path.name)):
+        with suppress(OSError):  # it has ended
+            words = os.fsdecode((process / "cmdline").read_bytes()).rstrip("\0").split("\0")
+            flags = agent_flags(words)
+            if flags is not None and (process / "mountinfo").read_bytes() == mounts:
+                yield process, flags
+
+
+def agent_flags(words: Sequence[str]) -> list[str] | None:
+    """None unless it is an agent's command line. Where the program cannot rename itself, Python's words come first."""
+    program, *rest = words
+    if program == PYTHON and "agent" in rest:
+        return rest[rest.index("agent") + 1 :] if os.path.basename(rest[rest.index("agent") - 1]) in SCRIPTS else None
+    return rest[1:] if os.path.basename(program) in SCRIPTS and rest[:1] == ["agent"] else None
+
+
+def client_settings(config: RuntimeConfig) -> dict[str, str]:
+    """The variables with which a command reaches that agent. Raises NothingToAsk."""
+    if any(name.startswith("tasks.") for name in config.join.retry):
+        raise NothingToAsk("in Docker Swarm, the name in retry_join has the addresses of healthy containers only")
+    if READY.startswith(config.http.block_endpoints):
+        raise NothingToAsk(f"http_config.block_endpoints blocks {READY}")
+    if config.addresses.http:
+        return {"CONSUL_HTTP_ADDR": _url("http", config.addresses.http[0])}
+    tls = config.tls.https
+    if not config.addresses.https:
+        raise NothingToAsk("the agent has no HTTP API")
+    # The address is this container's own, and no secret is sent.
+    settings = {"CONSUL_HTTP_ADDR": _url("https", config.addresses.https[0]), "CONSUL_HTTP_SSL_VERIFY": "false"}
+    if tls.verify_incoming:
+        if not os.access(tls.key_file, os.R_OK):
+            raise NothingToAsk("HTTPS needs a client certificate, and the agent has none in a file")
+        settings |= {"CONSUL_CLIENT_CERT": tls.cert_file, "CONSUL_CLIENT_KEY": tls.key_file}
+    return settings
+
+
+def _url(scheme: str, address: ListenAddress) -> str:
+    if address.unix:
+        return f"unix://{address.host}"
+    loopback = "::1" if ":" in address.host else "127.0.0.1"
+    return f"{scheme}://{ListenAddress(loopback, address.port) if is_any(address.host) else address}"

@@ -1,0 +1,199 @@
+"""Makes ``dist/pyconsul-image.tar``: the container image, for ``docker load`` and ``podman load``.
+
+It needs no engine, no registry of images and no root. docs/decisions/0020-container-image.md has the reasons.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import io
+import json
+import os
+import tarfile
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+import root
+import system
+import tree
+from debian import ARCHITECTURES
+from fetch import HERE, get_python
+
+import pyconsul.version
+
+NAME = "pyconsul"
+TAGS = ("latest", pyconsul.version.VERSION)
+
+CONSUL, PYCONSUL = (100, 1000), (8500, 8500)
+"""User and group: as in Consul's image, and as in ours before 0.3.0."""
+PASSWD = """\
+root:x:0:0:root:/root:/bin/sh
+consul:x:{}:{}::/home/consul:/bin/false
+pyconsul:x:{}:{}::/home/pyconsul:/bin/false
+nobody:x:65534:65534::/:/bin/false
+""".format(*CONSUL, *PYCONSUL)
+GROUP = f"root:x:0:\nconsul:x:{CONSUL[1]}:consul\npyconsul:x:{PYCONSUL[1]}:\nnogroup:x:65534:\n"
+
+FOR_ALL = 0o1777
+FOLDERS = {
+    "consul": (0o755, CONSUL),
+    "consul/config": (0o755, CONSUL),
+    "consul/data": (FOR_ALL, CONSUL),
+    "data": (FOR_ALL, PYCONSUL),
+    "home/consul": (0o755, CONSUL),
+    "home/pyconsul": (0o755, PYCONSUL),
+    "root": (0o700, (0, 0)),
+    "tmp": (FOR_ALL, (0, 0)),
+    "var/tmp": (FOR_ALL, (0, 0)),
+    **{name: (0o755, (0, 0)) for name in ("mnt", "opt", "run", "srv", "var/log", "usr/local/share/ca-certificates")},
+}
+"""Mode and owner. A new volume gets those of its folder, so any user can keep data there."""
+
+SCRIPT = f"""\
+#!/{root.PROGRAM}/bin/python -IS
+import sys
+
+from pyconsul_cli.container.{{0}} import {{1}}
+
+raise SystemExit({{1}}(sys.argv[1:]))
+"""
+SCRIPTS = {
+    "usr/local/bin/docker-entrypoint.sh": '#!/usr/bin/dumb-init /bin/sh\nexec /usr/libexec/pyconsul-entry-point "$@"\n',
+    "usr/libexec/pyconsul-entry-point": SCRIPT.format("entry_point", "main"),
+    "usr/local/bin/docker-healthcheck": SCRIPT.format("health", "main"),
+    "usr/sbin/su-exec": SCRIPT.format("users", "su_exec"),
+}
+
+COMPRESS = "import gzip, sys; open(sys.argv[2], 'wb').write(gzip.compress(open(sys.argv[1], 'rb').read(), 6))"
+OCI = "application/vnd.oci.image"
+
+
+def fill(folder: Path, machine: str) -> None:
+    """All files of the image, but not their owners."""
+    root.fill(folder, machine)
+    system.fill(folder, machine)
+    (folder / "usr/bin/consul").symlink_to("pyconsul")
+    system.write(folder / "etc/passwd", PASSWD.encode())
+    system.write(folder / "etc/group", GROUP.encode())
+    for name, text in SCRIPTS.items():
+        system.write(folder / name, text.encode(), 0o755)
+    for name, (mode, _) in FOLDERS.items():
+        (folder / name).mkdir(parents=True, exist_ok=True)
+        (folder / name).chmod(mode)
+
+
+def settings() -> dict[str, object]:
+    """Those of the Dockerfile's last stage. Raises ValueError for an instruction that is not known here."""
+    found: dict[str, object] = {}
+    for line in (tree.ROOT / "Dockerfile").read_text().partition("\nFROM scratch\n")[2].splitlines():
+        instruction, _, rest = line.partition(" ")
+        if instruction == "ENV":
+            found["Env"] = rest.split()
+        elif instruction in ("VOLUME", "EXPOSE"):
+            found["Volumes" if instruction == "VOLUME" else "ExposedPorts"] = {word: {} for word in rest.split()}
+        elif instruction == "ENTRYPOINT":
+            found["Entrypoint"] = json.loads(rest)
+        elif instruction == "HEALTHCHECK":
+            options, _, command = rest.partition(" CMD ")
+            pairs = (option.removesuffix("s").split("=") for option in options.split())
+            durations = {name.title().replace("-", ""): int(seconds) * 10**9 for name, seconds in pairs}
+            found["Healthcheck"] = {"Test": ["CMD", *json.loads(command)], **durations}
+        elif instruction not in ("#", "COPY"):
+            raise ValueError(f"the Dockerfile has {line!r}, which {__file__} does not know")
+    return found
+
+
+def layer(folder: Path, paths: Iterable[Path]) -> bytes:
+    """Nothing in it tells when, where or by whom it was made."""
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
+        for path in sorted(paths):
+            name = path.relative_to(folder).as_posix()
+            member = archive.gettarinfo(path, name)
+            member.uid, member.gid = FOLDERS[name][1] if name in FOLDERS else (0, 0)
+            member.mtime, member.uname, member.gname = 0, "", ""
+            archive.addfile(member, io.BytesIO(path.read_bytes()) if member.isfile() else None)
+    return packed.getvalue()
+
+
+def compressed(content: bytes, python: Path) -> bytes:
+    """By the pinned Python, since versions of zlib differ in what they write."""
+    with tempfile.TemporaryDirectory() as name:
+        Path(name, "plain").write_bytes(content)
+        tree.run_python(python, "-c", COMPRESS, f"{name}/plain", f"{name}/packed")
+        return Path(name, "packed").read_bytes()
+
+
+def _digest(content: bytes) -> str:
+    return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+def archive_files(layers: list[bytes], machine: str, python: Path) -> dict[str, bytes]:
+    """An OCI layout that is also an archive of ``docker save``, as Docker writes it since 25."""
+    files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
+
+    def add(kind: str, content: bytes) -> dict[str, object]:
+        files[f"blobs/{_digest(content).replace(':', '/')}"] = content
+        return {"mediaType": f"{OCI}.{kind}", "digest": _digest(content), "size": len(content)}
+
+    platform = {"architecture": ARCHITECTURES[machine], "os": "linux"}
+    created = {"created": "1970-01-01T00:00:00Z"}
+    rootfs = {"type": "layers", "diff_ids": [_digest(each) for each in layers]}
+    config = {**platform, **created, "config": settings(), "rootfs": rootfs, "history": [created for _ in layers]}
+    manifest = {
+        "schemaVersion": 2,
+        "mediaType": f"{OCI}.manifest.v1+json",
+        "config": add("config.v1+json", json.dumps(config).encode()),
+        "layers": [add("layer.v1.tar+gzip", compressed(each, python)) for each in layers],
+    }
+    _, config_file, *layer_files = files
+    described = {**add("manifest.v1+json", json.dumps(manifest).encode()), "platform": platform}
+    names = [f"{NAME}:{tag}" for tag in TAGS]
+    named = [{**described, "annotations": {"org.opencontainers.image.ref.name": name}} for name in names]
+    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": named}).encode()
+    files["manifest.json"] = json.dumps([{"Config": config_file, "RepoTags": names, "Layers": layer_files}]).encode()
+    return files
+
+
+def write_archive(target: Path, machine: str) -> None:
+    """The system is a layer of its own, which versions of pyconsul share."""
+    with tempfile.TemporaryDirectory() as name:
+        folder, python = Path(name, "image"), Path(name, "tools")
+        fill(folder, machine)
+        program = folder / root.PROGRAM
+        if machine == HERE:
+            python = program
+        else:
+            get_python(HERE, python)
+        of_program = {program, *program.rglob("*")}
+        layers = [layer(folder, {*folder.rglob("*")} - of_program), layer(folder, of_program)]
+        files = archive_files(layers, machine, python)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with tarfile.open(target, "w", format=tarfile.USTAR_FORMAT) as archive:
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            archive.addfile(member, io.BytesIO(content))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    default = tree.ROOT / "dist/pyconsul-image.tar"
+    parser.add_argument("target", nargs="?", type=Path, default=default, help="the file to write")
+    parser.add_argument("--machine", choices=ARCHITECTURES, default=HERE, help="the kind of processor it is for")
+    parser.add_argument("--folder", type=Path, help="write its files there instead, for the Dockerfile; needs root")
+    options = parser.parse_args()
+    os.umask(0o022)
+    if options.folder:
+        fill(options.folder, options.machine)
+        for name, (_, owner) in FOLDERS.items():
+            os.chown(options.folder / name, *owner)
+    else:
+        write_archive(options.target, options.machine)
+        print(f"{options.target}: {options.target.stat().st_size / 1e6:.1f} MB, for Linux on {options.machine}")
+
+
+if __name__ == "__main__":
+    main()
