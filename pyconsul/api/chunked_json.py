@@ -66,9 +66,12 @@ def chunked_object_response(frame: bytes, name: bytes, lists: Chunks, head: byte
 
 def _framed(begin: bytes, lists: Chunks, after: bytes) -> Chunks:
     for part in lists:
-        yield begin + part[1:-1]
-        begin = b","
-    yield after
+        if items := part[1:-1]:
+            yield begin + items
+            begin = b","
+        else:
+            yield b""
+    yield begin.removesuffix(b",") + after
 
 
 async def _stream(chunks: Chunks) -> AsyncGenerator[bytes, None]:

@@ -7,7 +7,17 @@ from pyconsul.api.acl import authorize, bootstrap, logins, policies, readable_ke
 from pyconsul.api.agent import checks, control, events, host, metrics, monitor, profiles, services
 from pyconsul.api.agent import health as agent_health
 from pyconsul.api.agent import tokens as agent_tokens
-from pyconsul.api.catalog import coordinates, health, lists, prepared_queries, registration, ui, ui_search, usage
+from pyconsul.api.catalog import (
+    coordinates,
+    health,
+    lists,
+    prepared_queries,
+    registration,
+    ui,
+    ui_changes,
+    ui_search,
+    usage,
+)
 from pyconsul.api.cluster import docker_damages, keyring, operator, peerings, snapshot, status
 from pyconsul.api.endpoint import Route
 from pyconsul.api.keys import history, kv, sessions, txn, ui_sessions
@@ -25,6 +35,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
         *lists.ROUTES,
         *gateways.ROUTES,
         *ui.ROUTES,
+        *ui_changes.ROUTES,
         *ui_search.ROUTES,
         *topology.ROUTES,
     ),

@@ -49,6 +49,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "authmethod": (TEXT, "Only tokens that logins with this method made"),
     "before": (TEXT, "Only older ones: an index, or what Next said"),
     "by": (TEXT, "source or destination"),
+    "cursor": (TEXT, "The Cursor of the last response: only what has changed since"),
     "dc": (TEXT, "Datacenter; empty for the own one"),
     "deleted": (FLAG, "With latest: only keys that are gone"),
     "destination": (TEXT, "Name of the service that is connected to"),

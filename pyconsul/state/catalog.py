@@ -15,6 +15,7 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.model.catalog import Check, Coordinate, Node, Service
+from pyconsul.state.changed_rows import ChangedRows
 from pyconsul.state.feed import CONNECT, SERVICE
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import IndexTable, Table
@@ -70,6 +71,7 @@ class Catalog:
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
         self._index_table = index_table
+        self.changed_rows = ChangedRows()
         self.node_table: Table[str, Node] = Table(
             journal,
             Node,
@@ -250,11 +252,22 @@ class Catalog:
         self._watches.touch("table", table)
         self._watches.touch("node", node.lower())
 
-    def node_removed(self, node: str, index: int) -> None:
-        self._index_table.set(_NODE_EXTINCTION, index)
+    def node_changed(self, node: str, index: int) -> None:
+        self.changed_rows.add(index, (NODES, node, "", ""))
         self.row_changed(NODES, index, node)
 
+    def node_removed(self, node: str, index: int) -> None:
+        self._index_table.set(_NODE_EXTINCTION, index)
+        self.node_changed(node, index)
+
+    def instance_changed(self, service: Service, index: int) -> None:
+        """The instance's own row was written or removed."""
+        self.changed_rows.add(index, (SERVICES, service.node, service.id, service.service))
+        self.row_changed(SERVICES, index, service.node)
+
     def check_changed(self, check: Check, index: int) -> None:
+        service = check.service_name if check.service_id else ""
+        self.changed_rows.add(index, (CHECKS, check.node, check.check_id, service))
         self.row_changed(CHECKS, index, check.node)
         self._watches.touch("checks", check.service_name.lower())
 
@@ -284,6 +297,7 @@ class Catalog:
 
         If it was the last instance of its service, ``extinction_index`` changes too.
         """
+        self.instance_changed(service, index)
         self.service_changed(service, index)
         name = service.service.lower()
         connect = connect_name(service)

@@ -14,7 +14,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Check, Coordinate, Node, Service
 from pyconsul.model.session import Session
-from pyconsul.state.catalog import NODES, SERVICES, Catalog, connect_name, is_same
+from pyconsul.state.catalog import SERVICES, Catalog, connect_name, is_same
 from pyconsul.state.metadata import service_meta_error
 from pyconsul.state.sessions import SessionTable, checks_of
 
@@ -108,7 +108,7 @@ class Registration:
         if old is not None and self._is_same(old, node):
             return
         catalog.node_table.put(msgspec.structs.replace(node, create_index=create_index, modify_index=index))
-        catalog.row_changed(NODES, index, node.node)
+        catalog.node_changed(node.node, index)
         catalog.node_services_changed(node.node, index)
 
     def _ensure_name_is_free(self, node: Node, address: str, allow_without_id: bool) -> None:
@@ -156,7 +156,7 @@ class Registration:
             raise ApplyError(MISSING_NODE)
         create_index = index if old is None else old.create_index
         catalog.service_table.put(msgspec.structs.replace(service, create_index=create_index, modify_index=index))
-        catalog.row_changed(SERVICES, index, service.node)
+        catalog.instance_changed(service, index)
         if old is not None and (old.service.lower(), connect_name(old)) != (
             service.service.lower(),
             connect_name(service),
@@ -174,7 +174,6 @@ class Registration:
             for check in catalog.check_table.find("instance", (node.lower(), service_id.lower())):
                 self.delete_check(index, node, check.check_id)
         catalog.service_table.delete((node.lower(), service_id.lower()))
-        catalog.row_changed(SERVICES, index, node)
         catalog.service_removed(service, index)
         return True
 

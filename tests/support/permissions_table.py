@@ -109,6 +109,7 @@ TABLE: dict[str, Asked] = {
     "GET /v1/internal/ui/sessions": Asked("/v1/internal/ui/sessions", shows="n1"),
     "GET /v1/internal/ui/instance-search": Asked("/v1/internal/ui/instance-search", shows="n1"),
     "GET /v1/internal/ui/docker-damages": Asked("/v1/internal/ui/docker-damages?wait=1ms"),
+    "GET /v1/internal/ui/catalog-changes": Asked("/v1/internal/ui/catalog-changes", shows="n1"),
     "GET /v1/internal/ui/nodes": Asked("/v1/internal/ui/nodes", shows="n1"),
     "GET /v1/internal/ui/node/{node}": Asked("/v1/internal/ui/node/n1", shows="n1"),
     "GET /v1/internal/ui/services": Asked("/v1/internal/ui/services", shows="web"),

@@ -178,6 +178,7 @@ LONG = (
     "/v1/catalog/services?node-meta=rack:1",
     "/v1/catalog/service/web",
     "/v1/coordinate/nodes",
+    "/v1/internal/ui/catalog-changes",
     "/v1/internal/ui/nodes",
     "/v1/internal/ui/services",
     "/v1/internal/ui/catalog-overview",

@@ -127,6 +127,7 @@ EXAMPLES: dict[str, tuple[str, ...]] = {
     "expanded": ("expanded",),
     "facts": ("recurse&facts",),
     "filter": ("filter=Nothing", "filter=("),
+    "cursor": ("cursor=1-all", "cursor=x"),
     "flags": ("flags=7", "flags=18446744073709551615", "flags=x"),
     "global": ("global",),
     "id": ("id=nobody",),
