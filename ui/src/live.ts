@@ -1,6 +1,6 @@
-// Data that follows the cluster: blocking reads where the agent has them, repeated reads where not.
+// Data that follows the cluster: by blocking queries where the agent has them, otherwise by polling.
 //
-// Watches are shared by path and stop when nobody looks, when the tab is hidden, or when the person paused the page.
+// Watches are shared by path. They stop when no component uses them, when the tab is hidden, or when it is paused.
 // What was read stays, so that a page that comes back shows it at once, also while the agent is gone.
 import { type Signal, batch, computed, effect, signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
@@ -16,14 +16,23 @@ const PAUSE_MIN_MS = 20;
 const RETRY_MIN_MS = 1000;
 const RETRY_MAX_MS = 10_000;
 const KEPT_MAX = 40;
+const REST_MAX_MS = 60_000;
+/** An older cursor is not used: meanwhile another cluster may have begun at this address, with the same indexes. */
+const CURSOR_MAX_MS = 15_000;
 
-export interface LiveOptions {
+export interface LiveOptions<T = unknown> {
   /** Repeat every so many ms, instead of blocking. */
   every?: number;
   query?: Record<string, string | number | undefined>;
   accept?: number[];
   /** Without it nothing is asked. */
   right?: Right;
+  /** Makes the data from the last data and a response. Without it, the response is the data. */
+  merge?: (old: T | undefined, response: never) => T;
+  /** For an endpoint that returns only changes: the parameter `cursor` of the next request. */
+  cursorOf?: (data: T) => string;
+  /** The least pause after such data, so that a long list takes a small share of the agent's time. */
+  restMs?: (data: T) => number;
 }
 
 export interface Live<T> {
@@ -63,7 +72,7 @@ class Watch<T> implements Live<T> {
   private wake: (() => void) | null = null;
   private stopping: () => void = () => undefined;
 
-  constructor(readonly path: string, private readonly options: LiveOptions) {}
+  constructor(readonly path: string, private readonly options: LiveOptions<T>) {}
 
   enter(): void {
     if (this.users++ > 0) return;
@@ -130,7 +139,7 @@ class Watch<T> implements Live<T> {
       try {
         const blocking = this.options.every === undefined && this.index > 0;
         const answer = await call<T>("GET", this.path, {
-          query: { stale: "", ...this.options.query, ...(blocking ? { index: this.index } : {}) },
+          query: { stale: "", ...this.options.query, cursor: this.cursor(blocking), ...(blocking ? { index: this.index } : {}) },
           wait: blocking ? WAIT_S : undefined,
           signal: abort.signal,
           accept: [404, ...(this.options.accept ?? [])],
@@ -140,11 +149,13 @@ class Watch<T> implements Live<T> {
         const changed = this.take(answer, blocking);
         if (paused.peek()) return;
         const took = performance.now() - began;
-        if (this.options.every !== undefined) await this.pause(this.options.every, abort.signal);
+        const data = this.data.peek();
+        const rest = data ? Math.min(this.options.restMs?.(data) ?? 0, REST_MAX_MS) : 0;
+        if (this.options.every !== undefined) await this.pause(Math.max(this.options.every, rest), abort.signal);
         else {
           // What changes all the time is read less often; a change after a quiet time is shown at once.
           pace = changed && took < 2 * PACE_MAX_MS ? Math.min(pace * 1.5, PACE_MAX_MS) : PACE_MIN_MS;
-          await this.pause(blocking ? Math.max(pace - took, PAUSE_MIN_MS) : PAUSE_MIN_MS, abort.signal);
+          await this.pause(Math.max(blocking ? pace - took : 0, rest, PAUSE_MIN_MS), abort.signal);
         }
       } catch (error) {
         if (abort.signal.aborted) return;
@@ -158,12 +169,20 @@ class Watch<T> implements Live<T> {
     }
   }
 
+  private cursor(blocking: boolean): string | undefined {
+    const data = this.data.peek();
+    const continues = blocking || (this.error.peek() === null && Date.now() - this.at.peek() < CURSOR_MAX_MS);
+    return data && continues ? this.options.cursorOf?.(data) : undefined;
+  }
+
   private take(answer: Answer<T>, blocking: boolean): boolean {
     const changed = answer.index !== this.index;
     const back = answer.index < this.index;
+    const { merge, cursorOf } = this.options;
     batch(() => {
-      if (changed || !blocking || answer.status !== this.status.peek()) {
-        this.data.value = answer.status === 404 ? undefined : answer.data;
+      // Other permissions bring changes at the same index.
+      if (changed || !blocking || cursorOf || answer.status !== this.status.peek()) {
+        this.data.value = answer.status === 404 ? undefined : merge ? merge(this.data.peek(), answer.data as never) : answer.data;
       }
       this.error.value = null;
       this.status.value = answer.status;
@@ -200,7 +219,7 @@ class Watch<T> implements Live<T> {
 
 const watches = new Map<string, Watch<unknown>>();
 
-function watchOf<T>(path: string, options: LiveOptions): Watch<T> {
+function watchOf<T>(path: string, options: LiveOptions<T>): Watch<T> {
   const name = `${path} ${JSON.stringify(options)}`;
   let watch = watches.get(name) as Watch<T> | undefined;
   if (watch) watches.delete(name); // and set again, as the newest
@@ -235,7 +254,7 @@ const nothing: Live<never> = {
 };
 
 /** Follows a path below /v1/ for as long as the component is shown; null: nothing to follow. */
-export function useLive<T>(path: string | null, options: LiveOptions = {}): Live<T> {
+export function useLive<T>(path: string | null, options: LiveOptions<T> = {}): Live<T> {
   const watch = path === null ? null : watchOf<T>(path, options);
   useEffect(() => {
     watch?.enter();
