@@ -41,7 +41,7 @@ def parse_pairs(entry: str) -> dict[str, str]:
             raise DecodeError(f"{name}: - equals in key's value, {remedy}")
         after_secret = bool(pairs) and key not in PUBLIC_KEYS  # it may go on after a space
         key = _text(token, f"{name}: error with key=value pair")
-        name = key if re.fullmatch("[a-z_]{0,24}", key) else HIDDEN
+        name = _shown_key(key)
         suspect = HIDDEN if after_secret and key not in PUBLIC_KEYS else name
         if key in pairs:
             raise DecodeError(f"{name}: duplicate key")
@@ -102,8 +102,19 @@ def redact_entry(entry: str) -> str:
         return f"provider={provider_of(entry)} {HIDDEN}"
     if "provider" in pairs:
         pairs["provider"] = provider_of(entry)
-    return " ".join(f"{_quoted(key)}={_quoted(pairs[key]) if key in PUBLIC_KEYS else HIDDEN}" for key in pairs)
+    return " ".join(f"{_shown_key(key)}={_shown_value(key, value)}" for key, value in pairs.items())
 
 
-def _quoted(text: str) -> str:
-    return text if re.fullmatch(r'[^\s="\\]+', text) else quote(text)
+def is_file_content(value: str) -> bool:
+    """Whether a value looks like a file with credentials that was given in place of its path."""
+    return "\n" in value or value.lstrip().startswith("{")
+
+
+def _shown_key(key: str) -> str:
+    return key if re.fullmatch("[a-z_]{0,24}", key) else HIDDEN
+
+
+def _shown_value(key: str, value: str) -> str:
+    if key not in PUBLIC_KEYS or is_file_content(value):
+        return HIDDEN
+    return value if re.fullmatch(r'[^\s="\\]+', value) else quote(value)

@@ -35,7 +35,8 @@ def addresses(pairs: Mapping[str, str]) -> list[str]:
         if credentials is None:
             raise DiscoveryError("no credentials in the entry, the environment, ~/.aws or the role of this machine")
         secrets = tuple(credentials.get_frozen_credentials()[:3])
-        client = session.client(service, endpoint_url=endpoint, config=settings)
+        with reading("the endpoint or the region"):
+            client = session.client(service, endpoint_url=endpoint, config=settings)
         return list((_tasks if service == "ecs" else _instances)(client, pairs))
     except exceptions.ClientError as error:
         said = error.response.get("Error", {})
@@ -44,8 +45,6 @@ def addresses(pairs: Mapping[str, str]) -> list[str]:
         raise DiscoveryError(scrubbed(text, *secrets)) from None
     except (exceptions.ConnectionError, exceptions.ReadTimeoutError, exceptions.ProfileNotFound) as error:
         raise DiscoveryError(scrubbed(redact(str(error)), *secrets)) from None
-    except exceptions.InvalidRegionError:
-        raise DiscoveryError("invalid region") from None
     except exceptions.BotoCoreError as error:
         raise DiscoveryError(f"boto3 failed with {type(error).__name__}") from None
 

@@ -15,6 +15,7 @@ import jwt
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, reading
 from pyconsul.agent.auto_join.http import fetch, metadata
+from pyconsul.codec.join_entry import is_file_content
 
 SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 TOKEN_URL = "https://oauth2.googleapis.com/token"
@@ -74,7 +75,7 @@ def _access_token(file: str | None) -> str:
     of_gcloud = f"{folder}/application_default_credentials.json"
     file = file or os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
     file = file or (of_gcloud if os.access(of_gcloud, os.F_OK) else "")
-    if file.lstrip().startswith("{"):
+    if is_file_content(file):
         raise DiscoveryError("credentials must be given as the path of a file, not as its content")
     if file:
         with reading(f"the credentials in {file}"):

@@ -14,6 +14,7 @@ from typing import Any
 from pyconsul.agent.auto_join.errors import DiscoveryError, missing_extra, reading
 from pyconsul.agent.auto_join.exec import output_of
 from pyconsul.codec.host_port import join_host_port
+from pyconsul.codec.join_entry import is_file_content
 from pyconsul.system.pem import use_pem
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -39,6 +40,8 @@ class _Context(ssl.SSLContext):
 
 def find_access(kubeconfig: str | None) -> Access:
     """As in Consul, the service account is for when the file cannot be loaded, and ``KUBECONFIG`` is not read."""
+    if is_file_content(kubeconfig or ""):
+        raise DiscoveryError("kubeconfig must be the path of a file, not its content")
     path = Path(kubeconfig or os.path.expanduser("~/.kube/config")).absolute()  # noqa: PTH111 - never raises
     try:
         with reading("error loading kubeconfig"):

@@ -57,6 +57,8 @@ def test_any_text_can_be_quoted():
         ("provider=os password=two words", "provider=os hidden"),
         ('provider="os password=a"', "provider=hidden"),
         ("provider=os,password=a", "provider=hidden hidden"),
+        ("provider=os password=a S3=b", "provider=os password=hidden hidden=hidden"),
+        (r'provider=k8s kubeconfig="users:\n- a"', "provider=k8s kubeconfig=hidden"),
         ("exec=/bin/find", "exec=/bin/find"),
         ("exec=discover addrs provider=os", "exec=discover hidden"),
         ("exec=TOKEN=a find", "exec=hidden hidden"),

@@ -113,3 +113,5 @@ def test_an_error_repeats_no_credentials(cloud):
     cloud.routes["/"] = lambda request: (401, f"<Response><Errors><Error>{error}</Error></Errors></Response>")
     with pytest.raises(DiscoveryError, match=r"^DescribeInstances failed: AuthFailure: not hidden with hidden$"):
         find("session_token=s3cr3t-token")
+    with pytest.raises(DiscoveryError, match=r"^the endpoint or the region: invalid format$"):
+        find('endpoint="a b"')

@@ -64,6 +64,11 @@ def test_errors(tmp_path, content, error):
     assert "s3cr3t" not in str(caught.value)
 
 
+def test_content_in_place_of_the_path():
+    with pytest.raises(DiscoveryError, match=r"^kubeconfig must be the path of a file, not its content$"):
+        addresses({"kubeconfig": kubeconfig(SERVER, {"token": "s3cr3t"})})
+
+
 def test_without_pyyaml(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "yaml", None)
     (tmp_path / "config").write_text("kind: Config")
