@@ -22,6 +22,9 @@ from pyconsul.version import VERSION
 HEAD = 4096
 """Bytes of the script, filled up with empty lines."""
 
+MAIN = f'import sys\n\nsys.argv[0] = sys._xoptions["pyconsul"]\n{tree.MAIN}'
+"""The program is the file that was started."""
+
 DYNAMIC = f"{LIBRARY}/lib-dynload"
 FIRST_FILES = ("bin/python", "lib/libzstd.so.1", f"{DYNAMIC}/_zstd.cpython-*.so")
 """What the first start needs before it can unpack the rest."""
@@ -43,6 +46,7 @@ def one_file(folder: Path, tools: Path) -> bytes:
     parts = {name: path.read_bytes() for name, path in first.items()}
     parts["lib/python314.zip"] = first_library(folder)
     parts["unpack.py"] = Path(__file__).with_name("unpack.py").read_bytes()
+    (folder / "main.py").write_text(MAIN)
     (folder / "complete").touch()
     with tempfile.NamedTemporaryFile() as rest:
         tree.run_python(tools, Path(__file__).with_name("pack.py"), folder, rest.name, *first)
@@ -61,6 +65,8 @@ def one_file(folder: Path, tools: Path) -> bytes:
     }
     script = Path(__file__).with_name("start.sh").read_text()
     script = re.sub("|".join(values), lambda name: values[name[0]], script)
+    if len(script) > HEAD:
+        raise ValueError(f"start.sh has {len(script)} bytes, and there is room for {HEAD}")
     return script.encode().ljust(HEAD, b"\n") + behind
 
 

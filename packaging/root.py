@@ -14,7 +14,9 @@ from fetch import HERE, LIBRARY
 from pyconsul.version import VERSION
 
 PROGRAM = "usr/lib/pyconsul"
-START = f'#!/bin/sh\nexec /{PROGRAM}/bin/python -I -S -X pyconsul=/usr/bin/pyconsul /{PROGRAM}/main.py "$@"\n'
+START = f"#!/{PROGRAM}/bin/python -ISXpyconsul=/usr/bin/pyconsul\n{tree.MAIN}"
+"""No shell, which would change the environment. The kernel passes all options as one word. A link to this file is the
+program by another name."""
 
 AFTER_INSTALLATION = """\
 if [ -d /run/systemd/system ]; then

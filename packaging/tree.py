@@ -1,6 +1,7 @@
 """Makes the folder that all packages hold: pyconsul with a Python of its own, for Linux with glibc 2.17 or later.
 
-``bin/python -I -S main.py`` in it is the program. The same sources give the same bytes, wherever they are.
+``bin/python -I -S`` in it, with the script ``MAIN``, is the program. The same sources give the same bytes, wherever
+they are.
 """
 
 from __future__ import annotations
@@ -153,6 +154,5 @@ def _take_pyconsul(folder: Path, tools: Path) -> None:
         target = folder / LIBRARY / Path(package).name
         shutil.copytree(ROOT / package, target, ignore=shutil.ignore_patterns("__pycache__"))
         run_python(tools, *COMPILE, "-s", folder, target)
-    (folder / "main.py").write_text(MAIN)
     (folder / "licenses/pyconsul").mkdir()
     shutil.copy(ROOT / "LICENSE", folder / "licenses/pyconsul")

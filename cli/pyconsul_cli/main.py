@@ -12,6 +12,7 @@ import sys
 from pyconsul.codec.go_flags import FlagError, ParsedFlags
 from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.command import Command, CommandError, Context, Io, to_bytes
+from pyconsul_cli.own_process import restore_environment, restore_name
 from pyconsul_cli.registry import COMMANDS, GROUPS, load
 from pyconsul_cli.signals import harmless_signals
 from pyconsul_cli.terminal import fit, width_of
@@ -38,10 +39,12 @@ MISPLACED_FLAGS = (
 def main(argv: Sequence[str] | None = None, io: Io | None = None, environ: Mapping[str, str] | None = None) -> int:
     """Runs one command line (without the program's name) and returns the exit code.
 
-    Without ``argv``, it is the program of this process, and takes care of its signals.
+    Without ``argv``, it is the program of this process, and takes care of its signals, name and environment.
     """
     if argv is None:
         with harmless_signals():
+            restore_name()
+            restore_environment()
             return main(sys.argv[1:], io, environ)
     io = io or Io.of_process()
     try:

@@ -1,0 +1,72 @@
+"""Makes this process look as its caller started it, although Python, and perhaps a shell, came in between.
+
+All of it needs Linux's ``/proc``. Where that is missing or closed, the program runs as it is.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+COERCED_LOCALES = ("C.UTF-8", "C.utf8", "UTF-8")
+"""What Python writes into ``LC_CTYPE`` when it starts in the locale C (PEP 538)."""
+
+_ARG_START = 45
+"""The index of ``arg_start`` among the fields behind the name in ``/proc/self/stat``. ``arg_end`` follows."""
+
+
+def restore_environment() -> None:
+    """Makes ``os.environ``, and so the environment of all children, the caller's."""
+    if parts := sys._xoptions.get("pyconsul_environ"):  # the copy that packaging/start.sh has made
+        from binascii import a2b_base64
+
+        given = _variables(a2b_base64("".join(os.environ[f"PYCONSUL_ENVIRON_{n}"] for n in range(int(parts)))))
+        changed = {*given, *os.environb}
+    elif os.environ.get("LC_CTYPE") in COERCED_LOCALES:
+        try:
+            given, changed = _variables(_read("/proc/self/environ")), {b"LC_CTYPE"}
+        except OSError:
+            return
+    else:
+        return
+    for name in filter(None, changed):
+        if name not in given:
+            del os.environb[name]
+        elif os.environb.get(name) != given[name]:
+            os.environb[name] = given[name]
+
+
+def _variables(block: bytes) -> dict[bytes, bytes]:
+    """Of two with one name the first counts, as for ``getenv``."""
+    entries = (entry.partition(b"=") for entry in reversed(block.split(b"\0")))
+    return {name: value for name, equals, value in entries if equals}
+
+
+def restore_name() -> None:
+    """Gives the process the name and the command line of ``sys.argv``, by which ``ps`` and ``pidof`` know it.
+
+    With ``python -m`` or ``-c``, Python is the program that was started, and keeps its name.
+    """
+    if sys.platform != "linux" or sys.argv[0].endswith(".py") or sys.argv[0] == "-c":
+        return
+    words = [os.fsencode(word) for word in sys.argv]
+    try:
+        with open("/proc/self/comm", "wb", buffering=0) as name:
+            name.write(os.path.basename(words[0]))
+        _overwrite_command_line(b"\0".join(words) + b"\0")
+    except OSError:
+        return
+
+
+def _overwrite_command_line(line: bytes) -> None:
+    """In the memory from which the kernel shows it. Python has a copy of its own. Raises OSError."""
+    fields = _read("/proc/self/stat").rpartition(b")")[2].split()
+    start, end = map(int, fields[_ARG_START : _ARG_START + 2] or (0, 0))  # old and emulated kernels do not tell
+    if len(line) <= end - start:
+        with open("/proc/self/mem", "r+b", buffering=0) as memory:
+            os.pwrite(memory.fileno(), line.ljust(end - start, b"\0"), start)
+
+
+def _read(path: str) -> bytes:
+    with open(path, "rb", buffering=0) as file:
+        return file.read()
