@@ -30,7 +30,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | gRPC | its ports are closed |
 | some configuration keys | no effect; marked in the [reference](reference/configuration.md), with a warning |
 | logins with `aws-iam` | refused; `kubernetes`, `jwt` are there |
-| cloud auto-join (`retry_join = ["provider=aws …"]`) | an agent does not start with it: use addresses |
+| cloud auto-join beyond `aws`, `gce` and `k8s` | an error in the log: use [`exec=`](reference/cloud-auto-join.md) |
 | mesh gateways between datacenters | [their servers reach each other](tutorial/several-datacenters.md) |
 
 ## What differs on purpose
