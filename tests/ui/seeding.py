@@ -138,3 +138,48 @@ def register_service(agent: AgentProcess, service: str, status: str, tags: list[
         "Check": {**check, "Output": output},
     }
     call(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
+
+
+LONG_TAG = "traefik.http.routers.shop.rule=" + "||".join(f"Host(`shop{number}.example.com`)" for number in range(7))
+TRAEFIK_TAGS = [
+    "traefik.enable=true",
+    LONG_TAG,
+    *(f"traefik.http.middlewares.shop-{number}.headers.customrequestheaders.X-Team=checkout" for number in range(28)),
+]
+
+
+def register(agent: AgentProcess, node: str, service: dict[str, Any] | None = None, *checks: dict[str, str]) -> None:
+    """Registers a node, or an instance on it. The checks are those of the instance, if there is one."""
+    of = {"ServiceID": service.get("ID", service["Service"])} if service else {}
+    address = f"10.2.0.{zlib.crc32(node.encode()) % 250 + 1}"
+    body = {"Node": node, "Address": address, "Service": service, "Checks": [check | of for check in checks]}
+    call(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
+
+
+def check(check_id: str, status: str = "passing", output: str = "") -> dict[str, str]:
+    return {"CheckID": check_id, "Name": check_id, "Status": status, "Output": output}
+
+
+def maintenance(reason: str, service_id: str = "") -> dict[str, str]:
+    """The check by which an agent marks maintenance."""
+    check_id = f"_service_maintenance:{service_id}" if service_id else "_node_maintenance"
+    return {"CheckID": check_id, "Name": "Maintenance Mode", "Status": "critical", "Notes": reason}
+
+
+def seed_services(agent: AgentProcess) -> None:
+    """Eight nodes on a bad day: one is unreachable, one in maintenance, and services fail in several ways."""
+    for number in range(1, 9):
+        node, url = f"worker{number}", f"http://10.2.0.{number}:{20_000 + number}/health"
+        register(agent, node, None, check("alive"))
+        output = f'Get "{url}": dial tcp {url[7:-7]}: connect: connection refused'
+        if number == 5:
+            output = f"HTTP GET {url}: 503 Service Unavailable Output: no database"
+        api = {"Service": "api", "ID": f"api-{number}", "Port": 20_000 + number, "Tags": ["v2", "internal"]}
+        register(agent, node, api, check("api", "passing" if number in (6, 7) else "critical", output))
+        shop = {"Service": "shop", "Port": 8080, "Tags": TRAEFIK_TAGS, "Meta": {"external-source": "nomad"}}
+        register(agent, node, shop, check("shop"))
+    register(agent, "worker1", {"Service": "queue", "Port": 5672}, check("queue", "warning", "12,400 messages wait"))
+    register(agent, "worker2", {"Service": "billing"}, maintenance("Moving to the new ledger", "billing"))
+    register(agent, "worker6", None, check("disk", "warning", "/var is 91% full"))
+    register(agent, "worker7", None, maintenance("Kernel upgrade until 14:00"))
+    register(agent, "worker8", None, check("serfHealth", "critical", "Agent not live or unreachable"))

@@ -68,10 +68,10 @@ def test_a_tag_filters_the_list_and_the_address_keeps_it(site: Site) -> None:
 
 
 def test_statuses_and_order_of_the_address(site: Site) -> None:
-    page = site.open("dc1/nodes?status=critical,warning&sort=Node:desc")
+    page = site.open("dc1/nodes?status=empty,warning&sort=Node:desc")
     rows = page.get_by_role("table", name="Nodes").get_by_role("row")
     expect(rows).to_have_count(2)
-    page.get_by_role("button", name="Status: critical").click()
+    page.get_by_role("button", name="Status: empty").click()
     page.get_by_role("button", name="Status: warning").click()
     expect(rows).to_have_count(5)
     expect(rows.nth(1)).to_contain_text("outside")

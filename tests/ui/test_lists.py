@@ -26,23 +26,24 @@ WATCH_LIT = """() => {
 
 
 def test_a_status_is_chosen_shown_as_a_chip_kept_and_removed(site: Site) -> None:
-    page = site.open("dc1/nodes?unknown=1")
-    rows = page.get_by_role("table", name="Nodes").get_by_role("row")
+    page = site.open("dc1/services?unknown=1")
+    rows = page.get_by_role("table", name="Services").get_by_role("row")
     expect(rows).to_have_count(5)
     page.locator("summary", has_text="Status").click()
     page.get_by_role("checkbox", name="critical").check()
     page.get_by_role("checkbox", name="warning").check()
-    expect(rows).to_have_count(2)
+    expect(rows).to_have_count(3)
     page.keyboard.press("Escape")
     expect(page.get_by_role("checkbox", name="critical")).to_have_count(0)
     expect(page.locator("summary", has_text="Status")).to_be_focused()
-    page.get_by_role("button", name="Node", exact=True).click()
-    assert site.path == "dc1/nodes?unknown=1&status=warning%2Ccritical&sort=Node%3Aasc"
+    page.get_by_role("button", name="Service", exact=True).click()
+    assert site.path == "dc1/services?unknown=1&status=warning%2Ccritical&sort=Name%3Aasc"
     page.reload()
-    expect(rows).to_have_count(2)
-    assert site.path == "dc1/nodes?unknown=1&status=warning%2Ccritical&sort=Node%3Aasc"
+    expect(rows).to_have_count(3)
+    assert site.path == "dc1/services?unknown=1&status=warning%2Ccritical&sort=Name%3Aasc"
     page.get_by_role("button", name="Status: critical").click()
-    expect(page.get_by_text("No nodes match status warning")).to_be_visible()
+    page.get_by_role("searchbox", name="Filter services").fill("db")
+    expect(page.get_by_text("No services match “db” and status warning")).to_be_visible()
     page.get_by_role("button", name="Clear the filter").click()
     expect(rows).to_have_count(5)
 

@@ -19,7 +19,7 @@ pytest.importorskip("playwright.sync_api", reason="playwright is not installed (
 pytestmark = pytest.mark.slow
 
 SOURCES = ROOT / "ui"
-MODULES = ("paths", "bytes", "json", "diff", "filter", "format", "kv", "docker", "api", "rules")
+MODULES = ("paths", "bytes", "json", "diff", "filter", "format", "kv", "docker", "api", "rules", "causes")
 
 
 @pytest.fixture(scope="module")
@@ -370,3 +370,32 @@ def test_a_mistake_in_rules_is_named_where_it_is(logic: Any, rules: str, wrong: 
     [mistake] = logic("rules.mistakesIn", rules)
     assert rules[mistake["from"] : mistake["to"]] == wrong
     assert mistake["text"].startswith(why)
+
+
+OUTPUTS_BY_CAUSE = (
+    (
+        'Get "http://10.0.0.1:80/health": dial tcp 10.0.0.1:80: connect: connection refused',
+        'Get "http://[fd00::a]:31234/health": dial tcp [fd00::a]:31234: connect: connection refused',
+        'Get "http://localhost:8080/health": dial tcp 127.0.0.1:8080: connect: connection refused',
+    ),
+    ("dial tcp 10.0.0.1:80: i/o timeout", "dial tcp db.internal:5432: i/o timeout"),
+    ("dial tcp: lookup alpha.example on 10.0.0.2:53: no such host", "dial tcp: lookup b on [::1]:53: no such host"),
+    ("HTTP GET http://a:80: 503 Service Unavailable Output: ", "HTTP GET http://b: 503 Service Unavailable Output: "),
+    ("HTTP GET http://a:80: 500 Internal Server Error Output: ",),
+    ('HTTP GET http://a/v1: 500 Internal Server Error Output: {"error":"no database"}',),
+    ('HTTP GET http://a/v1: 500 Internal Server Error Output: {"error":"no cache"}',),
+    ("2026-12-26T20:14:08.5Z timed out after 1.5s", "2027-01-02T03:04:05+01:00 timed out after 980ms"),
+    ("Sat Dec 26 20:14:08 UTC 2026: late", "Fri Jan  1 00:00:00 UTC 2027: late"),
+    ("job 7335e17a-982e-a14a-526b-0fc2daf99bfb died", "job abcdefab-cdef-abcd-efab-cdefabcdefab died"),
+    ("alpha: /var is 91% full", "beta: /var is 100% full"),
+    ("alpha: /home is 91% full",),
+    ("exit status 1",),
+    ("exit status 127",),
+    ("TTL expired",),
+)
+
+
+def test_outputs_that_differ_in_address_port_time_or_own_name_have_one_cause(logic: Any) -> None:
+    found = [{logic("causes.essence", output, ["alpha", "beta"]) for output in alike} for alike in OUTPUTS_BY_CAUSE]
+    assert [each for each in found if len(each) > 1] == []
+    assert len(set().union(*found)) == len(OUTPUTS_BY_CAUSE)

@@ -9,7 +9,7 @@ export interface Facet {
   /** Of the address. */
   name: string;
   title: string;
-  values: string[];
+  values: readonly string[];
   /** Those of the rows, one for each row at least: a filter that would leave all of them is not offered. */
   present: string[];
 }
@@ -17,7 +17,6 @@ export interface Facet {
 /** So few rows are looked through faster than filtered. */
 const FEW = 3;
 
-export const STATUSES = ["passing", "warning", "critical"];
 const NARROWING = ["status", "kind", "check", "source"];
 
 /** The values that the address asks for; null: all. */

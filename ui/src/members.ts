@@ -31,6 +31,8 @@ export interface AgentSelf {
 }
 
 const POLL_MS = 3000;
+/** The members of a pool of 5,000 are read every 20 s. */
+const MEMBER_REST_MS = 4;
 const WAN = { wan: 1 };
 const WORDS = ["none", "alive", "leaving", "left", "failed"];
 export const ALIVE = WORDS.indexOf("alive");
@@ -40,7 +42,7 @@ export const statusWord = (member: Member): string => WORDS[member.Status] ?? "u
 
 /** Those of the agent's own pool; of another datacenter only the servers are known. */
 export function useMembers(): Live<Member[]> {
-  const live = useLive<Member[]>("agent/members", { every: POLL_MS, query: isElsewhere ? WAN : undefined });
+  const live = useLive<Member[]>("agent/members", { every: POLL_MS, query: isElsewhere ? WAN : undefined, restMs: ({ length }) => length * MEMBER_REST_MS });
   const all = live.data.value;
   return useMemo(() => (isElsewhere ? { ...live, data: signal(all && serversOf(all, datacenter)) } : live), [live, all]);
 }

@@ -1,4 +1,5 @@
-// The list of every page: sortable, as cards on narrow screens, and drawn only where it is looked at once it is long.
+// The table of every page: sortable, and as cards on narrow screens. Of a long one only the visible rows are rendered;
+// their height is fixed, so their cards have the heading and the next two columns.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { location_, setQuery } from "./router";
@@ -53,7 +54,7 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
   const body = useRef<HTMLDivElement>(null);
   const narrow = useNarrow();
   const virtual = sorted.length > VIRTUAL_FROM;
-  const rowHeight = narrow ? 48 : 40;
+  const rowHeight = !narrow ? 40 : props.compact ? 48 : 84;
   const [first, last] = useRange(body, virtual ? sorted.length : 0, rowHeight);
   const from = virtual ? first : 0;
   const shown = virtual ? sorted.slice(first, last) : sorted;
@@ -66,7 +67,7 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
   const template = columns.map(({ width }) => width ?? "minmax(0, 1fr)").join(" ");
 
   return (
-    <div class={`table ${virtual ? "virtual" : ""} ${props.compact || virtual ? "compact" : "as-cards"}`} role="table" aria-label={label} aria-rowcount={sorted.length + 1} aria-colcount={columns.length}>
+    <div class={`table ${virtual ? "virtual" : ""} ${props.compact ? "compact" : "as-cards"}`} role="table" aria-label={label} aria-rowcount={sorted.length + 1} aria-colcount={columns.length}>
       <div role="rowgroup" class="table-head">
         <div role="row" class="table-row" style={{ gridTemplateColumns: template }} aria-rowindex={1}>
           {columns.map((column) => {

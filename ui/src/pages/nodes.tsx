@@ -1,11 +1,13 @@
 // Members of the cluster: what gossip says of them, what they run, and what they hold.
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
+import { useCatalog } from "../catalog";
 import { leader } from "../cluster";
 import { useChanged } from "../changed";
-import { ListTools, NothingFound, STATUSES, passes, searchText } from "../facets";
+import { ListTools, NothingFound, passes, searchText } from "../facets";
 import { matcher } from "../filter";
-import { plural } from "../format";
+import { formatNumber, plural } from "../format";
+import { type CatalogInstance, type CatalogNode, GOSSIP, STATES, type State, type Tally, compareStates, groupBy, isMaintenance, sourceOf, stateOfTally, tally } from "../health";
 import { useLive } from "../live";
 import { ALIVE, FAILED, type Member, isServer, statusWord, useMembers, useServers, versionOf } from "../members";
 import { paths } from "../paths";
@@ -13,16 +15,9 @@ import { isElsewhere, location_ } from "../router";
 import { type Session, useSessions } from "../sessions";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
-import { type Check, GOSSIP } from "./overview";
-import { CheckList } from "./services";
+import { InstanceCounts, RowTags, Sources, StateOf } from "./catalog-parts";
+import { type Check, CheckList } from "./services";
 import { SessionTable } from "./sessions";
-
-interface CatalogNode {
-  ID: string;
-  Node: string;
-  Address: string;
-  Meta: Record<string, string> | null;
-}
 
 interface Coordinate {
   Node: string;
@@ -37,16 +32,13 @@ interface Row {
   meta: Record<string, string>;
   leads: boolean;
   voter: boolean;
-  health: string;
+  /** Of its own checks, without those of its services. */
+  state: State;
+  inMaintenance: boolean;
+  instances: CatalogInstance[];
+  counts: Tally;
   sessions: number;
   rtt: number | null;
-}
-
-const RANK: Record<string, number> = { critical: 0, warning: 1, passing: 2 };
-
-/** The worst status of some checks; "" without any. */
-export function worst(checks: { Status: string }[]): string {
-  return checks.reduce((found, { Status }) => (found === "" || (RANK[Status] ?? 3) < (RANK[found] ?? 3) ? Status : found), "");
 }
 
 /** Estimated time (ms) of a way there and back between two coordinates. */
@@ -59,36 +51,45 @@ function roundTrip(a: Coordinate["Coord"], b: Coordinate["Coord"]): number {
 
 const POLL_MS = 5000;
 
-function useCoordinates(): Coordinate[] {
-  return useLive<Coordinate[]>("coordinate/nodes", { every: POLL_MS }).data.value ?? [];
+/** The coordinates of 5,000 nodes are read once a minute. */
+const COORDINATE_REST_MS = 12;
+
+type Coordinates = Map<string, Coordinate["Coord"]>;
+
+function useCoordinates(): Coordinates {
+  const list = useLive<Coordinate[]>("coordinate/nodes", { every: POLL_MS, restMs: ({ length }) => length * COORDINATE_REST_MS }).data.value;
+  return useMemo(() => new Map((list ?? []).map(({ Node, Coord }) => [Node, Coord])), [list]);
 }
 
-function between(coordinates: Coordinate[], a: string, b: string): number | null {
-  const from = coordinates.find(({ Node }) => Node === a);
-  const to = coordinates.find(({ Node }) => Node === b);
-  return from && to && from !== to ? roundTrip(from.Coord, to.Coord) : null;
+function between(coordinates: Coordinates, a: string, b: string): number | null {
+  const [from, to] = [coordinates.get(a), coordinates.get(b)];
+  return from && to && from !== to ? roundTrip(from, to) : null;
 }
 
 /** Of another datacenter, gossip tells only the servers; what its leader says of the others is in the catalog. */
-function memberByCheck(name: string, checks: Check[] = []): Member | undefined {
-  const check = isElsewhere ? checks.find(({ Node, CheckID }) => Node === name && CheckID === GOSSIP) : undefined;
-  return check && { Name: name, Addr: "", Port: 0, Tags: {}, Status: check.Status === "passing" ? ALIVE : FAILED };
+function memberByCheck(node: CatalogNode | undefined): Member | undefined {
+  const check = isElsewhere ? node?.checks.find(({ CheckID }) => CheckID === GOSSIP) : undefined;
+  return check && { Name: check.Node, Addr: "", Port: 0, Tags: {}, Status: check.Status === "passing" ? ALIVE : FAILED };
 }
 
 function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; error: Error | null } {
   const members = useMembers();
   const known = useServers();
-  const nodes = useLive<CatalogNode[]>("catalog/nodes");
-  const checks = useLive<Check[]>("health/state/any");
-  const sessions = useSessions();
+  const { catalog, error } = useCatalog();
+  const sessions = useSessions().data.value ?? [];
   const coordinates = useCoordinates();
   const self = members.data.value?.find(({ Addr }) => Addr === window.location.hostname)?.Name ?? "";
+  // These are new lists after each poll, and mostly the same.
+  const polled = JSON.stringify([known.servers.map(({ ID, Node, Leader, Voter }) => [ID, Node, Leader, Voter]), sessions.map(({ Node }) => Node)]);
   const rows = useMemo(() => {
-    const names = new Set([...(nodes.data.value ?? []).map(({ Node }) => Node), ...(members.data.value ?? []).map(({ Name }) => Name)]);
-    return [...names].sort().map((name): Row => {
-      const node = nodes.data.value?.find(({ Node }) => Node === name);
-      const member = members.data.value?.find(({ Name }) => Name === name) ?? memberByCheck(name, checks.data.value);
+    const nodes = new Map((catalog?.nodes ?? []).map((node) => [node.Node, node]));
+    const memberOf = new Map((members.data.value ?? []).map((member) => [member.Name, member]));
+    const sessionsOf = groupBy(sessions, ({ Node }) => Node);
+    return [...new Set([...nodes.keys(), ...memberOf.keys()])].sort().map((name): Row => {
+      const node = nodes.get(name);
+      const member = memberOf.get(name) ?? memberByCheck(node);
       const server = known.servers.find(({ ID, Node }) => (member?.Tags.id ? ID === member.Tags.id : Node === name));
+      const instances = node?.instances ?? [];
       return {
         name,
         address: node?.Address ?? member?.Addr ?? "",
@@ -97,57 +98,67 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; error: Er
         meta: node?.Meta ?? {},
         leads: Boolean(leader.value) && Boolean(server?.Leader),
         voter: server?.Voter ?? false,
-        health: worst((checks.data.value ?? []).filter(({ Node }) => Node === name)),
-        sessions: (sessions.data.value ?? []).filter(({ Node }) => Node === name).length,
+        state: node?.state ?? "empty",
+        inMaintenance: node?.checks.some(isMaintenance) ?? false,
+        instances,
+        counts: tally(instances),
+        sessions: sessionsOf.get(name)?.length ?? 0,
         rtt: between(coordinates, self, name),
       };
     });
-  }, [nodes.data.value, members.data.value, known.servers, checks.data.value, sessions.data.value, coordinates, leader.value, self]);
-  const loaded = members.at.value > 0 && nodes.at.value > 0;
-  const complete = loaded && known.loaded && checks.at.value > 0 && leader.value !== null;
-  return { rows, loaded, complete, error: nodes.error.value ?? members.error.value };
+  }, [catalog, members.data.value, polled, coordinates, leader.value, self]);
+  const loaded = members.at.value > 0 && catalog !== undefined;
+  return { rows, loaded, complete: loaded && known.loaded && leader.value !== null, error: error ?? members.error.value };
 }
+
+const statesOf = ({ state, inMaintenance }: Row): string[] => (inMaintenance ? [state, "maintenance"] : [state]);
+const compareServices = (a: Row, b: Row) => compareStates(stateOfTally(a.counts), stateOfTally(b.counts));
 
 export function NodesPage({ dc }: { dc: string }): JSX.Element {
   const { rows, loaded, complete, error } = useRows();
   const query = location_.value.query;
-  const filter = query.get("filter") ?? "";
-  const match = matcher(filter, ["node", "status", "address"]);
-  const shown = rows.filter(
-    (row) =>
-      passes("status", row.health || "empty") &&
-      match({
-        text: searchText({ Node: [row.name], Address: [row.address], Meta: Object.entries(row.meta).flat() }),
-        fields: {
-          node: [row.name], address: [row.address], status: [row.health, row.member ? statusWord(row.member) : ""],
-          ...Object.fromEntries(Object.entries(row.meta).map(([name, value]) => [`meta.${name}`, [value]])),
-        },
-      }),
-  );
-  const changed = useChanged(complete ? rows : undefined, ({ name }) => name, (row) => [row.health, row.member ? statusWord(row.member) : "", row.leads, row.voter].join(" "));
+  const shown = useMemo(() => {
+    const filter = query.get("filter") ?? "";
+    const match = matcher(filter, ["node", "status", "address"]);
+    return rows.filter(
+      (row) =>
+        passes("status", ...statesOf(row)) &&
+        (!filter || match({
+          text: searchText({ Node: [row.name], Address: [row.address], Meta: Object.entries(row.meta).flat() }),
+          fields: {
+            node: [row.name], address: [row.address], status: [...statesOf(row), row.member ? statusWord(row.member) : ""],
+            ...Object.fromEntries(Object.entries(row.meta).map(([name, value]) => [`meta.${name}`, [value]])),
+          },
+        })),
+    );
+  }, [rows, query]);
+  const changed = useChanged(complete ? rows : undefined, ({ name }) => name, (row) => [row.state, stateOfTally(row.counts), row.member ? statusWord(row.member) : "", row.leads, row.voter].join(" "));
   const columns: Column<Row>[] = [
     {
-      id: "Node", title: "Node", main: true, width: "minmax(0, 2.5fr)", sort: (a, b) => compareText(a.name, b.name),
+      id: "Node", title: "Node", main: true, width: "minmax(5rem, 2.3fr)", sort: (a, b) => compareText(a.name, b.name),
       render: ({ name, leads }) => (
         <span class="marks"><Link class="row-link" data-row to={paths.node(dc, name)}>{name}</Link>{leads && <Badge kind="accent">Leader</Badge>}</span>
       ),
     },
+    { id: "Status", title: "Node checks", width: "7.75rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: ({ state }) => <StateOf state={state} /> },
+    { id: "services", title: "Services", width: "minmax(8rem, 2.3fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
     { id: "Member", title: "Member", width: "6.75rem", render: ({ member }) => (member ? <StatusOf word={statusWord(member)} /> : <span class="hint">not a member</span>) },
-    { id: "Status", title: "Checks", width: "7.5rem", sort: (a, b) => (RANK[a.health] ?? 3) - (RANK[b.health] ?? 3), render: ({ health }) => (health ? <StatusOf word={health} /> : <span class="hint">none</span>) },
-    { id: "role", title: "Role", width: "7rem", render: ({ member, voter }) => (member && isServer(member) ? (voter ? "server, votes" : "server") : member ? "client" : "external") },
-    { id: "address", title: "Address", width: "minmax(9.5rem, 1.4fr)", render: ({ address }) => <span class="with-copy">{address} <CopyButton text={address} what={`the address ${address}`} /></span> },
-    { id: "version", title: "Version", width: "9rem", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
-    { id: "sessions", title: "Sessions", width: "5.5rem", numeric: true, sort: (a, b) => a.sessions - b.sessions, render: ({ sessions }) => String(sessions) },
+    { id: "role", title: "Role", width: "6.25rem", render: ({ member, voter }) => (member && isServer(member) ? (voter ? "server, votes" : "server") : member ? "client" : "external") },
+    { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", render: ({ address }) => <span class="with-copy">{address} <CopyButton text={address} what={`the address ${address}`} /></span> },
+    { id: "version", title: "Version", width: "minmax(3.5rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
   ];
+  if (rows.some(({ sessions }) => sessions > 0)) {
+    columns.push({ id: "sessions", title: "Sessions", width: "4.25rem", numeric: true, sort: (a, b) => a.sessions - b.sessions, render: ({ sessions }) => String(sessions) });
+  }
   if (rows.some(({ rtt }) => rtt !== null)) {
-    columns.push({ id: "rtt", title: "Round trip", width: "6.5rem", numeric: true, wideOnly: true, sort: (a, b) => (a.rtt ?? 0) - (b.rtt ?? 0), render: ({ rtt }) => (rtt === null ? "" : `${rtt.toFixed(2)} ms`) });
+    columns.push({ id: "rtt", title: "Round trip", width: "5.25rem", numeric: true, wideOnly: true, sort: (a, b) => (a.rtt ?? 0) - (b.rtt ?? 0), render: ({ rtt }) => (rtt === null ? "" : `${rtt.toFixed(2)} ms`) });
   }
   return (
     <>
       <PageHead title="Nodes" count={loaded ? plural(rows.length, "node") : undefined} />
       <ListTools
         label="Filter nodes" shown={shown.length} total={rows.length} properties={["Node", "Address", "Meta"]}
-        facets={[{ name: "status", title: "Status", values: [...STATUSES, "empty"], present: rows.map(({ health }) => health || "empty") }]}
+        facets={[{ name: "status", title: "Status", values: STATES, present: rows.flatMap(statesOf) }]}
       />
       {!loaded ? <Waiting what="the nodes" error={error} /> : rows.length === 0 ? <Empty title="There are no nodes that you may see" /> : shown.length === 0 ? <NothingFound what="nodes" /> : (
         <DataTable label="Nodes" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
@@ -159,19 +170,18 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
 export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
   const { rows, loaded, error } = useRows();
   const sessions = useSessions();
-  const checks = useLive<Check[]>("health/state/any").data.value ?? [];
+  const checks = useLive<Check[]>(`health/node/${encodeURIComponent(name)}`);
   const coordinates = useCoordinates();
   const row = rows.find((each) => each.name === name);
-  const own = checks.filter(({ Node }) => Node === name);
+  const own = checks.data.value ?? [];
   const held = (sessions.data.value ?? []).filter(({ Node }) => Node === name);
-  const trips = coordinates
-    .filter(({ Node }) => Node !== name)
-    .map(({ Node }) => ({ node: Node, ms: between(coordinates, name, Node) }))
+  const trips = [...coordinates.keys()]
+    .map((node) => ({ node, ms: between(coordinates, name, node) }))
     .filter((each): each is { node: string; ms: number } => each.ms !== null)
     .sort((a, b) => a.ms - b.ms);
   const tabs = [
     { id: "health-checks", title: `Health checks (${own.length})` },
-    { id: "service-instances", title: "Services" },
+    { id: "service-instances", title: `Services (${formatNumber(row?.instances.length ?? 0)})` },
     ...(trips.length > 0 || tab === "round-trip-time" ? [{ id: "round-trip-time", title: "Round-trip times" }] : []),
     { id: "lock-sessions", title: `Sessions (${held.length})` },
     { id: "metadata", title: "Metadata" },
@@ -190,6 +200,7 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
           <Facts
             facts={[
               ["Address", <>{row.address} <CopyButton text={row.address} what="the address" /></>],
+              ["Node checks", <StateOf state={row.state} />],
               ["Member", row.member ? <StatusOf word={statusWord(row.member)} /> : "not a member"],
               ["Role", row.member && isServer(row.member) ? (row.voter ? "server, votes" : "server, does not vote") : row.member ? "client" : "external"],
               ["Version", row.member ? versionOf(row.member) : "–"],
@@ -197,8 +208,8 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
             ]}
           />
           <Tabs tabs={tabs} current={tab} />
-          {tab === "health-checks" && (own.length > 0 ? <CheckList checks={own} filtered /> : <Empty title="This node has no checks" />)}
-          {tab === "service-instances" && <NodeServices dc={dc} name={name} />}
+          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList checks={own} filtered /> : <Empty title="This node has no checks" />)}
+          {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} />}
           {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} />}
           {tab === "lock-sessions" && <NodeSessions dc={dc} sessions={held} readAt={sessions.at.value} refresh={sessions.refresh} />}
           {tab === "metadata" && <Metadata row={row} />}
@@ -208,26 +219,20 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
   );
 }
 
-interface NodeService {
-  ID: string;
-  Service: string;
-  Tags: string[] | null;
-  Address: string;
-  Port: number;
-}
-
-function NodeServices({ dc, name }: { dc: string; name: string }): JSX.Element {
-  const live = useLive<{ Services: Record<string, NodeService> } | null>(`catalog/node/${encodeURIComponent(name)}`, { every: POLL_MS });
-  const services = Object.values(live.data.value?.Services ?? {});
-  if (live.at.value === 0) return <Waiting what="services" error={live.error.value} />;
-  if (services.length === 0) return <Empty title="No service is registered on this node" />;
-  const columns: Column<NodeService>[] = [
-    { id: "name", title: "Service", main: true, render: ({ Service, ID }) => <Link class="row-link" data-row to={paths.instance(dc, Service, name, ID)}>{Service}</Link>, sort: (a, b) => compareText(a.Service, b.Service) },
-    { id: "id", title: "ID", render: ({ ID }) => ID },
-    { id: "port", title: "Port", width: "5rem", numeric: true, render: ({ Port }) => (Port ? String(Port) : "") },
-    { id: "tags", title: "Tags", render: ({ Tags }) => <span class="marks">{(Tags ?? []).map((tag) => <Badge key={tag}>{tag}</Badge>)}</span> },
+function NodeServices({ dc, name, instances }: { dc: string; name: string; instances: CatalogInstance[] }): JSX.Element {
+  if (instances.length === 0) return <Empty title="No service is registered on this node" />;
+  const pathOf = ({ service }: CatalogInstance) => paths.instance(dc, service.Service, name, service.ID);
+  const columns: Column<CatalogInstance>[] = [
+    {
+      id: "name", title: "Service", main: true, width: "minmax(0, 1.5fr)", sort: (a, b) => compareText(a.service.Service, b.service.Service),
+      render: (each) => <span class="marks"><Link class="row-link" data-row to={pathOf(each)}>{each.service.Service}</Link><Sources sources={[sourceOf(each.service)]} /></span>,
+    },
+    { id: "Status", title: "Status", width: "7.75rem", sort: (a, b) => compareStates(a.state, b.state), render: ({ state }) => <StateOf state={state} /> },
+    { id: "id", title: "ID", render: ({ service }) => service.ID },
+    { id: "port", title: "Port", width: "4rem", numeric: true, render: ({ service }) => (service.Port ? String(service.Port) : "") },
+    { id: "tags", title: "Tags", width: "minmax(0, 2.5fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each)} /> },
   ];
-  return <DataTable label={`Services on ${name}`} columns={columns} rows={services} rowKey={({ ID }) => ID} defaultSort="name:asc" />;
+  return <DataTable label={`Services on ${name}`} columns={columns} rows={instances} rowKey={({ service }) => service.ID} defaultSort="name:asc" />;
 }
 
 function RoundTrips({ dc, trips }: { dc: string; trips: { node: string; ms: number }[] }): JSX.Element {

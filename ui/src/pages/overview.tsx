@@ -1,14 +1,16 @@
-// Is my cluster well? One sentence, then what it rests on.
+// Is anything wrong, and where? One sentence, then the failing checks, then the servers.
 import type { JSX } from "preact";
-import { useEffect } from "preact/hooks";
-import { unreachableSince } from "../api";
+import { useEffect, useMemo } from "preact/hooks";
+import { errorText, unreachableSince } from "../api";
+import { useCatalog } from "../catalog";
+import { type Cause, causesOf } from "../causes";
 import { datacenters, leader, noLeader, now } from "../cluster";
 import { useDamages } from "../damages";
 import { type Docker, useDocker } from "../docker";
 import { followDocker, followMembers } from "../feed";
 import { formatNumber, formatSpan, joinWords, parseDuration, plural } from "../format";
+import { type Catalog, GOSSIP, type Tally, isProxy, stateOfService, tally } from "../health";
 import { Icon } from "../icons";
-import { useLive } from "../live";
 import { ALIVE, type Member, type RaftServer, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { mayWrite } from "../permissions";
@@ -17,25 +19,11 @@ import { type Shared, useSharedNetworks } from "../shared-networks";
 import { checklist, expectedEngines } from "../settings";
 import { compareText } from "../table";
 import { Badge, Button, type Level, Link, PageHead, Status, StatusOf, Waiting } from "../ui";
+import { exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
+import { Causes } from "./overview-causes";
 
 const SNAPSHOT_SERVICE = "consul-snapshot";
-/** The check that says whether gossip reaches a node. */
-export const GOSSIP = "serfHealth";
-const ALARMS_MAX = 4;
-
-export interface Check {
-  Node: string;
-  CheckID: string;
-  Name: string;
-  Status: string;
-  Notes: string;
-  Output: string;
-  ServiceID: string;
-  ServiceName: string;
-  Type: string;
-  ServiceTags?: string[] | null;
-}
 
 interface Verdict {
   level: Level;
@@ -48,8 +36,9 @@ interface Verdict {
 interface Facts {
   servers: RaftServer[];
   members: Member[];
-  /** Checks that are critical. */
-  critical: Check[];
+  causes: Cause[];
+  /** Why not all checks are known; "" if they are. */
+  unknown: string;
   docker: Docker | null;
   expected: number;
   /** Names of the servers that autopilot calls unhealthy. */
@@ -61,18 +50,34 @@ interface Facts {
 const LOOPBACK = /^(127\.|\[::1\])/;
 
 /** Of a cluster that this page reaches and that has a leader: else a banner says what is wrong. */
-export function verdict(facts: Facts): Verdict | null {
+function verdict(facts: Facts): Verdict | null {
   if (unreachableSince.value !== null || noLeader.value) return null;
-  const { critical, docker, expected } = facts;
-  const state = stateOf(facts);
-  const troubles: string[] = [];
-  if (critical.length > 0) troubles.push(`${plural(critical.length, "check")} ${critical.length === 1 ? "is" : "are"} critical.`);
+  const { servers, members, docker, expected, unknown } = facts;
+  // A server that the token may not see is not lost.
+  const seen = !unknown || (servers.some(({ Leader }) => Leader) && servers.every(({ Node }) => members.some(({ Name }) => Name === Node)));
+  const state = seen ? stateOf(facts) : null;
+  const down = seen ? quorumOf(servers, members).down.map(({ Node }) => Node) : [];
+  const critical = failingIn(facts.causes, "critical", down);
+  const troubles = [critical, failingIn(facts.causes, "warning", down)];
   const engines = docker?.engines.length ?? 0;
   if (docker && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
-  if (troubles.length === 0) return state;
-  if (state.level === "bad") return { ...state, text: [state.text, ...troubles].join(" ") };
-  const more = state.level === "ok" ? [] : [`${state.word}. ${state.text}`];
-  return { level: critical.length > 0 ? "bad" : "warn", word: "Attention", text: [...troubles, ...more].join(" ") };
+  const sentences = (...parts: (string | false | null)[]) => parts.filter(Boolean).join(" ");
+  if (state?.level === "bad") return { ...state, text: sentences(state.text, ...troubles, unknown) };
+  const more = state && state.level !== "ok" && `${state.word}. ${state.text}`;
+  if (troubles.some(Boolean)) return { level: critical ? "bad" : "warn", word: "Attention", text: sentences(...troubles, more, unknown) };
+  if (state && !unknown) return state;
+  return { level: state?.level === "warn" ? "warn" : "none", word: "Partial view", text: sentences(unknown, more), alone: state?.alone };
+}
+
+/** As "2 services and 1 node have critical checks."; "" if none has. `down`: servers that another sentence names. */
+function failingIn(causes: Cause[], state: "critical" | "warning", down: string[]): string {
+  const found = causes.filter((cause) => cause.state === state);
+  const services = new Set(found.map(({ service }) => service).filter(Boolean)).size;
+  const nodes = new Set(
+    found.flatMap(({ service, check, places }) => (service ? [] : places.filter(({ node }) => check.CheckID !== GOSSIP || !down.includes(node.Node)).map(({ node }) => node))),
+  ).size;
+  const subjects = [services > 0 && plural(services, "service"), nodes > 0 && plural(nodes, "node")].filter(Boolean);
+  return subjects.length === 0 ? "" : `${subjects.join(" and ")} ${services + nodes === 1 ? "has" : "have"} ${state === "critical" ? "critical checks" : "warnings"}.`;
 }
 
 /** How the servers are. The first that holds. */
@@ -111,7 +116,10 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const members = useMembers();
   const known = useServers();
   const self = useSelf();
-  const checks = useLive<Check[]>("health/state/any");
+  const { catalog, error } = useCatalog();
+  const causes = useMemo(() => (catalog ? causesOf(catalog) : []), [catalog]);
+  const causeLists = useMemo(() => catalog && <Causes dc={dc} catalog={catalog} causes={causes} />, [dc, catalog, causes]);
+  const figures = useMemo(() => catalog && <CatalogFigures dc={dc} catalog={catalog} />, [dc, catalog]);
   const sessions = useSessions();
   const { docker } = useDocker();
   const shared = useSharedNetworks();
@@ -127,7 +135,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const health = useHealth();
   const stats = self.data.value?.Stats.raft ?? {};
   const expected = expectedCount(docker);
-  if (!known.loaded || list.length === 0) {
+  if (!known.loaded || (list.length === 0 && !catalog?.partial)) {
     return (
       <>
         <PageHead title="Overview" />
@@ -136,12 +144,9 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
     );
   }
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy).map(({ Name }) => Name);
-  const down = quorumOf(servers, list).down.map(({ Node }) => Node);
-  const critical = (checks.data.value ?? [])
-    .filter(({ Status: status, CheckID, Node }) => status === "critical" && !(CheckID === GOSSIP && down.includes(Node)))
-    .sort((a, b) => compareText(a.ServiceName, b.ServiceName));
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
-  const found = verdict({ servers, members: list, critical, docker, expected, sick, dev });
+  const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
+  const found = catalog || error ? verdict({ servers, members: list, causes, unknown, docker, expected, sick, dev }) : null;
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
@@ -155,23 +160,25 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
           {found.level !== "none" && <Icon name={found.level} />}
           <div>
             <p role="status" id="verdict"><strong>{found.word}.</strong> {found.text}</p>
-            {critical.length > 0 && <Alarms dc={dc} critical={critical} />}
             {found.alone && mayWrite.value && <p><Link class="button primary" to={createPath(dc, "")}>Create a key</Link></p>}
           </div>
         </section>
       )}
 
-      <dl class="figures">
-        <Figure term="Leader" value={leader.value ? (leadingNode?.Node ?? leader.value) : "none"} detail={leader.value || "no election has been won"} />
-        <Figure term="Term" value={term === undefined ? "–" : String(term)} detail="of the election" />
-        <Figure term="Commit index" value={stats.commit_index ? formatNumber(Number(stats.commit_index)) : tip > 0 ? formatNumber(tip) : "–"} detail={commitDetail(stats)} />
-        <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}`} />
-        <Figure term="Data age" value={members.at.value ? formatSpan(now.value - members.at.value) : "–"} detail={`read from ${self.data.value?.Config.NodeName ?? window.location.host}`} />
-      </dl>
+      {!catalog && !error && <Waiting what="the checks" error={null} />}
+      {figures}
+      {causeLists}
 
       <Datacenters dc={dc} />
 
       <h2>Servers</h2>
+      <dl class="figures">
+        <Figure term="Leader" value={leader.value ? (leadingNode?.Node ?? leader.value) : "none"} detail={leader.value || "no election has been won"} />
+        <Figure term="Voters" value={String(servers.filter(({ Voter }) => Voter).length)} detail={`of ${plural(servers.length, "server")}`} />
+        <Figure term="Term" value={term === undefined ? "–" : String(term)} detail="of the election" />
+        <Figure term="Commit index" value={stats.commit_index ? formatNumber(Number(stats.commit_index)) : tip > 0 ? formatNumber(tip) : "–"} detail={commitDetail(stats)} />
+        <Figure term="Data age" value={members.at.value ? formatSpan(now.value - members.at.value) : "–"} detail={`read from ${self.data.value?.Config.NodeName ?? window.location.host}`} />
+      </dl>
       <ul class="cards">
         {servers.map((server) => {
           const member = serverMembers.find(({ Tags, Name }) => Tags.id === server.ID || Name === server.Node);
@@ -213,9 +220,8 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
           <ul class="counts">
             <Count to={paths.nodes(dc)} count={list.length} one="member" />
             <Count to={paths.sessions(dc)} count={sessions.data.value?.length} one="session" />
-            <Count to={`${paths.services(dc)}`} count={checks.data.value?.length} one="check" detail={failing(checks.data.value ?? [])} />
             <li><Link to={folderPath(dc, "")}>Key/Value</Link></li>
-            <LastSnapshot dc={dc} checks={checks.data.value ?? []} />
+            <LastSnapshot dc={dc} catalog={catalog} />
           </ul>
         </section>
       </div>
@@ -258,18 +264,17 @@ function Datacenters({ dc }: { dc: string }): JSX.Element | null {
   );
 }
 
-/** What is critical, with the first line of why; each leads to the check and its whole output. */
-function Alarms({ dc, critical }: { dc: string; critical: Check[] }): JSX.Element {
+/** Proxies count with their services, as in the list of services. */
+function CatalogFigures({ dc, catalog }: { dc: string; catalog: Catalog }): JSX.Element {
+  const services = [...catalog.services.values()].filter((service) => !isProxy(service));
+  const instances = services.flatMap((service) => service.instances);
+  const detail = (counts: Tally) => exceptions(counts) || (catalog.partial ? "that you may see" : "none is failing");
   return (
-    <ul class="alarms">
-      {critical.slice(0, ALARMS_MAX).map(({ Node, CheckID, Name, ServiceID, ServiceName, Output }) => (
-        <li key={`${Node} ${CheckID}`}>
-          <Link to={ServiceID ? paths.instance(dc, ServiceName, Node, ServiceID) : paths.node(dc, Node)}>{ServiceName || Name} on {Node}</Link>
-          <span>{Output.trim().split("\n")[0] || Name}</span>
-        </li>
-      ))}
-      {critical.length > ALARMS_MAX && <li><Link to={`${paths.nodes(dc)}?status=critical`}>All {formatNumber(critical.length)}</Link></li>}
-    </ul>
+    <dl class="figures">
+      <Figure term="Services" value={formatNumber(services.length)} to={paths.services(dc)} detail={detail(tally(services.map((service) => ({ state: stateOfService(service) }))))} />
+      <Figure term="Instances" value={formatNumber(instances.length)} to={paths.services(dc)} detail={detail(tally(instances))} />
+      <Figure term="Nodes" value={formatNumber(catalog.nodes.length)} to={paths.nodes(dc)} detail={detail(tally(catalog.nodes))} />
+    </dl>
   );
 }
 
@@ -285,34 +290,27 @@ function shortDuration(text: string): string {
   return ms >= 1000 ? formatSpan(ms) : ms >= 1 ? `${Math.round(ms)} ms` : "less than 1 ms";
 }
 
-function failing(checks: Check[]): string {
-  const critical = checks.filter(({ Status: status }) => status === "critical").length;
-  const warning = checks.filter(({ Status: status }) => status === "warning").length;
-  const parts = [critical && `${critical} critical`, warning && `${warning} warning`].filter(Boolean);
-  return parts.length > 0 ? parts.join(", ") : checks.length > 0 ? "all passing" : "";
-}
-
-function Figure({ term, value, detail }: { term: string; value: string; detail: string }): JSX.Element {
+function Figure({ term, value, detail, to }: { term: string; value: string; detail: string; to?: string }): JSX.Element {
   return (
     <div class="figure">
       <dt>{term}</dt>
       <dd>
-        <span class="figure-value">{value}</span>
+        {to ? <Link class="figure-value" to={to} aria-label={`${term}: ${value}`}>{value}</Link> : <span class="figure-value">{value}</span>}
         <span class="hint">{detail}</span>
       </dd>
     </div>
   );
 }
 
-function Count({ to, count, one, detail }: { to: string; count: number | undefined; one: string; detail?: string }): JSX.Element {
-  return <li><Link to={to}>{count === undefined ? `${one}s` : plural(count, one)}</Link>{detail && <span class="hint"> {detail}</span>}</li>;
+function Count({ to, count, one }: { to: string; count: number | undefined; one: string }): JSX.Element {
+  return <li><Link to={to}>{count === undefined ? `${one}s` : plural(count, one)}</Link></li>;
 }
 
 /** Of `pyconsul snapshot agent`, if there is one: the notes of its check say when it took the last good snapshot. */
-function LastSnapshot({ dc, checks }: { dc: string; checks: Check[] }): JSX.Element | null {
-  const found = checks.filter(({ ServiceName }) => ServiceName === SNAPSHOT_SERVICE);
+function LastSnapshot({ dc, catalog }: { dc: string; catalog: Catalog | undefined }): JSX.Element | null {
+  const found = catalog?.services.get(SNAPSHOT_SERVICE)?.instances.flatMap(({ checks }) => checks) ?? [];
   if (found.length === 0) return null;
-  const at = Math.max(...found.map(({ Notes }) => Date.parse(Notes) || 0));
+  const at = Math.max(...found.map(({ Notes }) => Date.parse(Notes ?? "") || 0));
   const text = at > 0 ? `Last snapshot ${formatSpan(now.value - at)} ago` : "No snapshot yet";
   return (
     <li>

@@ -1,30 +1,27 @@
 // Services and checks, as the catalog holds them.
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { useCatalog } from "../catalog";
 import { useChanged } from "../changed";
-import { type Facet, ListTools, NothingFound, STATUSES, chosenOf, passes, searchText } from "../facets";
+import { type Facet, ListTools, NothingFound, chosenOf, passes, searchText } from "../facets";
 import { matcher } from "../filter";
 import { formatNumber, plural } from "../format";
+import {
+  type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, PROXY, STATES, type State, type Tally,
+  compareStates, isMaintenance, sourceOf, stateOfCheck, stateOfChecks, stateOfService, stateOfTally, tally,
+} from "../health";
 import { useLive } from "../live";
 import { paths } from "../paths";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
-import { worst } from "./nodes";
-import type { Check } from "./overview";
+import { AllTags, RowTags, Sources, StateOf } from "./catalog-parts";
 
-/** As the agent sums up a service: the checks of its nodes and proxies count, too. */
-interface Summary {
-  Name: string;
-  Kind?: string;
-  Tags: string[] | null;
-  Nodes: string[] | null;
-  /** What registered it, as its metadata says. */
-  ExternalSources: string[] | null;
-  InstanceCount: number;
-  ChecksPassing: number;
-  ChecksWarning: number;
-  ChecksCritical: number;
+/** A check with all its fields, as `/v1/health` has it. */
+export interface Check extends Required<CheckRow> {
+  ServiceName: string;
+  Type: string;
+  ServiceTags?: string[] | null;
 }
 
 interface Instance {
@@ -33,48 +30,72 @@ interface Instance {
   Checks: Check[];
 }
 
-const RANK: Record<string, number> = { critical: 0, warning: 1, passing: 2 };
-const OUTPUT_LINES = 20;
-const PROXY = "connect-proxy";
+interface Summary extends CatalogService {
+  kind: string;
+  state: State;
+  counts: Tally;
+  tags: string[];
+  sources: string[];
+}
 
-const kindOf = ({ Kind }: Summary) => Kind || "typical";
-const healthOf = (each: Summary) => (each.ChecksCritical ? "critical" : each.ChecksWarning ? "warning" : each.ChecksPassing ? "passing" : "");
+const OUTPUT_LINES = 20;
+
+/** Instances with equal tags mostly share one list. */
+const tagsOf = (instances: CatalogInstance[]) => distinct([...new Set(instances.map(({ service }) => service.Tags))].flatMap((tags) => tags ?? []));
+
+function summarize(service: CatalogService): Summary {
+  const { instances } = service;
+  return {
+    ...service,
+    kind: instances[0]?.service.Kind || "typical",
+    state: stateOfService(service),
+    counts: tally(instances),
+    tags: tagsOf(instances),
+    sources: distinct(instances.map((each) => sourceOf(each.service))),
+  };
+}
+
+const statesOf = ({ state, counts }: Summary): string[] => (counts.maintenance > 0 ? [state, "maintenance"] : [state]);
 
 export function ServicesPage({ dc }: { dc: string }): JSX.Element {
-  const live = useLive<Summary[]>("internal/ui/services");
-  const all = live.data.value ?? [];
+  const { catalog, error } = useCatalog();
+  const all = useMemo(() => [...(catalog?.services.values() ?? [])].map(summarize), [catalog]);
   // A proxy is shown with its service, unless somebody looks for proxies.
-  const rows = useMemo(() => all.filter((each) => each.Kind !== PROXY || chosenOf("kind")?.includes(PROXY)), [live.data.value, location_.value.query]);
-  const match = matcher(location_.value.query.get("filter") ?? "", ["tag", "name", "node", "status"]);
-  const shown = rows.filter((row) => {
-    const { Name, Tags, Nodes, ExternalSources } = row;
-    const fields = { name: [Name], tag: Tags ?? [], node: Nodes ?? [], status: [healthOf(row)] };
-    return (
-      passes("status", healthOf(row) || "empty") && passes("kind", kindOf(row)) && passes("source", ...(ExternalSources ?? [])) &&
-      match({ text: searchText({ Name: fields.name, Tags: fields.tag }), fields })
-    );
-  });
-  const kinds = all.map(kindOf);
+  const rows = useMemo(() => all.filter(({ kind }) => kind !== PROXY || chosenOf("kind")?.includes(PROXY)), [all, location_.value.query]);
+  const filter = location_.value.query.get("filter") ?? "";
+  const match = matcher(filter, ["tag", "name", "node", "status"]);
+  const shown = rows.filter(
+    (row) =>
+      passes("status", ...statesOf(row)) && passes("kind", row.kind) && passes("source", ...row.sources) &&
+      (!filter || match({
+        text: searchText({ Name: [row.name], Tags: row.tags }),
+        fields: { name: [row.name], tag: row.tags, node: row.instances.map(({ node }) => node.Node), status: statesOf(row) },
+      })),
+  );
+  const kinds = all.map(({ kind }) => kind);
   const facets = [
-    { name: "status", title: "Status", values: [...STATUSES, "empty"], present: rows.map((row) => healthOf(row) || "empty") },
+    { name: "status", title: "Status", values: STATES, present: rows.flatMap(statesOf) },
     { name: "kind", title: "Kind", values: distinct(kinds), present: kinds },
-    sourceFacet(rows.map(({ ExternalSources }) => ExternalSources ?? [])),
+    sourceFacet(rows.map(({ sources }) => sources)),
   ];
-  const changed = useChanged(live.data.value && rows, ({ Name }) => Name, (row) => [healthOf(row), row.InstanceCount, ...(row.Tags ?? [])].join(" "));
+  const changed = useChanged(catalog && rows, ({ name }) => name, (row) => [row.state, row.instances.length, ...row.tags].join(" "));
   const columns: Column<Summary>[] = [
-    { id: "Name", title: "Service", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(a.Name, b.Name), render: ({ Name }) => <Link class="row-link" data-row to={paths.service(dc, Name)}>{Name}</Link> },
-    { id: "Status", title: "Checks", width: "11rem", sort: (a, b) => (RANK[healthOf(a)] ?? 3) - (RANK[healthOf(b)] ?? 3) || compareText(a.Name, b.Name), render: (row) => <ServiceHealth service={row} /> },
-    { id: "instances", title: "Instances", width: "6rem", numeric: true, sort: (a, b) => a.InstanceCount - b.InstanceCount, render: ({ InstanceCount }) => formatNumber(InstanceCount) },
-    { id: "tags", title: "Tags", width: "minmax(0, 2fr)", render: ({ Tags: tags }) => <Tags tags={tags ?? []} /> },
+    {
+      id: "Name", title: "Service", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(a.name, b.name),
+      render: ({ name, sources }) => <span class="marks"><Link class="row-link" data-row to={paths.service(dc, name)}>{name}</Link><Sources sources={sources} /></span>,
+    },
+    { id: "Status", title: "Status", width: "minmax(11rem, 1.6fr)", sort: (a, b) => compareStates(a.state, b.state) || compareText(a.name, b.name), render: (row) => <ServiceHealth dc={dc} service={row} /> },
+    { id: "instances", title: "Instances", width: "6rem", numeric: true, sort: (a, b) => a.instances.length - b.instances.length, render: ({ instances }) => formatNumber(instances.length) },
+    { id: "tags", title: "Tags", width: "minmax(0, 3fr)", render: ({ name, tags }) => <RowTags tags={tags} all={paths.service(dc, name, "tags")} filters /> },
   ];
   return (
     <>
-      <PageHead title="Services" count={live.data.value && plural(rows.length, "service")} />
+      <PageHead title="Services" count={catalog && plural(rows.length, "service")} />
       <ListTools label="Filter services" shown={shown.length} total={rows.length} facets={facets} properties={["Name", "Tags"]} />
-      {!live.data.value ? <Waiting what="the services" error={live.error.value} /> : rows.length === 0 ? (
-        <Empty title="No service is registered" />
+      {!catalog ? <Waiting what="the services" error={error} /> : rows.length === 0 ? (
+        <Empty title={catalog.partial ? "There are no services that you may see" : "No service is registered"} />
       ) : shown.length === 0 ? <NothingFound what="services" /> : (
-        <DataTable label="Services" columns={columns} rows={shown} rowKey={({ Name }) => Name} defaultSort="Status:asc" changed={changed} />
+        <DataTable label="Services" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
     </>
   );
@@ -88,21 +109,19 @@ function sourceFacet(sources: string[][]): Facet {
   return { name: "source", title: "Source", values: distinct(present), present };
 }
 
-function ServiceHealth({ service }: { service: Summary }): JSX.Element {
-  const worst = healthOf(service);
-  if (!worst) return <span class="hint">none</span>;
-  const { ChecksPassing: passing, ChecksWarning: warning, ChecksCritical: critical } = service;
-  const failing = critical || warning;
-  return <span class="marks"><StatusOf word={worst} />{failing > 0 && <span class="hint">{failing} of {passing + warning + critical}</span>}</span>;
-}
-
-function Tags({ tags }: { tags: string[] }): JSX.Element | null {
-  if (tags.length === 0) return null;
+function ServiceHealth({ dc, service }: { dc: string; service: Summary }): JSX.Element {
+  const { state, counts, instances, proxies } = service;
+  const fails = state === "critical" || state === "warning";
+  const proxy = fails && stateOfTally(counts) !== state ? proxies.find((each) => each.state === state) : undefined;
+  const details = [
+    fails && !proxy && `${formatNumber(counts[state])} of ${formatNumber(instances.length)}`,
+    state !== "maintenance" && counts.maintenance > 0 && `${formatNumber(counts.maintenance)} in maintenance`,
+  ].filter(Boolean).join(", ");
   return (
     <span class="marks">
-      {tags.map((tag) => (
-        <button key={tag} type="button" class="badge tag" onClick={() => setQuery("filter", `tag:${tag}`)}>{tag}</button>
-      ))}
+      <StateOf state={state} />
+      {proxy && <Link class="hint" to={paths.service(dc, proxy.service.Service)}>in its proxy</Link>}
+      {details && <span class="hint">{details}</span>}
     </span>
   );
 }
@@ -117,54 +136,82 @@ function dashboardOf(dc: string, name: string): string {
 }
 
 export function ServicePage({ dc, name, tab, instance }: { dc: string; name: string; tab: string; instance?: { node: string; id: string } }): JSX.Element {
-  const live = useLive<Instance[]>(`health/service/${encodeURIComponent(name)}`);
-  const [kept, setKept] = useState<Instance[]>([]);
-  const data = live.data.value;
-  if (data && data.length > 0 && data !== kept) setKept(data);
-  const gone = live.at.value > 0 && (data?.length ?? 0) === 0;
-  const instances = gone ? kept : (data ?? []);
-  const changed = useChanged(live.at.value ? instances : undefined, keyOfInstance, ({ Checks, Service }) => `${worst(Checks)} ${Service.Port}`);
-  if (instance) return <InstancePage dc={dc} name={name} tab={tab} wanted={instance} instances={instances} live={{ loaded: live.at.value > 0, error: live.error.value }} />;
-  const match = matcher(location_.value.query.get("filter") ?? "", ["tag", "node", "status"]);
-  const shown = instances.filter(
-    (each) =>
-      passes("status", worst(each.Checks) || "empty") && passes("source", ...sourcesOf(each)) &&
-      match({
-        text: searchText({
-          Name: [each.Service.Service], Node: [each.Node.Node], Tags: each.Service.Tags ?? [], ID: [each.Service.ID], Address: [addressOf(each)], Port: [String(each.Service.Port)],
-          "Service.Meta": Object.entries(each.Service.Meta ?? {}).flat(), "Node.Meta": Object.entries(each.Node.Meta ?? {}).flat(),
-        }),
-        fields: {
-          tag: each.Service.Tags ?? [], node: [each.Node.Node], status: [worst(each.Checks)],
-          ...Object.fromEntries(Object.entries({ ...each.Node.Meta, ...each.Service.Meta }).map(([key, value]) => [`meta.${key}`, [value]])),
-        },
-      }),
+  return instance ? <InstancePage dc={dc} name={name} tab={tab} wanted={instance} /> : <InstancesPage dc={dc} name={name} tab={tab} />;
+}
+
+const NO_INSTANCES: CatalogInstance[] = [];
+
+function matchesInstance(filter: string): (instance: CatalogInstance) => boolean {
+  const match = matcher(filter, ["tag", "node", "status"]);
+  return ({ node, service, state }) => !filter || match({
+    text: searchText({
+      Name: [service.Service], Node: [node.Node], Tags: service.Tags ?? [], ID: [service.ID], Address: [addressOf({ Node: node, Service: service })], Port: [String(service.Port)],
+      "Service.Meta": Object.entries(service.Meta ?? {}).flat(), "Node.Meta": Object.entries(node.Meta ?? {}).flat(),
+    }),
+    fields: {
+      tag: service.Tags ?? [], node: [node.Node], status: [state],
+      ...Object.fromEntries(Object.entries({ ...node.Meta, ...service.Meta }).map(([key, value]) => [`meta.${key}`, [value]])),
+    },
+  });
+}
+
+const inMaintenance = ({ node, checks }: CatalogInstance) => node.checks.some(isMaintenance) || checks.some(isMaintenance);
+const statesOfInstance = (each: CatalogInstance): string[] => (inMaintenance(each) ? [each.state, "maintenance"] : [each.state]);
+
+function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: string }): JSX.Element {
+  const { catalog, error } = useCatalog();
+  const [kept, setKept] = useState(NO_INSTANCES);
+  const current = catalog?.services.get(name.toLowerCase())?.instances ?? NO_INSTANCES;
+  if (current.length > 0 && current !== kept) setKept(current);
+  const gone = catalog !== undefined && current.length === 0;
+  const instances = gone ? kept : current;
+  const changed = useChanged(catalog && instances, keyOfInstance, ({ state, service }) => `${state} ${service.Port}`);
+  const query = location_.value.query;
+  const shown = useMemo(
+    () => instances.filter((each) => passes("status", ...statesOfInstance(each)) && passes("source", sourceOf(each.service))).filter(matchesInstance(query.get("filter") ?? "")),
+    [instances, query],
   );
-  const tags = [...new Set(instances.flatMap(({ Service }) => Service.Tags ?? []))].sort();
-  const columns: Column<Instance>[] = [
-    { id: "id", title: "Instance", main: true, width: "minmax(0, 1.5fr)", sort: (a, b) => compareText(a.Service.ID, b.Service.ID), render: (each) => { const { Service, Node } = each; return <span class="marks"><Link class="row-link" data-row to={paths.instance(dc, name, Node.Node, Service.ID)}>{Service.ID}</Link>{inMaintenance(each) && <Badge kind="lock">maintenance</Badge>}</span>; } },
-    { id: "Status", title: "Service checks", width: "8rem", sort: (a, b) => (RANK[worst(a.Checks)] ?? 3) - (RANK[worst(b.Checks)] ?? 3), render: ({ Checks }) => <Worst checks={Checks.filter(({ ServiceID }) => ServiceID !== "")} /> },
-    { id: "nodeStatus", title: "Node checks", width: "8rem", render: ({ Checks }) => <Worst checks={Checks.filter(({ ServiceID }) => ServiceID === "")} /> },
-    { id: "Node", title: "Node", sort: (a, b) => compareText(a.Node.Node, b.Node.Node), render: ({ Node }) => <Link to={paths.node(dc, Node.Node)}>{Node.Node}</Link> },
-    { id: "address", title: "Address", width: "minmax(0, 1.3fr)", render: (each) => <span class="with-copy">{addressOf(each)} <CopyButton text={addressOf(each)} what={`the address of ${each.Service.ID}`} /></span> },
-    { id: "tags", title: "Tags", wideOnly: true, render: ({ Service }) => <span class="marks">{(Service.Tags ?? []).map((tag) => <Badge key={tag}>{tag}</Badge>)}</span> },
+  const tags = useMemo(() => tagsOf(instances), [instances]);
+  const pathOf = ({ node, service }: CatalogInstance) => paths.instance(dc, name, node.Node, service.ID);
+  const columns: Column<CatalogInstance>[] = [
+    {
+      id: "id", title: "Instance", main: true, width: "minmax(0, 1.8fr)", sort: (a, b) => compareText(a.service.ID, b.service.ID),
+      render: (each) => (
+        <span class="marks">
+          <Link class="row-link" data-row to={pathOf(each)}>{each.service.ID}</Link>
+          <Sources sources={[sourceOf(each.service)]} />
+          {each.state !== "maintenance" && inMaintenance(each) && <Badge>maintenance</Badge>}
+        </span>
+      ),
+    },
+    { id: "Status", title: "Service checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state), render: ({ checks }) => <StateOf state={stateOfChecks(checks)} /> },
+    { id: "nodeStatus", title: "Node checks", width: "7.75rem", render: ({ node }) => <StateOf state={node.state} /> },
+    { id: "Node", title: "Node", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)}>{node.Node}</Link> },
+    {
+      id: "address", title: "Address", width: "minmax(0, 1.7fr)",
+      render: ({ node, service }) => {
+        const address = addressOf({ Node: node, Service: service });
+        return <span class="with-copy">{address} <CopyButton text={address} what={`the address of ${service.ID}`} /></span>;
+      },
+    },
   ];
+  if (tags.length > 0) columns.push({ id: "tags", title: "Tags", width: "minmax(0, 2.2fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each)} /> });
   return (
     <>
       <PageHead title={name} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")}>
         {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
       </PageHead>
       {gone && <Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} />}
-      {live.at.value === 0 ? <Waiting what="this service" error={live.error.value} /> : (
+      {!catalog ? <Waiting what="this service" error={error} /> : (
         <>
           <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
-          {tab === "tags" ? (tags.length > 0 ? <p class="marks">{tags.map((tag) => <Badge key={tag}>{tag}</Badge>)}</p> : <Empty title="No instance has tags" />) : instances.length > 0 && (
+          {tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <Empty title="No instance has tags" />) : instances.length > 0 && (
             <>
               <ListTools
                 label="Filter instances" shown={shown.length} total={instances.length}
                 facets={[
-                  { name: "status", title: "Status", values: [...STATUSES, "empty"], present: instances.map(({ Checks }) => worst(Checks) || "empty") },
-                  sourceFacet(instances.map(sourcesOf)),
+                  { name: "status", title: "Status", values: STATES, present: instances.flatMap(statesOfInstance) },
+                  sourceFacet(instances.map(({ service }) => [sourceOf(service)])),
                 ]}
                 properties={["Name", "Node", "Tags", "ID", "Address", "Port", "Service.Meta", "Node.Meta"]}
               />
@@ -177,18 +224,11 @@ export function ServicePage({ dc, name, tab, instance }: { dc: string; name: str
   );
 }
 
-const keyOfInstance = ({ Node, Service }: Instance) => `${Node.Node} ${Service.ID}`;
-const sourcesOf = ({ Service }: Instance) => [Service.Meta?.["external-source"] ?? ""].filter(Boolean);
-const inMaintenance = ({ Checks }: Instance) => Checks.some(({ CheckID }) => CheckID === "_node_maintenance" || CheckID.startsWith("_service_maintenance:"));
+const keyOfInstance = ({ node, service }: CatalogInstance) => `${node.Node} ${service.ID}`;
 
-function addressOf({ Node, Service }: Instance): string {
+function addressOf({ Node, Service }: { Node: { Address: string }; Service: { Address: string; Port: number } }): string {
   const address = Service.Address || Node.Address;
-  return Service.Port ? `${address}:${Service.Port}` : address;
-}
-
-function Worst({ checks }: { checks: Check[] }): JSX.Element {
-  const found = worst(checks);
-  return found ? <StatusOf word={found} /> : <span class="hint">none</span>;
+  return Service.Port ? `${address.includes(":") ? `[${address}]` : address}:${Service.Port}` : address;
 }
 
 function ServiceCrumbs({ dc, name, more }: { dc: string; name: string; more?: string }): JSX.Element {
@@ -208,20 +248,22 @@ interface InstanceProps {
   name: string;
   tab: string;
   wanted: { node: string; id: string };
-  instances: Instance[];
-  live: { loaded: boolean; error: Error | null };
 }
 
-function InstancePage({ dc, name, tab, wanted, instances, live }: InstanceProps): JSX.Element {
-  const instance = instances.find(({ Node, Service }) => Node.Node === wanted.node && Service.ID === wanted.id);
+function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
+  // The service may have thousands of other instances. A filter cannot quote a backtick.
+  const filter = wanted.node.includes("`") || wanted.id.includes("`") ? undefined : `Service.ID == \`${wanted.id}\` and Node.Node == \`${wanted.node}\``;
+  const live = useLive<Instance[]>(`health/service/${encodeURIComponent(name)}`, { query: { filter } });
+  const instance = live.data.value?.find(({ Node, Service }) => Node.Node === wanted.node && Service.ID === wanted.id);
   const tabs = ["health-checks", "metadata", "addresses"];
   const current = tabs.includes(tab) ? tab : "health-checks";
   return (
     <>
       <PageHead title={wanted.id} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />} />
-      {!instance ? (live.loaded ? <Notice level="warn" title="There is no such instance (any more)." /> : <Waiting what="this instance" error={live.error} />) : (
+      {!instance ? (live.at.value > 0 ? <Notice level="warn" title="There is no such instance (any more)." /> : <Waiting what="this instance" error={live.error.value} />) : (
         <>
-          <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ["Tags", (instance.Service.Tags ?? []).join(", ") || "none"]]} />
+          <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ...(sourceOf(instance.Service) ? [["Registered by", sourceOf(instance.Service)] as [string, string]] : [])]} />
+          {instance.Service.Tags?.length ? <AllTags tags={instance.Service.Tags} /> : null}
           <Tabs
             current={current}
             tabs={[["health-checks", `Health checks (${instance.Checks.length})`], ["metadata", "Metadata"], ["addresses", "Addresses"]].map(([id, title]) => ({ id, title, to: paths.instance(dc, name, wanted.node, wanted.id, id) }))}
@@ -238,7 +280,7 @@ function InstancePage({ dc, name, tab, wanted, instances, live }: InstanceProps)
 const CHECK_PROPERTIES = ["Name", "Node", "CheckID", "Notes", "Output", "ServiceTags"];
 
 /** The type of a check: what the catalog says, and gossip's own is known by its id. */
-const typeOf = (check: Check) => (check.CheckID === "serfHealth" ? "serf" : check.Type);
+const typeOf = (check: Check) => (check.CheckID === GOSSIP ? "serf" : check.Type);
 
 const kindOfCheck = ({ ServiceID }: Check) => (ServiceID ? "service" : "node");
 
@@ -251,17 +293,17 @@ export function CheckList({ checks, filtered = false }: { checks: Check[]; filte
   const shown = checks.filter(
     (check) =>
       !filtered ||
-      (passes("status", check.Status) && passes("kind", kindOfCheck(check)) && passes("check", typeOf(check)) &&
+      (passes("status", stateOfCheck(check)) && passes("kind", kindOfCheck(check)) && passes("check", typeOf(check)) &&
         match({
           text: searchText({ Name: [check.Name], Node: [check.Node, check.ServiceName], CheckID: [check.CheckID], Notes: [check.Notes], Output: [check.Output], ServiceTags: check.ServiceTags ?? [] }),
-          fields: { status: [check.Status], node: [check.Node], type: [typeOf(check)] },
+          fields: { status: [stateOfCheck(check)], node: [check.Node], type: [typeOf(check)] },
         })),
   );
-  const order = by.toLowerCase() === "name" ? compareName : (a: Check, b: Check) => (RANK[a.Status] ?? 3) - (RANK[b.Status] ?? 3) || compareName(a, b);
+  const order = by.toLowerCase() === "name" ? compareName : (a: Check, b: Check) => compareStates(stateOfCheck(a), stateOfCheck(b)) || compareName(a, b);
   const sorted = [...shown].sort((a, b) => (direction === "desc" ? -1 : 1) * order(a, b));
-  const gossip = checks.some(({ CheckID, Status }) => CheckID === "serfHealth" && Status === "critical");
+  const gossip = checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
   const facets = [
-    { name: "status", title: "Status", values: STATUSES, present: checks.map(({ Status }) => Status) },
+    { name: "status", title: "Status", values: STATES.slice(0, -1), present: checks.map(stateOfCheck) },
     { name: "kind", title: "Kind", values: ["service", "node"], present: checks.map(kindOfCheck) },
     { name: "check", title: "Type", values: distinct(checks.map(typeOf)), present: checks.map(typeOf) },
   ];
@@ -277,7 +319,7 @@ export function CheckList({ checks, filtered = false }: { checks: Check[]; filte
       <ul class="cards checks">
         {sorted.map((check) => (
           <li key={`${check.Node} ${check.CheckID}`} class="card">
-            <div class="card-head"><strong>{check.Name || check.CheckID}</strong><StatusOf word={check.Status} /></div>
+            <div class="card-head"><strong>{check.Name || check.CheckID}</strong><StatusOf word={stateOfCheck(check)} /></div>
             <p class="hint">{check.CheckID} on {check.Node}{check.ServiceName && `, of ${check.ServiceName}`}{check.Type && `, ${check.Type}`}</p>
             {check.Notes && <p>{check.Notes}</p>}
             {check.Output && <Output text={check.Output} name={check.Name} />}

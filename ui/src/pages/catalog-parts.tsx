@@ -1,0 +1,55 @@
+// What the pages of nodes and services have in common: states, tags and sources.
+import type { JSX } from "preact";
+import { formatNumber } from "../format";
+import { type State, type Tally, stateOfTally } from "../health";
+import { setQuery } from "../router";
+import { Badge, Link, Status, StatusOf } from "../ui";
+
+export function StateOf({ state }: { state: State }): JSX.Element {
+  return state === "empty" ? <span class="hint">none</span> : <StatusOf word={state} />;
+}
+
+/** As "2 critical, 1 in maintenance"; "" if all is well. */
+export function exceptions({ critical, warning, maintenance }: Tally): string {
+  const counts: [number, string][] = [[critical, "critical"], [warning, "warning"], [maintenance, "in maintenance"]];
+  return counts.filter(([count]) => count > 0).map(([count, word]) => `${formatNumber(count)} ${word}`).join(", ");
+}
+
+/** How many instances there are, and how many of them are in the worst state. */
+export function InstanceCounts({ counts }: { counts: Tally }): JSX.Element {
+  const total = Object.values(counts).reduce((sum, count) => sum + count);
+  const state = stateOfTally(counts);
+  if (total === 0) return <span class="hint">none</span>;
+  if (state === "critical" || state === "warning")
+    return <Status level={state === "critical" ? "bad" : "warn"}>{formatNumber(counts[state])} of {formatNumber(total)} {state}</Status>;
+  if (counts.maintenance > 0) return <Status level="none">{formatNumber(counts.maintenance)} of {formatNumber(total)} in maintenance</Status>;
+  return state === "passing" ? <Status level="ok">{formatNumber(total)} passing</Status> : <Status level="none">{formatNumber(total)} without checks</Status>;
+}
+
+export function Sources({ sources }: { sources: string[] }): JSX.Element {
+  return <>{sources.filter(Boolean).map((source) => <Badge key={source} kind="source" title={`Registered by ${source}`}><span class="sr-only">registered by </span>{source}</Badge>)}</>;
+}
+
+/** The characters of tags in a row of a list, unless its first tag is longer. Each tag counts `TAG_MARGIN` more. */
+const ROW_CHARACTERS = 90;
+const TAG_MARGIN = 4;
+
+/** The first tags, whole, and a link to all. `filters`: a click on a tag filters the list by it. */
+export function RowTags({ tags, all, filters = false }: { tags: string[]; all: string; filters?: boolean }): JSX.Element | null {
+  if (tags.length === 0) return null;
+  let used = 0;
+  const shown = tags.filter((tag, at) => (used += tag.length + TAG_MARGIN) <= ROW_CHARACTERS || at === 0);
+  const left = tags.length - shown.length;
+  return (
+    <span class="marks tags">
+      {shown.map((tag) => filters
+        ? <button key={tag} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", /\s/.test(tag) ? `"${tag}"` : `tag:${tag}`)}>{tag}</button>
+        : <Badge key={tag} title={tag}>{tag}</Badge>)}
+      {left > 0 && <Link class="more-tags" to={all}>{formatNumber(left)} more<span class="sr-only"> {left === 1 ? "tag" : "tags"}</span></Link>}
+    </span>
+  );
+}
+
+export function AllTags({ tags }: { tags: string[] }): JSX.Element {
+  return <ul class="marks tags" aria-label="Tags">{tags.map((tag, at) => <li key={at} class="badge">{tag}</li>)}</ul>;
+}
