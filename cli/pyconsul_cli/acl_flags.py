@@ -32,10 +32,10 @@ IDENTITY_FLAGS = (
     Flag(
         "service-identity",
         STRINGS,
-        "The rights of a service, in some datacenters; may be repeated.",
+        "The permissions of a service, in some datacenters; may be repeated.",
         value_name="name[:dc,dc]",
     ),
-    Flag("node-identity", STRINGS, "The rights of a node's agent; may be repeated.", value_name="name:dc"),
+    Flag("node-identity", STRINGS, "The permissions of a node's agent; may be repeated.", value_name="name:dc"),
 )
 
 

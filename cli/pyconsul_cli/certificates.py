@@ -113,7 +113,7 @@ def create_certificate(
     except ValueError as error:
         raise CertificateError("failed to parse CA: no PEM-encoded data found") from error
     if not _is_ca(ca):
-        raise CertificateError("the certificate of the authority may not sign others: it is no CA")
+        raise CertificateError("the signing certificate may not sign others: it is no CA")
     if ca.public_key() != signer.public_key():
         raise CertificateError(
             "failed to create certificate: x509: provided PrivateKey doesn't match parent's PublicKey"
@@ -146,7 +146,7 @@ def _load_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     if found is None:
         raise CertificateError("no PEM-encoded data found")
     if found.is_encrypted:
-        raise CertificateError(f"the authority's key has a passphrase; {REMOVE_PASSPHRASE.format('THE_KEY')}")
+        raise CertificateError(f"the CA's key has a passphrase; {REMOVE_PASSPHRASE.format('THE_KEY')}")
     try:
         key = serialization.load_pem_private_key(found.text.encode(), None)
     except (ValueError, TypeError) as error:

@@ -95,7 +95,7 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
         "responses": _responses(endpoint),
     }
     if endpoint.permission:
-        operation["description"] = f"Right: `{endpoint.permission.replace(' ', '`, `')}`"
+        operation["description"] = f"Permission: `{endpoint.permission.replace(' ', '`, `')}`"
     if endpoint.body is not None:
         operation["requestBody"] = _request_body(endpoint.body)
     return operation

@@ -54,7 +54,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "deleted": (FLAG, "With latest: only keys that are gone"),
     "destination": (TEXT, "Name of the service that is connected to"),
     "enable": (TEXT, "true or false"),
-    "expanded": (FLAG, "With everything that gives the token its rights"),
+    "expanded": (FLAG, "With everything that gives the token its permissions"),
     "facts": (FLAG, "Without values"),
     "filter": (TEXT, "Only records for which this expression is true"),
     "flags": (NUMBER, "A number that is kept with the key"),

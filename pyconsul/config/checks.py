@@ -176,7 +176,7 @@ def check_ui(config: RuntimeConfig) -> None:
         raise ConfigError(
             "Both the ui_config.enabled and ui_config.dir (or -ui and -ui-dir) were specified, "
             "please provide only one.\n"
-            "ui_config.enabled (-ui) serves the page that is built in;\n"
+            "ui_config.enabled (-ui) serves the built-in web UI;\n"
             "ui_config.dir (-ui-dir) serves the files of a folder of your own instead."
         )
 

@@ -152,12 +152,12 @@ def _tls(part: str) -> Iterator[Key]:
 
 
 _TLS_SWITCHES = {
-    "verify_incoming": "Whoever connects needs a certificate of these authorities.",
+    "verify_incoming": "Whoever connects needs a certificate of these CAs.",
     "verify_outgoing": "Servers are called over TLS only, and need such a certificate.",
     "verify_server_hostname": "Servers need a certificate for server.DATACENTER.DOMAIN.",
 }
 _TLS_FILES = {
-    "ca_file": "File with the certificates of authorities.",
+    "ca_file": "File with the certificates of CAs.",
     "ca_path": "Folder with such files, if there is no ``ca_file``.",
     "cert_file": "File with the certificate, in PEM, and those that lead to its authority.",
     "key_file": "File with the key of the certificate.",

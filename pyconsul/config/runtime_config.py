@@ -62,7 +62,7 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     primary_datacenter_confirmed: bool = setting(
         "primary_datacenter_confirmed",
         False,
-        "Servers follow primary_datacenter even if that deletes config entries, rights and certificates of their own.",
+        "Servers follow primary_datacenter even if that deletes config entries, ACLs and certificates of their own.",
     )
     data_dir: str = setting("data_dir", None, "Folder for everything that must outlive the agent.", flag="data-dir")
     domain: str = setting("domain", "consul.", "DNS domain to answer for.", flag="domain")
@@ -162,7 +162,7 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     enable_agent_tls_for_checks: bool = setting(
         "enable_agent_tls_for_checks",
         False,
-        "Checks over TLS use the certificate and the authorities of `tls.internal_rpc`.",
+        "Checks over TLS use the certificate and the CAs of `tls.internal_rpc`.",
         live=True,
     )
     enable_script_checks: bool = setting(

@@ -20,7 +20,7 @@ NO_GRPC = "There is no public gRPC port, which Envoy, dataplanes and cluster pee
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
-    http: int = setting("ports.http", 8500, "Port of the HTTP API and the web page; -1 is off.", flag="http-port")
+    http: int = setting("ports.http", 8500, "Port of the HTTP API and the web UI; -1 is off.", flag="http-port")
     https: int = setting("ports.https", -1, "Port for HTTPS; -1 is off.", flag="https-port")
     dns: int = setting("ports.dns", 8600, "Port for DNS, over UDP and TCP; -1 is off.", flag="dns-port")
     grpc: int = setting("ports.grpc", -1, "Port for gRPC.", flag="grpc-port", unserved=NO_GRPC)
@@ -348,9 +348,9 @@ class DnsConfig(msgspec.Struct, frozen=True, kw_only=True):
 class UiConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The web UI. ``content_path`` begins and ends with a slash."""
 
-    enabled: bool = setting("ui_config.enabled", False, "Serve the web page.", flag="ui")
+    enabled: bool = setting("ui_config.enabled", False, "Serve the web UI.", flag="ui")
     dir: str = setting("ui_config.dir", None, "Folder that is served instead of the built-in page.", flag="ui-dir")
-    content_path: str = setting("ui_config.content_path", "/ui/", "Path of the web page.", flag="ui-content-path")
+    content_path: str = setting("ui_config.content_path", "/ui/", "Path of the web UI.", flag="ui-content-path")
     dashboard_url_templates: Mapping[str, str] = setting(
         "ui_config.dashboard_url_templates",
         None,
@@ -403,8 +403,8 @@ class AutoConfigAuthorization(msgspec.Struct, frozen=True, kw_only=True):
 class ConnectConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Certificates for services. The CA settings are used when a cluster starts for the first time."""
 
-    enabled: bool = setting("connect.enabled", True, "Services get certificates of a built-in authority.")
-    ca_provider: str = setting("connect.ca_provider", "consul", "Who signs; only the built-in authority is there.")
+    enabled: bool = setting("connect.enabled", True, "Services get certificates of a built-in CA.")
+    ca_provider: str = setting("connect.ca_provider", "consul", "Who signs; only the built-in CA is there.")
     ca_config: Mapping[str, Any] = setting(
         "connect.ca_config", None, "Lifetimes and keys, such as ``leaf_cert_ttl``; at the first start."
     )
@@ -448,7 +448,9 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
     token_ttl_seconds: float = setting("acl.token_ttl", "30s", "How long client agents rely on what they know.")
     policy_ttl_seconds: float = setting("acl.policy_ttl", "30s", "Told by auto_config: how long agents cache policies.")
     role_ttl_seconds: float = setting("acl.role_ttl", "0s", "Told by auto_config: how long agents cache roles.")
-    enable_key_list_policy: bool = setting("acl.enable_key_list_policy", False, "Lists of keys need the right to list.")
+    enable_key_list_policy: bool = setting(
+        "acl.enable_key_list_policy", False, "Lists of keys need the list permission."
+    )
     enable_token_replication: bool = setting(
         "acl.enable_token_replication",
         False,

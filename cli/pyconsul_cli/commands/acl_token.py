@@ -212,7 +212,7 @@ COMMANDS = {
             Flag("expires-ttl", DURATION, "How long the token works, at least one minute."),
             *OUTPUT_FLAGS,
         ),
-        about="Creates a token. Requests that carry its secret have the rights of its policies, roles and identities.",
+        about="Creates a token. Requests with its secret have the permissions of its policies, roles and identities.",
         examples=("acl token create -description app -policy-name app",),
     ),
     "acl token read": Command(
@@ -221,7 +221,7 @@ COMMANDS = {
         flags=(
             *_ACCESSOR,
             Flag("self", BOOL, "The token that the command itself uses."),
-            Flag("expanded", BOOL, "With all rules that give it rights."),
+            Flag("expanded", BOOL, "With all rules that give it permissions."),
             *OUTPUT_FLAGS,
         ),
         about="Shows a token.",
@@ -245,7 +245,7 @@ COMMANDS = {
         clone,
         sets="CSN",
         flags=(*_ACCESSOR, DESCRIPTION_FLAG, FORMAT_FLAG),
-        about="Creates another token with the same rights.",
+        about="Creates another token with the same permissions.",
         examples=("acl token clone -accessor-id 6a1253d2 -description 'another app'",),
     ),
     "acl token delete": Command(

@@ -77,8 +77,8 @@ COMMANDS = {
             Flag("server", BOOL, "For a server."),
             Flag("client", BOOL, "For an agent that is no server."),
             Flag("cli", BOOL, "For the command line and other HTTP clients."),
-            Flag("ca", STRING, "The authority's certificate.", "#DOMAIN#-agent-ca.pem", value_name="file"),
-            Flag("key", STRING, "The authority's key.", "#DOMAIN#-agent-ca-key.pem", value_name="file"),
+            Flag("ca", STRING, "The CA's certificate.", "#DOMAIN#-agent-ca.pem", value_name="file"),
+            Flag("key", STRING, "The CA's key.", "#DOMAIN#-agent-ca-key.pem", value_name="file"),
             Flag("days", INT, "How long it is valid.", 365, value_name="days"),
             Flag("dc", STRING, "The datacenter.", "dc1", value_name="dc"),
             Flag("domain", STRING, "The cluster's domain.", "consul", value_name="domain"),
@@ -87,7 +87,7 @@ COMMANDS = {
             Flag(ADDRESSES, STRINGS, "A further address; may be repeated.", value_name="ip"),
         ),
         repeat=REPEAT,
-        about="Makes a certificate and its key, signed by the authority that 'tls ca create' made. The files are named "
+        about="Makes a certificate and its key, signed by the CA that 'tls ca create' made. The files are named "
         "DC-KIND-DOMAIN-N.pem and -N-key.pem with the first free number.",
         examples=("tls cert create -server -dc=dc1", "tls cert create -cli"),
     )

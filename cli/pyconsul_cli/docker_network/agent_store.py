@@ -66,7 +66,7 @@ class AgentStore:
             raise _error(response)
         view = View(decode_entries(response.body) if response.status == 200 else ())
         if self._host not in view.hosts:
-            raise RetryError(f"the store does not show the host {self._host}: has the plugin's token all rights?")
+            raise RetryError(f"the store does not show the host {self._host}: has the plugin's token all permissions?")
         return view, response.index
 
     async def commit(self, transaction: Sequence[Change]) -> bool:

@@ -11,7 +11,7 @@ from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
-from pyconsul_cli.migration.cluster import inspect_cluster, require_rights
+from pyconsul_cli.migration.cluster import inspect_cluster, require_permissions
 from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.diff import difference
 from pyconsul_cli.migration.settings import compare_settings
@@ -66,7 +66,7 @@ def _check(source: Settings, target: Settings) -> Verdict:
             if error.code != 403 and b"Permission denied" not in error.body:
                 raise
             for client in (old_client, new_client):
-                require_rights(client, ["acl"])
+                require_permissions(client, ["acl"])
             line = f"both sides cannot be compared without management tokens: {error}"
             return Verdict(losses=[line]) if is_newest(new_client) else Verdict([line])
     if new.itself.is_ours:

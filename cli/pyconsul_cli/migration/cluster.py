@@ -139,14 +139,14 @@ def authorize(client: Client, resources: Iterable[str], agent: str = "") -> Answ
     return client.request("POST", "/v1/internal/acl/authorize", body=json.dumps(checks).encode())
 
 
-def require_rights(client: Client, resources: Iterable[str], agent: str = "") -> None:
+def require_permissions(client: Client, resources: Iterable[str], agent: str = "") -> None:
     """Raises CommandError unless the token may write each, or ClientError."""
     response = authorize(client, resources, agent)
     results = () if response.status == ACL_DISABLED else response.expect_ok().json_objects()
     if lacking := [each["Resource"] for each in results if not each["Allow"]]:
         raise CommandError(
-            f"the token for {url_of(client.settings)} lacks rights: write on {', '.join(lacking)}. Use a management "
-            "token"
+            f"the token for {url_of(client.settings)} lacks permissions: write on {', '.join(lacking)}. Use a "
+            "management token"
         )
 
 

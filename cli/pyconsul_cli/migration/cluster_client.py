@@ -73,7 +73,7 @@ class ClusterClient:
             if not result["Allow"]
         ]
         if rules:
-            raise ClientError(f"the token for {self.url} lacks rights: {' '.join(rules)}")
+            raise ClientError(f"the token for {self.url} lacks permissions: {' '.join(rules)}")
 
     async def may_hide_keys(self) -> bool:
         """Whether ACLs may leave keys out of a listing without a sign: Consul gives none before 1.11, or without a
@@ -86,7 +86,7 @@ class ClusterClient:
             return False
         if not self.settings.token:
             return True
-        # This kind came with the same version. Unlike the version, it can be asked for without any rights.
+        # This kind came with the same version. Unlike the version, it can be asked for without any permissions.
         try:
             await send("GET", "/v1/config/exported-services", retry_s=0.0)
         except StatusError:

@@ -9,7 +9,7 @@ from pyconsul.client.http.client import Client
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.migration.agent_probe import silent_members
 from pyconsul_cli.migration.arrival import is_synced
-from pyconsul_cli.migration.cluster import Cluster, gossip_keys, require_rights, voters
+from pyconsul_cli.migration.cluster import Cluster, gossip_keys, require_permissions, voters
 from pyconsul_cli.migration.servers import compare_servers
 from pyconsul_cli.migration.state_check import check_state
 from pyconsul_cli.migration.verdict import Verdict, names
@@ -17,12 +17,16 @@ from pyconsul_cli.migration.verdict import Verdict, names
 SERVERS_MIN = 3
 """The target's minimum of servers, because its leadership is transferred during the cutover."""
 TESTED_AGENTS = ((1, 7), (1, 8), (1, 16))
-RIGHTS = ("acl", "operator", "keyring", "agent", "node", "service", "session")
+PERMISSIONS = ("acl", "operator", "keyring", "agent", "node", "service", "session")
 MANAGEMENT_POLICY = "00000000-0000-0000-0000-000000000001"
 _ONLY_IN_CONSUL = (
     ("RequestLimitsMode", 2, "limits.request_limits is not enforced"),
     ("ConnectMeshGatewayWANFederationEnabled", True, "mesh gateways between datacenters do not work"),
-    ("ACLEnforceVersion8", False, "acl_enforce_version_8 = false: tokens need rights for nodes, sessions and agents"),
+    (
+        "ACLEnforceVersion8",
+        False,
+        "acl_enforce_version_8 = false: tokens need permissions for nodes, sessions and agents",
+    ),
 )
 """A field of ``DebugConfig``, a value, and what becomes of it."""
 
@@ -36,7 +40,7 @@ def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -
         raise CommandError("-agents moves them between Consul and pyconsul, and both clusters are of the same kind")
     for client, cluster in ((source, old), (target, new)):
         if cluster.settings.get("acl.enabled"):  # lists that are filtered by ACLs look complete
-            require_rights(client, RIGHTS, cluster.name)
+            require_permissions(client, PERMISSIONS, cluster.name)
     if not old.is_leader:
         leader = source.get("/v1/status/leader").json()
         name = next((name for name, server in old.servers.items() if server.rpc_address == leader), "")

@@ -45,7 +45,7 @@ def compare(old: dict[str, Server], new: dict[str, Server]) -> Verdict:
     if other := [name for name, server in new.items() if server.default_token not in {"", None, *tokens}]:
         verdict.blockers.append(
             f"acl.tokens.default of {names(other)} is not that of the old servers: requests without a token would get "
-            "its rights"
+            "its permissions"
         )
     if tokens and (lacking := [name for name, server in new.items() if server.default_token == ""]):
         verdict.losses.append(

@@ -34,7 +34,7 @@ def check_state(source: Client, old: Member, new: Member) -> Verdict:
 
 
 def is_newest(client: Client) -> bool:
-    """Whether it is pyconsul or Consul 1.16. Unlike the version, this can be asked without any rights."""
+    """Whether it is pyconsul or Consul 1.16. Unlike the version, this can be asked without any permissions."""
     return _entries(client, NEWEST_KIND) is not None
 
 

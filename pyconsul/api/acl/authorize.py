@@ -69,7 +69,7 @@ ROUTES = (
         "/v1/internal/acl/authorize",
         POST=AuthorizeEndpoint(
             authorize,
-            "What the token may do, as the web page asks",
+            "What the token may do, as the web UI asks",
             "",
             response_schema=list_of(ANY_OBJECT),
             body=AuthorizeBody(Reader(_REQUEST, strict=False)),

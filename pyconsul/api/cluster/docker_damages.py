@@ -58,7 +58,7 @@ ROUTES = (
         "/v1/internal/ui/docker-damages",
         GET=UiRead(
             damages,
-            "Lists what is damaged in the networks that Docker keeps here, with the cures, for the web page",
+            "Lists what is damaged in the networks that Docker keeps here, with the cures, for the web UI",
             "key:read",
             "prefix wait",
             response_schema=list_of(ANY_OBJECT),

@@ -55,7 +55,7 @@ ROUTES = (
         "/v1/internal/ui/sessions",
         GET=UiRead(
             sessions,
-            "Lists all sessions with held keys and remaining time, for the web page",
+            "Lists all sessions with held keys and remaining time, for the web UI",
             "session:read",
             response_schema=list_of(ANY_OBJECT),
             guard=filtered,

@@ -46,7 +46,7 @@ class BuiltFiles:
 
     def __init__(self, content_path: str, datacenter: str, dist: Path = DIST, service_dashboard: str = "") -> None:
         if not (dist / INDEX).is_file():
-            raise ConfigError(f"the web page is not part of this installation ({dist / INDEX} is missing)")
+            raise ConfigError(f"the web UI is not part of this installation ({dist / INDEX} is missing)")
         self._assets: dict[str, Asset] = {}
         for path in sorted(dist.rglob("*")):
             if path.is_file() and path.suffix not in CODINGS.values():

@@ -85,6 +85,6 @@ async def test_who_may_not_read_does_not_see_an_empty_store(
     monkeypatch.setattr(agent_store, "RETRY_DEADLINE_S", 0.0)
     consul.client.kv.delete_all(PREFIX)
     for ask in (store.read(), store.wait(0)):
-        with pytest.raises(RetryError, match="has the plugin's token all rights"):
+        with pytest.raises(RetryError, match="has the plugin's token all permissions"):
             await ask
     assert await store.read_host() == (b"", "")
