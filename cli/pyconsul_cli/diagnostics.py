@@ -8,11 +8,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from pyconsul_cli import listeners
 from pyconsul_cli.commands.secure import is_host_name
 
 EVERYTHING = ("everything",)
 """What anonymous requests may do when ACLs are disabled."""
 SOON_DAYS = 30
+RPC_PORT, GOSSIP_PORT = 8300, 8301
 _YEAR_1970 = "1970"
 """Earlier times mean never."""
 
@@ -22,8 +24,10 @@ class AgentProbe(NamedTuple):
 
     - ``version``: pyconsul's own; empty before 0.2.0.
     - ``self_info``: its ``/v1/agent/self``; None if that cannot be read.
-    - ``anonymous_access``: what its ports allow without a token, by ``http`` or ``https``. Closed ports are missing.
+    - ``anonymous_access``: what its ports allow without a token, by ``http`` or ``https``. Ports that are
+      closed, or that only its own host reaches, are missing.
     - ``expiries``: when the certificates of its ports expire, by port.
+    - ``member``: what gossip knows of it, as ``/v1/agent/members`` lists it.
     """
 
     name: str
@@ -31,6 +35,7 @@ class AgentProbe(NamedTuple):
     self_info: dict[str, Any] | None
     anonymous_access: Mapping[str, Sequence[str]]
     expiries: Mapping[int, datetime.datetime]
+    member: Mapping[str, Any] = MappingProxyType({})
 
     def setting(self, *names: str) -> Any:
         """A setting of its configuration; None where it is not known."""
@@ -38,6 +43,25 @@ class AgentProbe(NamedTuple):
         for name in names:
             value = value.get(name) if isinstance(value, dict) else None
         return value
+
+    def exposed_ports(self, names: tuple[str, ...], default: int = 0) -> list[int]:
+        """The ports of these listeners that other hosts reach; where they are not known, ``default``, if any,
+        at the member's address.
+        """
+        found = listeners.exposed(self.setting() or {}, names)
+        if found is None:
+            return [default] if default and not listeners.is_loopback(self.member.get("Addr", "")) else []
+        return sorted({listener.port for listener in found})
+
+    @property
+    def is_local(self) -> bool:
+        """Whether it is known that only its own host reaches it."""
+        return listeners.exposed(self.setting() or {}, listeners.ALL) == [] and not self.anonymous_access
+
+    @property
+    def allows_everybody(self) -> bool:
+        is_off = self.setting("ACLsEnabled") is False
+        return is_off or self.setting("ACLResolverSettings", "ACLDefaultPolicy") == "allow"
 
 
 Datacenters = Mapping[str, Mapping[str, Any] | str]
@@ -66,7 +90,9 @@ def find(
         what, _, remedy = warning.partition(". ")
         yield Finding(f"{what}.", f"{remedy}.")
     yield from _http(agents)
-    yield from _anonymous_permissions(agents, anonymous)
+    yield from _dns_and_grpc(agents)
+    if not agents or not all(agent.is_local for agent in agents):
+        yield from _anonymous_permissions(agents, anonymous)
     yield from _between_agents(agents)
     yield from _gossip_keys(pools)
     yield from _certificates(agents, now)
@@ -74,6 +100,15 @@ def find(
     if len({agent.version for agent in agents}) > 1:
         versions = ", ".join(f"{agent.name} has {agent.version or 'one before 0.2.0'}" for agent in agents)
         yield Finding(f"The agents have different versions: {versions}.", "Update the older ones, one after the other.")
+
+
+def local_note(agents: Sequence[AgentProbe]) -> str:
+    """Why agents without access control are no finding; empty if there are none."""
+    names = _names(agent for agent in agents if agent.is_local and agent.allows_everybody)
+    return names and (
+        f"Only this machine reaches {names}: all ports are on loopback. Its users need no token. Before you open "
+        "a port to the network, see: pyconsul secure -h"
+    )
 
 
 def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], datacenter: str) -> str:
@@ -88,7 +123,7 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
         hosts[flag].append(f" {flag} {member['Name']}={shlex.quote(member['Addr'])}")
     if len(numbers) < 2 or not hosts["-host"] or len({member["Addr"] for member in members}) < len(members):
         return ""
-    if not all(is_host_name(member["Name"]) for member in members):
+    if not all(is_host_name(member["Name"]) and not listeners.is_loopback(member["Addr"]) for member in members):
         return ""
     where = "" if datacenter in ("", "dc1") else f" -datacenter {shlex.quote(datacenter)}"
     text = f"{', '.join(numbers[:-1])} and {numbers[-1]} are mended at once by files for each host, which this makes:\n"
@@ -101,9 +136,10 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
 def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     open_ones = [agent for agent in agents if EVERYTHING in agent.anonymous_access.values()]
     if names := _names(open_ones):
+        keys = dict.fromkeys(_address_key(agent, name) for agent in open_ones for name in agent.anonymous_access)
         yield Finding(
             f"Everybody who reaches {names} over the network may read and change everything: access control is off.",
-            'Set acl { enabled = true }, or client_addr = "127.0.0.1" so that only the host itself can ask.',
+            f"Set acl {{ enabled = true }}, or {' and '.join(keys)} so that only the host itself can ask.",
             secured=True,
         )
     if names := _names(agent for agent in open_ones if agent.setting("EnableRemoteScriptChecks")):
@@ -120,12 +156,42 @@ def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
         )
 
 
+def _address_key(agent: AgentProbe, name: str) -> str:
+    """The setting that moves a listener to loopback. ``name``: its key in ``addresses``."""
+    own = listeners.exposed(agent.setting() or {}, _addresses(name)) or ()
+    common = agent.setting("ClientAddrs") or ()
+    if any(listener.host not in common for listener in own):
+        return f'addresses {{ {name} = "127.0.0.1" }}'
+    return 'client_addr = "127.0.0.1"'
+
+
+def _dns_and_grpc(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
+    for name, kind in (("dns", "DNS"), ("grpc", "gRPC"), ("grpc_tls", "gRPC with TLS")):
+        found: dict[str, list[AgentProbe]] = {}
+        for agent in agents:
+            key = _address_key(agent, name)
+            is_reported = key in (_address_key(agent, scheme) for scheme in agent.anonymous_access)
+            if agent.allows_everybody and agent.exposed_ports(_addresses(name)) and not is_reported:
+                found.setdefault(key, []).append(agent)
+        for key, open_ones in found.items():
+            yield Finding(
+                f"Everybody who reaches {_names(open_ones)} over the network may look up all services by {kind}.",
+                f'Set acl {{ enabled = true  default_policy = "deny" }}, or {key} so that only the host can ask.',
+                secured=True,
+            )
+
+
+def _addresses(name: str) -> tuple[str]:
+    """The name in ``DebugConfig`` for a key in ``addresses``."""
+    return (f"{name.upper().replace('_', '')}Addrs",)
+
+
 def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str]) -> Iterator[Finding]:
     remedy = 'Set acl { default_policy = "deny" }, and no acl.tokens.default where others can ask.'
     if anonymous:
         yield Finding(
-            f"Everybody has the rights of the anonymous token, from: {', '.join(anonymous)}.",
-            "Take them from it on the web page, or change them with pyconsul acl policy update.",
+            f"Everybody has the permissions of the anonymous token, from: {', '.join(anonymous)}.",
+            "Take them from it in the web UI, or change them with pyconsul acl policy update.",
         )
         remedy += " Look at the anonymous token first."
     names: dict[str, list[str]] = {}
@@ -143,34 +209,60 @@ def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str
 
 
 def _between_agents(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
-    plain = [agent for agent in agents if agent.self_info and not _is_gossip_encrypted(agent)]
+    has_no_key = any(_encrypted(agent) == "false" for agent in agents)  # then all members accept plain gossip
+    plain = [agent for agent in agents if (not _is_gossip_encrypted(agent) if agent.self_info else has_no_key)]
+    plain = [agent for agent in plain if agent.exposed_ports(listeners.GOSSIP, GOSSIP_PORT)]
+    alone = ' A server that stays alone can use bind_addr = "127.0.0.1" instead.' if _is_lone_server(agents) else ""
     if plain:
+        port = _port(plain, listeners.GOSSIP, GOSSIP_PORT)
         yield Finding(
-            f"Gossip is not encrypted at {_names(plain)}: whoever reaches port 8301 can join the cluster.",
-            "Give all agents the same key, made by pyconsul keygen: encrypt = KEY.",
+            f"Gossip is not encrypted at {_names(plain)}: whoever reaches port {port} can join the cluster.",
+            f"Give all agents the same key, made by pyconsul keygen: encrypt = KEY.{alone}",
             secured=True,
         )
-    servers = [agent for agent in agents if agent.setting("ServerMode")]
+    servers = [agent for agent in agents if agent.setting("ServerMode") or _is_server_without_tls(agent)]
+    servers = [agent for agent in servers if agent.exposed_ports(listeners.RPC, RPC_PORT)]
+    port = _port(servers, listeners.RPC, RPC_PORT)
     verifying = [each for each in servers if each.setting("TLS", "InternalRPC", "VerifyIncoming")]
     if names := _names(each for each in servers if each not in verifying):
         yield Finding(
-            f"Whoever reaches port 8300 of {names} can act as a server: no certificate is asked for.",
-            "Set tls { internal_rpc { verify_incoming, verify_outgoing, verify_server_hostname } } and certificates.",
+            f"Whoever reaches port {port} of {names} can act as a server: no certificate is asked for.",
+            "Set tls { internal_rpc { verify_incoming, verify_outgoing, verify_server_hostname } } and certificates."
+            + alone,
             secured=True,
         )
     if names := _names(each for each in verifying if not each.setting("TLS", "InternalRPC", "VerifyServerHostname")):
         yield Finding(
-            f"Every agent's certificate can act as a server at port 8300 of {names}.",
+            f"Every agent's certificate can act as a server at port {port} of {names}.",
             "Set tls { internal_rpc { verify_server_hostname = true } } on all agents. The certificates of servers "
             "need the name server.<datacenter>.<domain>.",
             secured=True,
         )
 
 
+def _port(agents: Sequence[AgentProbe], names: tuple[str, ...], default: int) -> str:
+    """The first exposed port of each agent."""
+    return " or ".join(map(str, sorted({agent.exposed_ports(names, default)[0] for agent in agents})))
+
+
+def _is_lone_server(agents: Sequence[AgentProbe]) -> bool:
+    """Whether it is the only agent, and ``bind_addr`` is what exposes it."""
+    bound = agents[0].setting("BindAddr") if len(agents) == 1 and agents[0].setting("ServerMode") else None
+    return bound is not None and not listeners.is_loopback(bound)
+
+
 def _is_gossip_encrypted(agent: AgentProbe) -> bool:
-    stats = (agent.self_info or {}).get("Stats", {}).get("serf_lan", {})
     refuses_others = agent.setting("StaticRuntimeConfig", "EncryptVerifyIncoming") is not False
-    return stats.get("encrypted") == "true" and refuses_others
+    return _encrypted(agent) == "true" and refuses_others
+
+
+def _encrypted(agent: AgentProbe) -> str:
+    return str((agent.self_info or {}).get("Stats", {}).get("serf_lan", {}).get("encrypted"))
+
+
+def _is_server_without_tls(agent: AgentProbe) -> bool:
+    tags = agent.member.get("Tags") or {}
+    return tags.get("role") == "consul" and "use_tls" not in tags
 
 
 def _gossip_keys(pools: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
@@ -212,18 +304,18 @@ def _datacenters(datacenters: Datacenters) -> Iterator[Finding]:
             )
         elif told.get("Enabled") and _is_secondary(datacenters.get(told["SourceDatacenter"])):
             yield Finding(
-                f"{name} takes its rights from {told['SourceDatacenter']}, which has its own from another one.",
+                f"{name} replicates its ACLs from {told['SourceDatacenter']}, which has its own from another one.",
                 "Set the same primary_datacenter on the servers of all datacenters.",
             )
         elif told.get("Enabled") and told["LastSuccess"] < told["LastError"]:
             yield Finding(
-                f"{name} no longer learns of changes in the rights: {told['LastErrorMessage']}.",
+                f"{name} no longer learns of changes in the ACLs: {told['LastErrorMessage']}.",
                 f"Its servers must reach those of {told['SourceDatacenter']} at port 8300, and acl.tokens.replication "
-                "must name a token there with the rights that the page on access control lists.",
+                "must name a token there with the permissions that the page on access control lists.",
             )
         elif told.get("Enabled") and told["LastSuccess"] < _YEAR_1970:
             yield Finding(
-                f"{name} has no copy of the rights of {told['SourceDatacenter']}.",
+                f"{name} has no copy of the ACLs of {told['SourceDatacenter']}.",
                 "Set acl.tokens.replication on its servers: pyconsul acl set-agent-token replication TOKEN.",
             )
 

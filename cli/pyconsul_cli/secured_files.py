@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pyconsul.codec.host_port import join_host_port
+from pyconsul_cli.listeners import is_loopback
 
 HTTPS_PORT = 8501
 CONFIG_FOLDER = "etc/pyconsul.d"
@@ -31,7 +32,7 @@ retry_join = [{join}]
 # Agents talk to each other at this address, on ports 8300 to 8302.
 bind_addr = "{address}"
 
-# The HTTP API and the web page: with TLS only, on port {https}. DNS is not encrypted, so only this host may ask it.
+# The HTTP API and the web UI: with TLS only, on port {https}. DNS is not encrypted, so only this host may ask it.
 client_addr = "{local}"
 addresses {{ https = "{listen}" }}
 ports {{
@@ -175,9 +176,3 @@ def _listed(addresses: Sequence[str]) -> str:
 
 def gossip_key_file(key: str) -> str:
     return _GOSSIP_KEY.format(key=key)
-
-
-def is_loopback(address: str) -> bool:
-    from ipaddress import ip_address
-
-    return ip_address(address).is_loopback

@@ -33,7 +33,7 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
-    from pyconsul_cli.diagnostics import find, secured
+    from pyconsul_cli.diagnostics import find, local_note, secured
     from pyconsul_cli.hints import leaderless
     from pyconsul_cli.history_note import history_note
     from pyconsul_cli.terminal import one_line
@@ -72,6 +72,8 @@ def run(context: Context) -> int:
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
         context.explain(f"{together}\n")
+    if local := local_note(agents):
+        context.explain(f"{one_line(local)}\n")
     if kept := history_note(client, [agent.self_info for agent in agents if agent.self_info is not None]):
         context.explain(f"{kept}\n")
     context.explain("\n".join(map(one_line, [f"Checked {', '.join(agent.name for agent in agents)}.", *notes])))
@@ -122,16 +124,29 @@ def _anonymous(client: Client) -> list[str]:
 def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> AgentProbe:
     """Probes one member. ``local_info``: ``/v1/agent/self`` of the agent that the command talks to."""
     from pyconsul.formats import RELEASE_TAG
+    from pyconsul_cli import listeners
     from pyconsul_cli.diagnostics import AgentProbe
 
     name, address, tags = member["Name"], member["Addr"], member.get("Tags") or {}
-    told = dict(local_info) if name == local_info["Member"]["Name"] else _self_info_of(settings, address)
+    is_own = name == local_info["Member"]["Name"]
+    told = dict(local_info) if is_own else _self_info_of(settings, address)
+    is_hidden = told is not None and told.get("Member", {}).get("Name") != name  # by another agent on its host
+    told = None if is_hidden else told
     ports = (told or local_info).get("DebugConfig", {})
-    https = _port(ports.get("HTTPSPort"), HTTPS_PORT)
-    anonymous_access = {"http": _allowed("http", address, _port(ports.get("HTTPPort"), HTTP_PORT))}
-    anonymous_access["https"] = _allowed("https", address, https)
+    http, https = _port(ports.get("HTTPPort"), HTTP_PORT), _port(ports.get("HTTPSPort"), HTTPS_PORT)
+    # A member's loopback address is of no use if the command runs on another host.
+    host = settings.host if is_own and listeners.is_loopback(address) and not settings.socket_path else address
+    anonymous_access = {}
+    for scheme, port, names in (("http", http, listeners.HTTP), ("https", https, listeners.HTTPS)):
+        found = listeners.exposed(ports, names) if told else None
+        if found is None:
+            is_local = listeners.is_loopback(address) and not is_own and not listeners.has_wildcard_listener(port)
+            found = [] if is_hidden or is_local else [listeners.Listener(address, port)]
+        results = (_allowed(scheme, host if each.is_wildcard else each.host, each.port) for each in found)
+        anonymous_access[scheme] = next((result for result in results if result is not None), None)
     expiries = {https: _certificate_expiry(address, https)}
-    if tags.get("role") == "consul":
+    # Without TLS settings, Consul's servers show a short-lived certificate that they renew themselves.
+    if tags.get("role") == "consul" and ("use_tls" in tags or RELEASE_TAG in tags):
         server = int(tags.get("port", SERVER_PORT))
         expiries[server] = _certificate_expiry(address, server, TLS_FOLLOWS)
     return AgentProbe(
@@ -140,6 +155,7 @@ def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[st
         told,
         {scheme: permissions for scheme, permissions in anonymous_access.items() if permissions is not None},
         {port: end for port, end in expiries.items() if end is not None},
+        member,
     )
 
 
@@ -220,9 +236,10 @@ COMMANDS = {
         sets="C",
         about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "
         "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
-        "keys, rights of everybody, different versions, a primary_datacenter that is not in force, a cluster that is "
-        "mixed with one of Consul. If there is no leader, it first says why, and what helps. A note says for how long, "
-        "and for whom, former values of keys stay readable. It changes nothing.\n\n"
+        "keys, permissions of everybody, different versions, a primary_datacenter that is not in force, a cluster "
+        "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
+        "leader, it first says why, and what helps. A note says for how long, and for whom, former values of keys stay "
+        "readable. It changes nothing.\n\n"
         "It exits with 0 when nothing is open, with 2 when something is or there is no leader, and with 1 when the "
         "agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),

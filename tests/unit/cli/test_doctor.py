@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import datetime
+import sys
 from typing import Any
 
 import pytest
 
+from pyconsul_cli.commands import doctor
 from pyconsul_cli.diagnostics import EVERYTHING, AgentProbe, find, secured
+from pyconsul_cli.listeners import has_wildcard_listener
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
@@ -75,7 +78,7 @@ def test_keys_and_the_anonymous_token() -> None:
     pools = [{"WAN": True, "Keys": {"SECRET": 3, "OLD": 2}, "NumNodes": 3}]
     found = list(find([agent()], pools, ["reader"], NOW))
     assert [finding.what.partition(".")[0].partition(":")[0] for finding in found] == [
-        "Everybody has the rights of the anonymous token, from",
+        "Everybody has the permissions of the anonymous token, from",
         "WAN gossip has 2 keys",
         "Not all agents have the same keys for WAN gossip",
     ]
@@ -162,7 +165,9 @@ def test_datacenters_that_follow_each_other() -> None:
     told = {"Enabled": True, "LastSuccess": "2030-01-01T00:00:05Z", "LastError": NEVER}
     each = {"dc1": {**told, "SourceDatacenter": "dc2"}, "dc2": {**told, "SourceDatacenter": "dc1"}}
     first, second = find([agent()], [], [], NOW, each)
-    assert first.what.startswith("dc1 takes its rights from dc2, which") and "same primary_datacenter" in second.remedy
+    assert (
+        first.what.startswith("dc1 replicates its ACLs from dc2, which") and "same primary_datacenter" in second.remedy
+    )
 
 
 @pytest.mark.parametrize(
@@ -174,9 +179,9 @@ def test_datacenters_that_follow_each_other() -> None:
         ("No path to datacenter", "The datacenter dc2 cannot be asked: No path to datacenter."),
         (
             {"Enabled": True, "LastSuccess": "2029-12-31T00:00:00Z", "LastError": "2030-01-01T00:00:00Z"},
-            "dc2 no longer learns of changes in the rights: no answer.",
+            "dc2 no longer learns of changes in the ACLs: no answer.",
         ),
-        ({"Enabled": True, "LastSuccess": NEVER, "LastError": NEVER}, "dc2 has no copy of the rights of dc1."),
+        ({"Enabled": True, "LastSuccess": NEVER, "LastError": NEVER}, "dc2 has no copy of the ACLs of dc1."),
     ],
 )
 def test_other_datacenters(told: Any, expected: str | None) -> None:
@@ -184,3 +189,48 @@ def test_other_datacenters(told: Any, expected: str | None) -> None:
         told |= {"SourceDatacenter": "dc1", "LastErrorMessage": "no answer"}
     found = [finding.what for finding in find([agent()], [], [], NOW, {"dc1": {}, "dc2": told})]
     assert found == ([expected] if expected else [])
+
+
+def on_loopback(**changed: Any) -> dict[str, Any]:
+    """``/v1/agent/self`` of a server without any protection."""
+    config = {
+        "ServerMode": True, "ACLsEnabled": False, "BindAddr": "127.0.0.1", "ClientAddrs": ["127.0.0.1", "::1"],
+        "HTTPAddrs": ["tcp://127.9.0.1:8500", "tcp://[::1]:8500", "unix:///run/a.sock"], "HTTPSAddrs": [],
+        "DNSAddrs": ["udp://[::ffff:127.0.0.1]:8600"], "GRPCAddrs": [], "GRPCTLSAddrs": None,
+        "RPCBindAddr": "tcp://127.0.0.1:8300", "SerfBindAddrLAN": "tcp://127.0.0.1:8301", "SerfBindAddrWAN": "",
+    }  # fmt: skip
+    return {"Member": {"Name": "a"}, "DebugConfig": config | changed, "Stats": {"serf_lan": {"encrypted": "false"}}}
+
+
+@pytest.mark.parametrize(
+    ("changed", "other", "expected"),
+    [
+        ({}, "", ["Only this machine reaches a:", "Nothing is open."]),
+        ({"HTTPAddrs": ["tcp://0.0.0.0:8500"], "ClientAddrs": ["0.0.0.0"]}, "", ["change everything", "client_addr"]),
+        ({"HTTPSAddrs": ["tcp://192.0.2.1:8501"]}, "", ["change everything", 'addresses { https = "127.0.0.1" }']),
+        ({"DNSAddrs": ["udp://[::]:53"]}, "", ["services by DNS", 'addresses { dns = "127.0.0.1" }']),
+        ({"GRPCTLSAddrs": ["tcp://192.0.2.1:8503"]}, "", ["by gRPC with TLS", "addresses { grpc_tls = "]),
+        ({"RPCBindAddr": "tcp://0.0.0.0:9300", "BindAddr": "0.0.0.0"}, "", ["port 9300 of a", "bind_addr"]),
+        ({"SerfBindAddrWAN": "tcp://192.0.2.1:8302"}, "", ["not encrypted at a: whoever reaches port 8302"]),
+        ({}, "192.0.2.2", ["not encrypted at b: whoever reaches port 8301"]),
+    ],
+)
+def test_only_listeners_that_the_network_reaches_are_open(
+    run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch, changed: dict[str, Any], other: str, expected: Any
+) -> None:
+    monkeypatch.setattr(doctor, "_allowed", lambda scheme, address, port: None if address == other else EVERYTHING)
+    monkeypatch.setattr(doctor, "_certificate_expiry", lambda *_: None)
+    monkeypatch.setattr(doctor, "_self_info_of", lambda *_: None)
+    members = [{"Name": "a", "Addr": "127.0.0.1", "Status": 1, "Tags": {"role": "consul"}}]
+    members += [{"Name": "b", "Addr": other, "Status": 1, "Tags": {"role": "node"}}] * bool(other)
+    agent.says("GET /v1/agent/self", on_loopback(**changed))
+    agent.says("GET /v1/agent/members", members)
+    code, stdout, _ = run("doctor", environ=agent.environ)
+    assert code == (2 if changed or other else 0)
+    assert [text for text in expected if text not in stdout] == []
+    assert "\n2. " not in stdout and ("Only this machine" in stdout) is not bool(changed)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_a_listener_on_loopback_is_no_wildcard(agent: CannedAgent) -> None:
+    assert not has_wildcard_listener(agent.server.server_port)

@@ -1,0 +1,56 @@
+"""Which listeners of an agent other hosts can reach."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import IPv6Address, ip_address
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pyconsul.codec.host_port import split_host_port
+
+HTTP, HTTPS = ("HTTPAddrs",), ("HTTPSAddrs",)
+RPC = ("RPCBindAddr", "RPCAdvertiseAddr")
+GOSSIP = ("SerfBindAddrLAN", "SerfAdvertiseAddrLAN", "SerfBindAddrWAN", "SerfAdvertiseAddrWAN")
+"""Names in ``DebugConfig``. Advertised addresses count, because something forwards them."""
+ALL = (*HTTP, *HTTPS, "DNSAddrs", "GRPCAddrs", "GRPCTLSAddrs", *RPC, *GOSSIP)
+_LISTEN = "0A"
+
+
+class Listener(NamedTuple):
+    host: str
+    port: int
+
+    @property
+    def is_wildcard(self) -> bool:
+        return self.host in ("", "0.0.0.0", "::")
+
+
+def is_loopback(host: str) -> bool:
+    """False for a host name."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return False
+    return ((address.ipv4_mapped if isinstance(address, IPv6Address) else None) or address).is_loopback
+
+
+def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[Listener] | None:
+    """The listeners that are neither on loopback nor Unix sockets; None if ``DebugConfig`` does not name them."""
+    if names[0] not in config:
+        return None
+    found = []
+    for name in names:
+        urls = config.get(name) or ()
+        for url in [urls] if isinstance(urls, str) else urls:
+            scheme, _, address = url.partition("://")
+            if scheme in ("tcp", "udp"):
+                found.append(Listener(*split_host_port(address)))
+    return [each for each in dict.fromkeys(found) if each.port > 0 and not is_loopback(each.host)]
+
+
+def has_wildcard_listener(port: int) -> bool:
+    """Whether a process on this host listens at this TCP port on all addresses. True if the system does not say."""
+    tables = [path for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
+    rows = (line.split() for table in tables for line in table.read_text().splitlines()[1:])
+    return not tables or any(row[3] == _LISTEN and row[1].lstrip("0") == f":{port:04X}" for row in rows)
