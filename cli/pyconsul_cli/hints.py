@@ -1,49 +1,99 @@
 """Hints for a user at a terminal, beyond Consul's messages: the cause of an error, and its remedy.
 
-Scripts never see them. Indented lines are commands to copy.
+Scripts never see them. Indented lines are commands to copy. A hint may look something up, so that it is true; if
+that fails, there is no hint, and the command's outcome is the same.
 """
 
 from __future__ import annotations
 
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul_cli.command import Command, CommandError, Context
-from pyconsul_cli.terminal import INDENT
+from pyconsul_cli.hint_tools import lookup_client
+from pyconsul_cli.terminal import INDENT, one_line
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
-    from pyconsul.client.http.client import Client
+    from pyconsul.client.http.client import Answer, Client
     from pyconsul.client.http.settings import Settings
-    from pyconsul_cli.agent_client import AgentClient
 
 NOBODY_LISTENS = (
     "No agent listens at this address. Start one (pyconsul agent -dev), or name another by -http-addr=HOST:PORT or the "
     "variable CONSUL_HTTP_ADDR."
 )
-UNKNOWN_CA = "Name the authority that signed the agent's certificate: -ca-file=ca.pem, or CONSUL_CACERT."
+UNKNOWN_CA = "Name the CA that signed the agent's certificate: -ca-file=ca.pem, or CONSUL_CACERT."
 NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-token, CONSUL_HTTP_TOKEN)."
 LEFT_OUT = "There is more than your token may see."
 NO_SERVER = f"This agent knows no server. Let it join the cluster:\n{INDENT}pyconsul join ADDRESS"
-NO_CHANGES = b'"Changes":[]'
-"""Marks an empty response of the KV history."""
-TIMEOUT_S = 3.0
+ACLS_ARE_OFF = (
+    "Access control is off. To switch it on, set acl { enabled = true } on all agents, and restart them. For a new "
+    "cluster with access control and TLS, see: pyconsul secure -h"
+)
+HISTORY_COMMANDS = ("kv get", "kv history", "kv undo")
+HISTORY_REASONS = (b"the history of keys ", b"there is no ", b'"')
+"""How the history begins to say what it does not know; the last is followed by a key."""
+DATACENTERS_MAX = 20
 
 
 def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str:
     """``words``: those after the command's name. Empty when there is nothing to add."""
-    cause, client = error.__cause__, context.last_client
-    if error.hint:
-        return error.hint
-    if "Too many arguments" in str(error):
+    return error.hint or _guarded(lambda: _of_error(context, error, words))
+
+
+def of_result(context: Context) -> str:
+    """The hint for a command that has ended without a CommandError."""
+    return _guarded(lambda: _of_response(context))
+
+
+def reworded(context: Context, error: CommandError) -> str:
+    """The error's text. What the history does not know is no fault of the agent, and does not read like one."""
+    cause = error.__cause__
+    is_missing = context.command.name in HISTORY_COMMANDS and isinstance(cause, StatusError) and cause.code == 404
+    if is_missing and isinstance(cause, StatusError) and cause.body.startswith(HISTORY_REASONS):
+        reason = cause.body.decode(errors="replace").strip()
+        return f"Error! {reason[0].upper()}{reason[1:]}"
+    return str(error)
+
+
+def _guarded(hint: Callable[[], str]) -> str:
+    try:
+        return hint()
+    except (ClientError, OSError, ValueError, LookupError, TypeError):  # no response, or not that of an agent
+        return ""
+
+
+def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> str:
+    cause, client, text = error.__cause__, context.last_client, str(error)
+    if "Too many arguments" in text:
         return _misplaced(context, words)
-    if client is None or "CONSUL_HTTP_TOKEN" in str(error):  # the message already explains it
+    if "invalid config key" in text:
+        from pyconsul.config.key_hints import key_hints
+
+        return key_hints(text)
+    if client is None or "CONSUL_HTTP_TOKEN" in text:  # the message already explains it
         return ""
     if isinstance(cause, RequestError):
         return _of_request_error(client.settings, cause)
-    if isinstance(cause, StatusError) and client.latest is not None:
-        return _of_status_error(context, client, str(cause)) or of_empty_result(context)
-    return ""
+    refusal = str(cause) if isinstance(cause, StatusError) else text.partition("Unexpected response code: ")[2]
+    return _of_status_error(context, client, refusal) or _of_response(context)
+
+
+def _of_response(context: Context) -> str:
+    """The hint for a last response that was empty, or not what the user may have meant."""
+    client = context.last_client
+    if client is None or client.latest is None:
+        return ""
+    response = client.latest
+    if context.command.name.startswith("kv "):
+        from pyconsul_cli.kv_hints import NO_CHANGES, of_kv
+
+        if hint := _guarded(lambda: of_kv(context, client, response)):
+            return hint
+        if NO_CHANGES.search(response.body[:200]):
+            return hidden_results(client, response)
+    is_empty = response.status == 404 or response.body.strip() in (b"[]", b"{}", b"null")
+    return hidden_results(client, response) if is_empty and context.command.name != "health" else ""
 
 
 def _misplaced(context: Context, words: Sequence[str]) -> str:
@@ -62,7 +112,11 @@ def _misplaced(context: Context, words: Sequence[str]) -> str:
 def _of_request_error(settings: Settings, error: RequestError) -> str:
     text = str(error)
     if error.refused:
-        return f"The port is missing: {settings.with_usual_port}" if settings.with_usual_port else NOBODY_LISTENS
+        if settings.with_usual_port:
+            return f"The port is missing: {settings.with_usual_port}"
+        from pyconsul_cli.secured_hints import of_secured_cluster
+
+        return _guarded(lambda: of_secured_cluster(settings, NOBODY_LISTENS)) or NOBODY_LISTENS
     if "x509: certificate signed by unknown authority" in text:
         return UNKNOWN_CA
     if "server gave HTTP response to HTTPS client" in text:
@@ -70,11 +124,15 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
     return ""
 
 
-def _of_status_error(context: Context, client: AgentClient, text: str) -> str:
+def _of_status_error(context: Context, client: Client, text: str) -> str:
     if "No cluster leader" in text:
         return leaderless(client)
     if "No known Consul servers" in text:
         return NO_SERVER
+    if "No path to datacenter" in text or "Remote DC has no server currently reachable" in text:
+        return _of_datacenter(client)
+    if "ACL support disabled" in text:
+        return ACLS_ARE_OFF
     if "ACL not found" in text:
         return f"This cluster does not know the token in {_token_source(context)}."
     if "Permission denied" in text and not client.settings.token:
@@ -84,17 +142,30 @@ def _of_status_error(context: Context, client: AgentClient, text: str) -> str:
     return ""
 
 
+def _of_datacenter(client: Client) -> str:
+    from difflib import get_close_matches
+
+    with lookup_client(client, same_query=False) as lookup:
+        known = lookup.get("/v1/catalog/datacenters").json_strings()
+    wanted = dict(client.query).get("dc", "")
+    more = f" and {len(known) - DATACENTERS_MAX} more" if len(known) > DATACENTERS_MAX else ""
+    listed = f"Known datacenters: {', '.join(known[:DATACENTERS_MAX])}{more}."
+    if not wanted or wanted in known:  # the request may have been passed on to the primary datacenter
+        which = f"{wanted}, or of its primary datacenter," if wanted else "the primary datacenter"
+        return one_line(f"No server of {which} can be reached. {listed} See: pyconsul members -wan")
+    found = get_close_matches(wanted.lower(), known, n=1)
+    return one_line(f"{listed} Did you mean -datacenter={found[0]}?" if found else listed)
+
+
 def leaderless(client: Client) -> str:
     """Why the cluster has no leader, and the remedy. Empty if it has one, or if the agent does not know."""
-    before, client.timeout_s = client.timeout_s, TIMEOUT_S
     try:
-        diagnosis = client.get("/v1/status/leaderless").json_object()
+        with lookup_client(client) as lookup:
+            diagnosis = lookup.get("/v1/status/leaderless").json_object()
     except StatusError as error:
         return NO_SERVER if "No known Consul servers" in str(error) else ""  # or it is Consul, or an older agent
     except ClientError:
         return ""
-    finally:
-        client.timeout_s = before
     command = f":\n{INDENT}{diagnosis['Command']}" if diagnosis["Command"] else ""
     return f"{diagnosis['Cause']} {diagnosis['Remedy']}{command}".strip()
 
@@ -105,16 +176,8 @@ def _token_source(context: Context) -> str:
     return given[0] if given else "the agent's configuration"
 
 
-def of_empty_result(context: Context) -> str:
-    """The hint for a last response that was empty because of ACL filtering."""
-    client = context.last_client
-    response = client.latest if client is not None else None
-    if client is None or response is None:
-        return ""
-    if not (
-        response.status == 404 or response.body.strip() in (b"[]", b"{}", b"null") or NO_CHANGES in response.body[:200]
-    ):
-        return ""
+def hidden_results(client: Client, response: Answer) -> str:
+    """The note that ACLs have filtered a response; for a request without a token, agents do not say so."""
     if response.headers.get("x-consul-results-filtered-by-acls") == "true":
         return LEFT_OUT
     denied = response.headers.get("x-consul-default-acl-policy") == "deny"

@@ -151,7 +151,7 @@ def _run(command: Command, words: list[str], io: Io, environ: Mapping[str, str])
         if context.last_client is not None and io.stderr.isatty():
             from pyconsul_cli import hints
 
-            context.hint(hints.of_empty_result(context))
+            context.hint(hints.of_result(context))
         return code
     except CommandError as error:
         _report_error(context, error, words)
@@ -168,7 +168,9 @@ def _run(command: Command, words: list[str], io: Io, environ: Mapping[str, str])
 
 
 def _report_error(context: Context, error: CommandError, words: list[str]) -> None:
-    text = message = str(error)
+    from pyconsul_cli import hints
+
+    text = message = hints.reworded(context, error) if context.io.stderr.isatty() else str(error)
     if error.with_help:
         shown = _help(context.command.name, width_of(context.io.stderr, context.environ))
         text = f"{message}\n\n{shown}" if message else shown
@@ -177,8 +179,6 @@ def _report_error(context: Context, error: CommandError, words: list[str]) -> No
     context.io.stdout.flush()
     context.err(text)
     if context.io.stderr.isatty():
-        from pyconsul_cli import hints
-
         if error.with_help and message:
             context.err(f"\n{message}")  # the help has scrolled it away
         context.hint(hints.of_error(context, error, words))

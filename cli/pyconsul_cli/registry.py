@@ -29,7 +29,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "acl role read": ("acl_role", "Show a role"),
     "acl role update": ("acl_role", "Change a role"),
     "acl set-agent-token": ("acl_bootstrap", "Set a token that the agent itself uses"),
-    "acl token clone": ("acl_token", "Create another token with the same rights"),
+    "acl token clone": ("acl_token", "Create another token with the same permissions"),
     "acl token create": ("acl_token", "Create a token"),
     "acl token delete": ("acl_token", "Revoke a token"),
     "acl token list": ("acl_token", "List the tokens"),
@@ -44,8 +44,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "config list": ("config_entries", "List the config entries of a kind"),
     "config read": ("config_entries", "Show a config entry"),
     "config write": ("config_entries", "Create or replace a config entry"),
-    "connect ca get-config": ("connect_ca", "Show the configuration of the authority for services"),
-    "connect ca set-config": ("connect_ca", "Change the configuration of the authority for services"),
+    "connect ca get-config": ("connect_ca", "Show the configuration of the CA for services"),
+    "connect ca set-config": ("connect_ca", "Change the configuration of the CA for services"),
     "debug": ("debug", "Collect facts about an agent for a bug report"),
     "debug wal": ("debug", "Show what the log in a data directory holds"),
     "docker check": ("docker_check", "Find and cure what is damaged in the networks that Docker keeps here"),
@@ -58,6 +58,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "event": ("event", "Send an event to the agents"),
     "exec": ("exec_", "Run a command on many nodes"),
     "force-leave": ("leave", "Tell the cluster that a failed node has left"),
+    "health": ("health", "List the failing health checks of the cluster"),
     "info": ("info", "Show the agent's figures about itself"),
     "intention check": ("intention", "Tell whether a service may connect to another"),
     "intention create": ("intention", "Allow or deny connections between services"),
@@ -119,7 +120,7 @@ GROUPS: dict[str, tuple[str, str]] = {
     "acl binding-rule": ("Manage what logins get", "Binding rules say what those get who log in."),
     "acl policy": ("Manage policies", "Policies hold the rules that say what a token may do."),
     "acl role": ("Manage roles", "Roles are sets of policies and identities under one name."),
-    "acl token": ("Manage tokens", "Requests carry a token to get their rights."),
+    "acl token": ("Manage tokens", "Requests carry a token to get their permissions."),
     "catalog": (
         "Look into the catalog of nodes and services",
         "Lists what the servers know about nodes, services and datacenters.",
@@ -165,8 +166,8 @@ GROUPS: dict[str, tuple[str, str]] = {
         "Saves the replicated state to a file, shows what such a file holds, and restores it.",
     ),
     "tls": ("Make certificates", "Makes a certificate authority and certificates for agents and the command line."),
-    "tls ca": ("Make a certificate authority", "Makes the authority that signs the certificates of a cluster."),
-    "tls cert": ("Make certificates", "Makes certificates that are signed by the authority of a cluster."),
+    "tls ca": ("Make a certificate authority", "Makes the CA that signs the certificates of a cluster."),
+    "tls cert": ("Make certificates", "Makes certificates that are signed by the CA of a cluster."),
 }
 """Purpose in one line, and the text of the help."""
 

@@ -39,8 +39,8 @@ recordings of it.
 - `-format=json` for every list. On a terminal: colours (unless `NO_COLOR` is set), a remedy with each error, and a
   question before `kv delete -recurse` deletes everything.
 - Suggestions for mistyped commands; completion for bash, zsh and fish.
-- `cluster up`, `debug wal`, `docker check`, `docker-network`, `doctor`, `migrate`, `secure`, `snapshot drill`,
-  `systemd`.
+- `cluster up`, `debug wal`, `docker check`, `docker-network`, `doctor`, `health`, `migrate`, `secure`,
+  `snapshot drill`, `systemd`.
 - Only their owner can read snapshot files, because they hold the secrets of tokens. Consul lets everybody read them.
 - A slash at the end of an agent's address does no harm.
 - `lock` kills its child process when it is killed itself, or when it could not renew its session within the TTL.

@@ -11,6 +11,7 @@ from typing import Any
 from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, RetryError
+from pyconsul.gossip.join_remedy import join_remedy
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
@@ -149,9 +150,10 @@ class RetryJoin:
             # Not for lookups, since clouds limit the rate of requests.
             pause = self._interval_seconds if lookup else min(self._interval_seconds, float(attempt))
             error = join_error_text(errors).strip() if addresses else "No servers to join"
-            logger.warning(
-                "Join cluster failed, will retry", extra=pairs(cluster=name, retry_interval=f"{pause:g}s", error=error)
-            )
+            fields = {"cluster": name, "retry_interval": f"{pause:g}s", "error": error}
+            if remedy := join_remedy(error, name == "WAN"):
+                fields["remedy"] = f"{remedy.text}: -retry-join{'-wan' if remedy.wan else ''}={remedy.host}"
+            logger.warning("Join cluster failed, will retry", extra=pairs(**fields))
             await asyncio.sleep(pause)
             if self._is_over():
                 return

@@ -53,7 +53,7 @@ DEV_PREFIX = "pyconsul-dev-"
 START_HINTS = {
     "address already in use": "another process listens there: stop it, or choose another address or port",
     "cannot assign requested address": "this host has no such address: give one of its own (-bind, -client)",
-    "permission denied": "ports below 1024 and other users' files need rights: choose others, or run as their owner",
+    "permission denied": "ports below 1024 and other users' files need privileges: choose others, or run as the owner",
 }
 """Remedies for errors of the operating system, by their text."""
 
@@ -73,8 +73,11 @@ def run(argv: Sequence[str]) -> int:
         raise
     except PyconsulError as error:
         _print_error(f"==> {error}")
-        if str(error) == NO_DATA_DIR and sys.stderr.isatty():  # scripts get only Consul's message
-            _print_error(DATA_DIR_HINT)
+        if sys.stderr.isatty():  # scripts get only Consul's message
+            from pyconsul.config.key_hints import key_hints
+
+            if hint := DATA_DIR_HINT if str(error) == NO_DATA_DIR else key_hints(str(error)):
+                _print_error(hint)
         return 1
     try:
         return _run(argv, config, data_dir)

@@ -41,6 +41,7 @@ ROBOTS = b"User-agent: *\nDisallow: /\n"
 NO_ENDPOINT = "Invalid URL path: not a recognized HTTP API endpoint\n"
 NO_API_PATH = "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"
 NO_UI = "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart."
+UI_IS_OFF = "The web UI is off. Start the agent with -ui, or set ui_config.enabled = true.\n"
 BLOCKED = "Endpoint is blocked by agent configuration"
 NO_COORDINATES = "Coordinate support disabled"
 DISCOVERY = (b"/v1/catalog/", b"/v1/health/")
@@ -259,7 +260,15 @@ class App:
                     return Response(200, ROBOTS, TEXT_HEAD)
         elif path == b"/":
             return text_response(200, NO_UI)
-        return text_response(404, NO_ENDPOINT if b"/v1/" in path else NO_API_PATH)
+        return text_response(404, (NO_ENDPOINT if b"/v1/" in path else NO_API_PATH) + self._ui_remedy(path))
+
+    def _ui_remedy(self, path: bytes) -> str:
+        """A further line for someone who looks for the web UI where it is not."""
+        if not (path + b"/").startswith((b"/ui/", self.api.ui_path)) or path.startswith(b"/v1/"):
+            return ""
+        if not self._ui_enabled():
+            return UI_IS_OFF
+        return f"The web UI is at {to_text(self.api.ui_path)}\n" if self.api.ui_handler is not None else ""
 
     def _ui_enabled(self) -> bool:
         return self.api.config.ui.is_served or self.api.config.dev

@@ -1,19 +1,32 @@
-"""Hints for connection errors, as exception notes that tracebacks and logs print below the error."""
+"""Hints for errors, as exception notes that tracebacks and logs print below the error."""
 
 from __future__ import annotations
 
-from pyconsul.client.http.errors import RequestError
+from pyconsul.client.http.errors import RequestError, StatusError
 from pyconsul.client.http.settings import Settings
 
-UNKNOWN_AUTHORITY = ("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
-NAME_IT = 'Name the authority that signed the agent\'s certificate: ca_file="ca.pem", or CONSUL_CACERT'
+UNKNOWN_CA = ("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
+NAME_IT = 'Name the CA that signed the agent\'s certificate: ca_file="ca.pem", or CONSUL_CACERT'
+STATUS_REMEDIES = {
+    b"ACL support disabled": "Access control is off. To switch it on, set acl { enabled = true } on all agents",
+    b"No path to datacenter": "Check the name of the datacenter: pyconsul catalog datacenters lists the known ones",
+    b"no change in the history": "A folder, or all keys that begin alike, need recurse=True",
+}
+"""By a part of the response's body."""
 
 
 def with_remedy(error: RequestError, settings: Settings) -> RequestError:
-    if any(each in str(error) for each in UNKNOWN_AUTHORITY):
+    if any(each in str(error) for each in UNKNOWN_CA):
         error.add_note(NAME_IT)
     elif error.refused and settings.with_usual_port:
         error.add_note(f"The port is missing: {settings.with_usual_port}")
+    return error
+
+
+def with_status_remedy(error: StatusError) -> StatusError:
+    for text, remedy in STATUS_REMEDIES.items():
+        if text in error.body:
+            error.add_note(remedy)
     return error
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.http.redirects import require_clean
-from pyconsul.client.remedies import with_notes
+from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
 
 PAUSE_FIRST_S = 0.1
@@ -37,7 +37,7 @@ class PermissionDenied(StatusError):
 
 
 def status_error(answer: Answer) -> StatusError:
-    return (PermissionDenied if answer.status == 403 else StatusError)(answer.status, answer.body)
+    return with_status_remedy((PermissionDenied if answer.status == 403 else StatusError)(answer.status, answer.body))
 
 
 class Requests:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.errors import ClientError, RequestError
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import Command, CommandError, Context
 
@@ -20,6 +20,7 @@ def run(context: Context) -> int:
         except ClientError as error:
             last_error = error
             context.err(f"Error joining address '{address}': {error}")
+            context.hint(_remedy(context, error))
         else:
             joined += 1
             warnings += response.warnings
@@ -29,6 +30,16 @@ def run(context: Context) -> int:
     for warning in dict.fromkeys(warnings):
         context.hint(f"But the others do not know this agent. {warning}.")
     return 0
+
+
+def _remedy(context: Context, error: ClientError) -> str:
+    from pyconsul.gossip.join_remedy import join_remedy
+    from pyconsul_cli.hint_tools import command_line
+
+    remedy = None if isinstance(error, RequestError) else join_remedy(str(error), context.flags.boolean("wan"))
+    if remedy is None:
+        return ""
+    return f"{remedy.text}:\n{command_line(context, ['-wan'] if remedy.wan else [], [remedy.host], without=('wan',))}"
 
 
 COMMANDS = {

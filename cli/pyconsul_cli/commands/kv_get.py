@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from pyconsul.client.http.client import Answer, Client, Query
 
 LABEL_WIDTH = 17
-EXACT = "To keep its exact bytes:\n    pyconsul kv get -base64 {} | base64 -d > FILE"
 
 
 def one_key_argument(context: Context) -> str:
@@ -78,7 +77,10 @@ def run(context: Context) -> int:
         shown = _printable_value(context, entries[0])
         context.out(shown)
         if not flags.boolean("base64") and shown != value_of(entries[0]):
-            context.hint(EXACT.format(key))
+            from pyconsul_cli.hint_tools import command_line
+
+            line = command_line(context, ["-base64"], [key], without=("base64",))
+            context.hint(f"To keep its exact bytes:\n{line} | base64 -d > FILE")
     return 0
 
 

@@ -129,12 +129,13 @@ def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
     hosts: dict[str, str] = {}
     for text in flags.strings(flag):
         name, _, address = text.partition("=")
-        if not is_host_name(name):
-            raise CommandError(f"-{flag} {text}: a name has letters, digits and dashes, {NAME_MAX} at most")
         try:
             ip_address(address)
         except ValueError:
-            raise CommandError(f"-{flag} {text}: there is no IP address after the name. Example: {EXAMPLE}") from None
+            what = "there is no IP address after the name" if is_host_name(name) else "write NAME=ADDRESS"
+            raise CommandError(f"-{flag} {text}: {what}. Example: {EXAMPLE}") from None
+        if not is_host_name(name):
+            raise CommandError(f"-{flag} {text}: a name has letters, digits and dashes, {NAME_MAX} at most")
         _check_free(flag, name, address, hosts)
         hosts[name] = address
     return hosts
@@ -232,7 +233,7 @@ def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
     _print_history(context, folder, hosts)
     context.out(f"\n{token_text(folder)}\n")
     context.out(f"To use the cluster from here:  . {folder.path}/use.sh")
-    context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
+    context.out(f"Its web UI:    {folder.url(next(iter(hosts)))}/ui/")
 
 
 def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str]) -> None:

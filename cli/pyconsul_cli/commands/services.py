@@ -8,6 +8,7 @@ from pyconsul.codec.go_flags import INT, PAIRS, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_int
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.output import to_json
 
 TYPE_CHECKING = False
@@ -101,8 +102,8 @@ def _from_files(context: Context, flag: str) -> list[Mapping[str, Any]]:
         sources = from_files(context.args)
     except ConfigError as error:
         names = [argument for argument in context.args if not os.path.exists(argument)]
-        hint = f"To name a service instead of a file:\n    pyconsul {context.command.name} {flag}="
-        raise CommandError(f"Error: {error}", hint=hint + names[0] if names else "") from error
+        line = command_line(context, [f"{flag}={names[0]}"], []) if names else ""
+        raise CommandError(f"Error: {error}", hint=line and f"To name a service instead of a file:\n{line}") from error
     for warning in sources.warnings:
         context.err(warning)
     services = sources.tree.get("services") or []

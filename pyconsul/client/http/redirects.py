@@ -19,11 +19,15 @@ _OTHER_WAYS = ". A key with such a name is reached by a transaction (PUT /v1/txn
 def require_clean(path: str) -> None:
     """Raises ClientError for a path that agents take for another."""
     cleaned = clean_path(path)
-    if cleaned != path:
-        other_ways = _OTHER_WAYS if path.startswith(_OF_KEYS) else ""
-        raise ClientError(
-            f"agents take {path} for {cleaned}, so nothing was sent. If you mean that, write it so{other_ways}"
-        )
+    if cleaned == path:
+        return
+    key = path.split("/", 3)[3] if path.startswith(_OF_KEYS) else ""
+    why = "a key does not begin with a slash: " if key.startswith("/") else ""
+    meant = f"write {cleaned.split('/', 3)[3]!r}" if why and cleaned.startswith(_OF_KEYS) else "write it so"
+    raise ClientError(
+        f"{why}agents take {path} for {cleaned}, so nothing was sent. If you mean that, {meant}"
+        f"{_OTHER_WAYS if key else ''}"
+    )
 
 
 def require_followable(method: str, path: str, status: int, location: str) -> None:

@@ -116,3 +116,13 @@ async def test_every_source_gets_its_retries(monkeypatch: pytest.MonkeyPatch) ->
     network = Network(monkeypatch, set(), find=[slowly] * 3)
     await network.run("a", "exec=find", retry_max=2)
     assert (network.results["find"], network.gave_up) == ([], 1)
+
+
+async def test_the_log_names_the_remedy_for_a_wrong_port(caplog: pytest.LogCaptureFixture) -> None:
+    async def join(addresses: Sequence[str]) -> tuple[int, list[str]]:
+        return 0, ["Failed to join [::1]:8500: unexpected message type 72 on a stream"]
+
+    pool: Any = SimpleNamespace(join=join)
+    await RetryJoin(pool, ["[::1]:8500"], 0.0, 1, logging.getLogger("test"), lambda: None, "WAN").run()
+    [warning] = [str(vars(record)) for record in caplog.records if record.levelno == logging.WARNING]
+    assert "8500 is the HTTP port" in warning and "-retry-join-wan=::1" in warning

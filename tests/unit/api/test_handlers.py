@@ -498,6 +498,10 @@ async def test_agent_and_operator() -> None:
 
 async def test_the_root_and_the_page() -> None:
     assert (await Site().ask("GET", "/")).body.startswith(b"Consul Agent: UI disabled.")
+    for path, is_ui in (("/ui", True), ("/ui/dc1/kv", True), ("/uix", False)):
+        missing = await Site().ask("GET", path)
+        assert missing.status == 404 and missing.body.startswith(b"Invalid URL path: if attempting")
+        assert (b"Start the agent with -ui" in missing.body) is is_ui
     site = Site(agent_config(ui_config={"enabled": True}))
     assert b"Location: /ui/\r\n" in (await site.ask("GET", "/")).head
     assert (await site.ask("GET", "/ui/")).status == 404

@@ -26,12 +26,13 @@ class AtTerminal(Protocol):
 
 
 class CannedAgent:
-    """Answers by method and path without query. ``requests``: what was asked, as ``METHOD target``.
-    ``more_headers``: in every answer.
+    """Answers by method and path, which may be followed by ``?`` and the name of one parameter; else ``otherwise``.
+    ``requests``: what was asked, as ``METHOD target``. ``more_headers``: in every answer.
     """
 
     def __init__(self) -> None:
         self.answers: dict[str, tuple[int, bytes]] = {}
+        self.otherwise = 404, b""
         self.requests: list[str] = []
         self.headers: list[dict[str, str]] = []
         self.bodies: list[bytes] = []
@@ -46,8 +47,10 @@ class CannedAgent:
                 agent.requests.append(f"{self.command} {self.path}")
                 agent.headers.append({name.lower(): value for name, value in self.headers.items()})
                 agent.bodies.append(self.rfile.read(int(self.headers.get("Content-Length", 0))))
-                key = f"{self.command} {self.path.partition('?')[0]}"
-                status, body = agent.answers.get(key, (404, b""))
+                path, _, query = self.path.partition("?")
+                keys = [f"{self.command} {path}?{pair.partition('=')[0]}" for pair in query.split("&")]
+                keys.append(f"{self.command} {path}")
+                status, body = next((agent.answers[key] for key in keys if key in agent.answers), agent.otherwise)
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(body)))
                 self.send_header("X-Consul-Index", "7")

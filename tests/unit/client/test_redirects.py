@@ -55,3 +55,16 @@ def test_the_refusal_names_both_paths(send: Send, agent: CannedAgent) -> None:
     with pytest.raises(pyconsul.ClientError, match="agents take /v1/kv/app// for /v1/kv/app/, so"):
         send("DELETE", "/v1/kv/app//")
     assert agent.requests == []
+
+
+def test_a_key_does_not_begin_with_a_slash(send: Send) -> None:
+    with pytest.raises(pyconsul.ClientError, match=r"^a key does not begin with a slash: .* write 'a'"):
+        send("PUT", "/v1/kv//a")
+
+
+def test_a_refusal_has_its_remedy_as_a_note(send: Send, agent: CannedAgent) -> None:
+    agent.says("PUT /v1/acl/bootstrap", b"ACL support disabled", 401)
+    with pytest.raises(pyconsul.StatusError) as refused:
+        send("PUT", "/v1/acl/bootstrap")
+    assert str(refused.value) == "Unexpected response code: 401 (ACL support disabled)"
+    assert "acl { enabled = true }" in refused.value.__notes__[0]

@@ -9,7 +9,7 @@ from pyconsul.config.schema import SERVED, leaves
 
 def test_rows() -> None:
     page = reference()
-    assert "| `ports.http` | int | `8500` | Port of the HTTP API and the web page; -1 is off. |" in page
+    assert "| `ports.http` | int | `8500` | Port of the HTTP API and the web UI; -1 is off. |" in page
     assert "| `check.interval` | duration |  |" in page
     assert "| `service.checks` | checks |  |" in page
     assert "| `-non-voting-server` | `read_replica` |" in page

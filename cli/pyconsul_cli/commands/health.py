@@ -1,0 +1,144 @@
+"""``pyconsul health``: the failing health checks of a datacenter."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from pyconsul.codec.go_flags import BOOL, STRING, Flag
+from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
+from pyconsul_cli.commands.maint import NODE_CHECK, SERVICE_CHECK
+from pyconsul_cli.hint_tools import command_line, start_of
+from pyconsul_cli.hints import hidden_results
+from pyconsul_cli.terminal import INDENT, one_line
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from pyconsul.client.http.client import Answer, Client
+
+    Check = dict[str, Any]
+
+FAILING = 2
+CRITICAL, WARNING, MAINTENANCE = STATES = ("critical", "warning", "maintenance")
+"""The worst first."""
+HEADER = ("Status", "Service", "Node", "Check", "Output")
+OUTPUT_MAX = 160
+"""Characters of a check's output in the table."""
+
+
+def run(context: Context) -> int:
+    flags = context.flags
+    if context.args:
+        line = command_line(context, [f"-service={context.args[0]}"], [], without=("service",))
+        raise CommandError(
+            f"Too many arguments (expected 0, got {len(context.args)})", hint=f"For one service:\n{line}"
+        )
+    as_json, status = context.wants_json(), flags.string("status")
+    if status not in ("", *STATES):
+        raise CommandError(f"Unknown status: {status}. Use one of {', '.join(STATES)}")
+    client = context.client()
+    with failing("Error querying health checks"):
+        checks, hidden = _read(client, flags.string("service"), flags.string("node"))
+    checks = [check for check in checks if check.get("Status") != "passing" and status in ("", _state(check))]
+    checks.sort(key=lambda check: (STATES.index(_state(check)), *_names(check)))
+    counts = Counter(map(_state, checks))
+    if as_json:
+        from pyconsul_cli.output import to_json
+
+        context.out(to_json([{**check, "Maintenance": _state(check) == MAINTENANCE} for check in checks]))
+    elif not checks:
+        which = "that the token may see " if hidden else ""
+        context.out(f"No check {which}{f'has the status {status}' if status else 'fails'}.")
+    else:
+        _print(context, checks)
+        context.hint(", ".join(f"{count:,} {state}" for state, count in counts.items()))
+    if hidden:
+        context.err(hidden)
+    return FAILING if counts[CRITICAL] or counts[WARNING] else 0
+
+
+def _read(client: Client, service: str, node: str) -> tuple[list[Check], str]:
+    """The checks, and the note if ACLs hide some. Raises ClientError, and CommandError if there is nothing to judge:
+    a mistyped name or a missing token must not pass for good health.
+    """
+    if service:  # an instance also fails by the checks of its node
+        response = client.get(f"/v1/health/service/{service}")
+        instances = [each for each in response.json_objects() if node.lower() in ("", each["Node"]["Node"].lower())]
+        _require(bool(instances), f"instance of {service}" + (f" on {node}" if node else ""), client, response)
+        checks = list({(c["Node"], c["CheckID"]): c for each in instances for c in each["Checks"] or ()}.values())
+    elif node:
+        response = client.get(f"/v1/health/node/{node}")
+        checks = response.json_objects()
+        _require(bool(checks) or _has_nodes(client, f"/v1/catalog/node/{node}"), f"node {node}", client, response)
+    else:
+        response = client.get("/v1/health/state/any", [("filter", 'Status != "passing"')])
+        checks = response.json_objects()
+        _require(bool(checks) or _has_nodes(client, "/v1/catalog/nodes"), "node", client, response)
+    return checks, hidden_results(client, response)
+
+
+def _has_nodes(client: Client, path: str) -> bool:
+    return b'"Node"' in start_of(client, path)
+
+
+def _require(is_found: bool, what: str, client: Client, response: Answer) -> None:
+    if not is_found:
+        raise CommandError(one_line(f"Error! No {what} is found. {hidden_results(client, response)}".strip()))
+
+
+def _state(check: Check) -> str:
+    """A status that Consul does not define counts as critical."""
+    if check["CheckID"] == NODE_CHECK or check["CheckID"].startswith(SERVICE_CHECK):
+        return MAINTENANCE
+    return WARNING if check.get("Status") == WARNING else CRITICAL
+
+
+def _names(check: Check) -> tuple[str, str, str]:
+    """Service, node and check. Checks of nodes sort first: they are often the cause of the others."""
+    name, instance = check.get("ServiceName") or "", check.get("ServiceID") or ""
+    return name if instance == name else f"{name} ({instance})", check["Node"], check.get("Name") or check["CheckID"]
+
+
+def _output(check: Check) -> str:
+    """For maintenance, its reason."""
+    return str(check.get("Notes" if _state(check) == MAINTENANCE else "Output") or "").strip()
+
+
+def _print(context: Context, checks: list[Check]) -> None:
+    rows, lines = [HEADER], []
+    for check in checks:
+        service, node, name = _names(check)
+        if context.flags.boolean("detailed"):
+            lines.append(f"{_state(check)}: {name}, {f'of {service} ' if service else ''}on {node}")
+            lines += [INDENT + line.expandtabs() for line in _output(check).splitlines()]
+        else:
+            output = " ".join(_output(check).split())
+            short = output if len(output) <= OUTPUT_MAX else f"{output[:OUTPUT_MAX]}…"
+            rows.append((_state(check), service or "-", node, name, short or "-"))
+    if lines:
+        context.lines(lines)
+    else:
+        context.table(rows)
+
+
+COMMANDS = {
+    "health": Command(
+        run,
+        sets="CSN",
+        flags=(
+            Flag("detailed", BOOL, "Show each check's whole output, line by line."),
+            FORMAT_FLAG,
+            Flag("node", STRING, "Only the checks on this node.", value_name="name"),
+            Flag("service", STRING, "Only the checks of this service, and of the nodes it runs on.", value_name="name"),
+            Flag(
+                "status", STRING, "Only the checks in this state: critical, warning or maintenance.", value_name="state"
+            ),
+        ),
+        about="Lists the failing health checks of the datacenter with service, node and output: critical ones first, "
+        "then warnings, then maintenance with its reason. It says on stderr if the token may not see all of them.\n\n"
+        "It exits with 2 when a listed check is critical or warns, and with 0 when none does: maintenance is no "
+        "failure. It exits with 1 when the agent cannot be asked, or the service or node is not found.",
+        examples=("health", "health -service=web -detailed", "health -status=critical -format=json"),
+    )
+}

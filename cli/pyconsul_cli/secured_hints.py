@@ -1,0 +1,63 @@
+"""The hint for a refused connection where there is a secured cluster, whose agents serve only HTTPS."""
+
+from __future__ import annotations
+
+import os
+from itertools import chain
+from pathlib import Path
+from shlex import quote
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import RequestError
+from pyconsul.client.http.settings import Settings
+from pyconsul.codec.host_port import join_host_port
+from pyconsul_cli.secured_files import HTTPS_PORT, SHELL
+from pyconsul_cli.terminal import INDENT
+
+HTTP_PORT = 8500
+TIMEOUT_S = 1.0
+SCRIPTS = ("use.sh", "*/use.sh", "*/secured/use.sh")
+"""Where ``secure`` and ``cluster up -secure`` leave their script, seen from the working directory."""
+HEADS = (b"# Lets the commands of this shell use the cluster", b'# Made by "pyconsul secure"')
+
+
+def of_secured_cluster(settings: Settings, nobody_listens: str) -> str:
+    """Empty if there is no sign of one. ``nobody_listens``: the usual hint, for when only its files are found."""
+    if settings.scheme != "http" or settings.port != HTTP_PORT:
+        return ""
+    url = f"https://{join_host_port(settings.host, HTTPS_PORT)}"
+    scripts = "".join(f"\n{INDENT}. {quote(script)}" for script in _scripts())
+    if not _serves_https(url):
+        return f"{nobody_listens} To use the secured cluster whose files are here:{scripts}" if scripts else ""
+    found = f"No agent listens at this address, but one serves HTTPS at port {HTTPS_PORT}."
+    if scripts:
+        return f"{found} To use a secured cluster:{scripts}"
+    return f"{found} Run '. secured/use.sh' from pyconsul secure, or give -http-addr={quote(url)} and -ca-file."
+
+
+def _serves_https(url: str) -> bool:
+    """The request carries no token, because the certificate is not verified."""
+    with Client(Settings(url)) as client:
+        client.settings.verify = False
+        client.timeout_s = TIMEOUT_S
+        try:
+            return "x-consul-default-acl-policy" in client.request("GET", "/v1/status/leader").headers
+        except RequestError as error:
+            return "remote error: tls:" in str(error)  # it wants a client certificate
+
+
+def _scripts() -> list[str]:
+    """Only those of this user or root: the user is told to run them."""
+    found = []
+    for path in chain(*(sorted(Path().glob(pattern)) for pattern in SCRIPTS), [Path("/", SHELL)]):
+        try:
+            if path.is_file() and path.stat().st_uid in (0, os.getuid()) and path.read_bytes().startswith(HEADS):
+                found.append(str(path) if path.is_absolute() or _is_plain(path) else f"./{path}")
+        except OSError:
+            continue  # another user's folder
+    return [name for name in found if name.isprintable()]
+
+
+def _is_plain(path: Path) -> bool:
+    """A shell looks for a name without a slash in PATH, and takes a dash for an option."""
+    return len(path.parts) > 1 and not path.parts[0].startswith("-")

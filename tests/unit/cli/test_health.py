@@ -1,0 +1,93 @@
+"""``pyconsul health``."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from pyconsul_cli.hints import LEFT_OUT, NO_TOKEN
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
+
+ANY = "GET /v1/health/state/any"
+
+
+def check(node: str, status: str, service: str = "", **more: str) -> dict[str, Any]:
+    fields = {"Node": node, "CheckID": f"c{service}", "Name": "alive", "Status": status, "Notes": "", "Output": ""}
+    return {**fields, "ServiceName": service, "ServiceID": service, **more}
+
+
+PLANNED = check("n1", "critical", "db", CheckID="_service_maintenance:db", Name="Maintenance", Notes="new disk")
+CHECKS = [
+    PLANNED,
+    check("n1", "warning", "api", Output="slow"),
+    check("n2", "critical", "web", ServiceID="web-4", Output="HTTP 500\r\n\tat \x1b[2Jmain\n"),
+    check("n3", "critical", Output="x" * 4096),
+]
+
+
+def test_the_worst_come_first(run: Run, agent: CannedAgent) -> None:
+    agent.says(ANY, CHECKS)
+    code, stdout, stderr = run("health", environ=agent.environ)
+    assert (code, stderr) == (2, "")
+    assert stdout.splitlines() == [
+        "Status       Service      Node  Check        Output",
+        f"critical     -            n3    alive        {'x' * 160}…",
+        "critical     web (web-4)  n2    alive        HTTP 500 at \\x1b[2Jmain",
+        "warning      api          n1    alive        slow",
+        "maintenance  db           n1    Maintenance  new disk",
+    ]
+    detailed = run("health", "-detailed", "-status=critical", environ=agent.environ)[1]
+    assert detailed.splitlines()[1:] == [
+        f"    {'x' * 4096}",
+        "critical: alive, of web (web-4) on n2",
+        "    HTTP 500",
+        "            at \\x1b[2Jmain",
+    ]
+    listed = json.loads(run("health", "-format=json", "-datacenter=dc2", environ=agent.environ)[1])
+    assert listed == [{**each, "Maintenance": each is PLANNED} for each in reversed(CHECKS)]
+    assert agent.requests[-1].startswith(ANY) and "dc=dc2" in agent.requests[-1]
+
+
+@pytest.mark.parametrize(
+    ("checks", "flags", "code", "last"),
+    [
+        ([], "", 0, "No check fails."),
+        ([], "-format=json", 0, "[]"),
+        (CHECKS[:1], "", 0, "new disk"),
+        (CHECKS[:2], "", 2, "new disk"),
+        (CHECKS[:2], "-status=critical", 0, "No check has the status critical."),
+        ([], "-status=passing", 1, "Use one of critical, warning, maintenance"),
+        ([], "-service=wbe", 1, "No instance of wbe is found."),
+        ([], "-node=n9", 1, "No node n9 is found."),
+        ([], "-node=unchecked", 0, "No check fails."),
+    ],
+)
+def test_exit_codes(run: Run, agent: CannedAgent, checks: list[Any], flags: str, code: int, last: str) -> None:
+    agent.otherwise = 200, b"null"
+    agent.says(ANY, checks)
+    agent.says("GET /v1/catalog/nodes", [{"Node": "n1"}])
+    agent.says("GET /v1/catalog/node/unchecked", {"Node": {}})
+    got, stdout, stderr = run("health", *flags.split(), environ=agent.environ)
+    assert got == code and (stdout + stderr).endswith(f"{last}\n")
+
+
+def test_a_service_fails_with_its_node(run: Run, agent: CannedAgent) -> None:
+    down = check("n1", "critical", Output="Agent not live")
+    on_n1 = {"Node": {"Node": "n1"}, "Checks": [down, check("n1", "passing", "web")]}
+    agent.says("GET /v1/health/service/web", [on_n1, on_n1, {"Node": {"Node": "n2"}, "Checks": []}])
+    code, stdout, _ = run("health", "-service=web", environ=agent.environ)
+    assert (code, stdout.splitlines()[1:]) == (2, ["critical  -        n1    alive  Agent not live"])
+    assert run("health", "-service=web", "-node=N2", environ=agent.environ) == (0, "No check fails.\n", "")
+
+
+def test_what_the_token_hides_is_no_good_health(run: Run, at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    agent.otherwise = 200, b"[]"
+    agent.more_headers = {"X-Consul-Default-Acl-Policy": "deny"}
+    assert run("health", environ=agent.environ) == (1, "", f"Error! No node is found. {NO_TOKEN}\n")
+    agent.says("GET /v1/catalog/nodes", [{"Node": "n1"}])
+    agent.more_headers["X-Consul-Results-Filtered-By-ACLs"] = "true"
+    said = "No check that the token may see fails.\n"
+    assert run("health", "-token=a", environ=agent.environ) == (0, said, f"{LEFT_OUT}\n")
+    assert at_terminal("health", "-token=a", environ=agent.environ) == (0, f"{said}{LEFT_OUT}\n")

@@ -1,0 +1,223 @@
+"""Hints at a terminal that name the remedy, and look before they claim something."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from pyconsul.client.http.settings import Settings
+from pyconsul_cli import secured_hints
+from pyconsul_cli.hints import ACLS_ARE_OFF, NOBODY_LISTENS
+from pyconsul_cli.kv_hints import NO_HISTORY
+from pyconsul_cli.registry import COMMANDS, load
+from pyconsul_cli.secured import SecuredFolder
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
+from tests.unit.cli.test_at_terminal import one_line
+
+ID = "00000000-0000-0000-0000-000000000001"
+ARGUMENTS = {
+    "acl auth-method create": "-name=a -type=jwt",
+    "acl auth-method": "-name=a",
+    "acl binding-rule create": "-method=a -bind-type=role -bind-name=a",
+    "acl binding-rule": f"-id={ID}",
+    "acl policy": "-name=a",
+    "acl role create": "-name=a -policy-name=a",
+    "acl role update": f"-id={ID}",
+    "acl role": "-name=a",
+    "acl set-agent-token": "agent a",
+    "acl token create": "-policy-name=a",
+    "acl token": f"-accessor-id={ID}",
+    "config write": "entry.json",
+    "config list": "-kind=mesh",
+    "config": "-kind=mesh -name=mesh",
+    "connect ca set-config": "-config-file=entry.json",
+    "event": "-name=a",
+    "exec": "true",
+    "intention match": "a",
+    "intention": "a b",
+    "kv import": '[{"key":"a"}]',
+    "kv": "a",
+    "lock": "a true",
+    "login": "-method=a -bearer-token-file=entry.json -token-sink-file=token",
+    "operator raft remove-peer": "-id=a",
+    "rtt": "a b",
+    "services register": "-name=a",
+    "services deregister": "-id=a",
+    "snapshot save": "saved",
+    "snapshot restore": "entry.json",
+    "watch": "-type=nodes",
+}
+"""What a command, or the commands of a group, need before they ask the agent."""
+RUN_FOR_EVER = ("snapshot agent", "docker-network")
+
+
+def line_of(name: str, *flags: str) -> list[str]:
+    group = "" if name.endswith(" list") else ARGUMENTS.get(name.rpartition(" ")[0], "")
+    return [*name.split(), *flags, *ARGUMENTS.get(name, group).split()]
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("entry.json").write_text('{"Kind": "mesh"}')
+
+
+def test_every_command_names_the_known_datacenters(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    agent.otherwise = 500, b"No path to datacenter"
+    agent.says("GET /v1/catalog/datacenters", ["dc1", "paris"])
+    names = [name for name in COMMANDS if "S" in load(name).sets and not name.startswith(RUN_FOR_EVER)]
+    names.remove("catalog datacenters")
+    shown = {name: at_terminal(*line_of(name, "-datacenter=pariss"), environ=agent.environ)[1] for name in names}
+    hint = "Known datacenters: dc1, paris. Did you mean -datacenter=paris?\n"
+    assert {name: text for name, text in shown.items() if not text.endswith(hint)} == {}
+    assert {asked for asked in agent.requests if "datacenters" in asked} == {"GET /v1/catalog/datacenters"}
+    shown_for_known = at_terminal("kv", "get", "-datacenter=paris", "a", environ=agent.environ)[1]
+    assert "No server of paris" in shown_for_known and "Did you mean" not in shown_for_known
+    agent.says("GET /v1/catalog/datacenters", b"<html>")
+    plain = "Error querying Consul agent: Unexpected response code: 500 (No path to datacenter)\n"
+    assert at_terminal("kv", "get", "-datacenter=x", "a", environ=agent.environ) == (1, plain)
+
+
+def test_every_acl_command_says_how_to_enable_acls(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    agent.otherwise = 401, b"ACL support disabled"
+    names = [name for name in COMMANDS if name.startswith(("acl", "log"))]
+    shown = {name: one_line(at_terminal(*line_of(name), environ=agent.environ)[1]) for name in names}
+    assert {name: text for name, text in shown.items() if not text.endswith(ACLS_ARE_OFF)} == {}
+
+
+def changes(*keys: str) -> dict[str, object]:
+    return {"Next": "", "Changes": [{"Key": key, "Index": 9} for key in keys]}
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "copy"),
+    [
+        ("kv get app", 1, "kv get -recurse app/"),
+        ("kv get -detailed /app/", 1, "kv get -detailed -recurse app/"),
+        ("kv delete app/", 0, "kv delete -recurse app/"),
+        ("kv delete -datacenter dc2 -token=s3 app", 0, "kv delete -token=TOKEN -datacenter=dc2 -recurse app/"),
+        ("kv delete -cas -modify-index=3 app", 0, "kv delete -recurse app/"),
+        ("kv history app", 0, "kv history app/"),
+        ("kv history -forget -yes app", 0, "kv history -forget app/"),
+        ("kv undo app -yes", 1, "kv undo -recurse app"),
+    ],
+)
+def test_a_folder_is_taken_for_a_key(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent, line: str, code: int, copy: str
+) -> None:
+    words = line.split()
+    for path in ("kv/app", "kv/app/", "history/app"):
+        agent.says(f"DELETE /v1/{path}", b"true")
+    agent.says("GET /v1/undo/app", b"there is no change in the history that could be undone", 404)
+    agent.says("GET /v1/history/app", changes())
+    agent.says("GET /v1/history/app/", changes())
+    plain_code, stdout, stderr = run(*words, environ=agent.environ)
+    assert (plain_code, len(agent.requests)) == (code, 1), "a script pays for no lookup"
+    nothing_below = at_terminal(*words, environ=agent.environ)
+    assert nothing_below[0] == code and "    pyconsul" not in nothing_below[1]
+    agent.says("GET /v1/kv/app/?keys", ["app/", "app/a"])
+    agent.says("GET /v1/history/app/", changes("app/a"))
+    agent.says("GET /v1/history/app?recurse", changes("app/a"))
+    shown_code, shown = at_terminal(*words, environ=agent.environ)
+    assert (shown_code, shown.splitlines()[-1]) == (code, f"    pyconsul {copy}")
+    assert run(*words, environ=agent.environ) == (code, stdout, stderr)
+    for lookup in ("kv/app/?keys", "history/app/", "history/app?recurse"):
+        agent.says(f"GET /v1/{lookup}", b"Permission denied", 403)
+    assert at_terminal(*words, environ=agent.environ) == nothing_below
+
+
+def test_a_key_in_a_hint_stays_one_argument(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    agent.says("GET /v1/kv/-a%20$%28b%29%27/", ["x"] * 100_000)
+    shown = at_terminal("kv", "get", "--", "-a $(b)'", environ=agent.environ)[1]
+    assert shlex.split(shown.splitlines()[-1]) == ["pyconsul", "kv", "get", "-recurse", "--", "-a $(b)'/"]
+
+
+def test_an_undo_points_to_keys_that_were_deleted_with_the_folder(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    plan = {"To": 8, "Index": 9, "Changes": [{"Key": "app/a", "Before": None, "After": {}}], "Left": []}
+    agent.says("GET /v1/undo/app/", plan)
+    agent.says("PUT /v1/undo/app/", plan)
+    agent.says("GET /v1/history/app", changes())
+    assert at_terminal("kv", "undo", "-yes", "app/", environ=agent.environ)[1].endswith("brought back: 1\n")
+    agent.says("GET /v1/history/app", changes("apple"))
+    code, shown = at_terminal("kv", "undo", "-yes", "app/", environ=agent.environ)
+    assert (code, shown.splitlines()[-1]) == (0, "    pyconsul kv undo -recurse -to=8 app")
+
+
+@pytest.mark.parametrize(("command", "flag", "path"), [("get", "-at", "history"), ("undo", "-to", "undo")])
+def test_a_moment_before_the_history(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent, command: str, flag: str, path: str
+) -> None:
+    line, reason = ("kv", command, f"{flag}=2h", "a"), "he history of keys begins at index 5 (2030-01-01T00:00:00Z)"
+    agent.says(f"GET /v1/{path}/a", f"t{reason}".encode(), 404)
+    hint = f"The earliest moment is {flag}=5. To list the changes since then:\n    pyconsul kv history a\n"
+    assert at_terminal(*line, environ=agent.environ) == (1, f"Error! T{reason}\n{hint}")
+    plain = f"Error querying Consul agent: Unexpected response code: 404 (t{reason})\n"
+    assert run(*line, environ=agent.environ) == (1, "", plain)
+    agent.says(f"GET /v1/{path}/a", b"Invalid URL path: not a recognized HTTP API endpoint\n", 404)
+    assert at_terminal(*line, environ=agent.environ)[1].endswith(f"{NO_HISTORY}\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "reason", "said", "copy"),
+    [
+        ("10.0.0.1:8301", "Member 'b' part of wrong datacenter 'paris'", "-datacenter=paris", "-wan 10.0.0.1"),
+        ("10.0.0.1:8302", "Member 'b.paris' is in a WAN pool: …", "between datacenters", "-wan 10.0.0.1"),
+        ("-wan 10.0.0.1:8301", "Member 'b' is not a server", "Name a server", "-wan 10.0.0.1"),
+        ("10.0.0.1:80", "unexpected message type 72 on a stream", "80 is the HTTP port", "10.0.0.1"),
+        ("10.0.0.1:80", "received invalid msgType (72), expected pushPullMsg (6)", "the HTTP port", "10.0.0.1"),
+        ("-wan 10.0.0.1:8300", "EOF", "RPC port. Name the gossip port; without a port, 8302", "-wan 10.0.0.1"),
+        ("10.0.0.1:8600", "read tcp 10.0.0.1:8600: i/o timeout", "usually the DNS port", "10.0.0.1"),
+        ("10.0.0.1:9300", "EOF", "does not answer gossip", "10.0.0.1"),
+        ("http://db.example:8500", "", "not the URL", "db.example"),
+        ("10.0.0.1:8301", "EOF", "", ""),
+        ("10.0.0.1:9301", "dial tcp 10.0.0.1:9301: connect: connection refused", "", ""),
+    ],
+)
+def test_a_join_of_the_wrong_pool_or_port(
+    at_terminal: AtTerminal, agent: CannedAgent, line: str, reason: str, said: str, copy: str
+) -> None:
+    address = line.split()[-1]
+    body = f"1 error occurred:\n\t* Failed to join {address}: {reason}\n\n"
+    agent.says(f"PUT /v1/agent/join/{address}", body.encode(), 500)
+    code, shown = at_terminal("join", *line.split(), environ=agent.environ)
+    assert code == 1 and said in one_line(shown)
+    assert [each for each in shown.splitlines() if "pyconsul" in each] == [f"    pyconsul join {copy}"] * bool(copy)
+
+
+@pytest.mark.parametrize("serves", [False, True])
+def test_a_secured_cluster_is_named_if_there_is_one(monkeypatch: pytest.MonkeyPatch, serves: bool) -> None:
+    monkeypatch.setattr(secured_hints, "_serves_https", lambda url: serves and url == "https://127.0.0.1:8501")
+    monkeypatch.setattr(secured_hints, "SHELL", "nonexistent")
+    Path("use.sh").write_text("echo something else\n")
+    hint = secured_hints.of_secured_cluster(Settings(), NOBODY_LISTENS)
+    assert ("-http-addr=https://127.0.0.1:8501" in hint) if serves else not hint
+    SecuredFolder.new(Path("my cluster"), "dc1", {"a": "127.0.0.1"}).write()
+    first, *scripts = secured_hints.of_secured_cluster(Settings(), NOBODY_LISTENS).splitlines()
+    assert ("serves HTTPS" in first, scripts) == (serves, ["    . 'my cluster/use.sh'"])
+    assert secured_hints.of_secured_cluster(Settings("127.0.0.1:8600"), NOBODY_LISTENS) == ""
+
+
+def test_commands_that_read_configuration_suggest_keys(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+    Path("a.hcl").write_text("bootstrap_expct = 3")
+    Path("web.json").write_text(json.dumps({"Name": "web", "Port": 80}))
+    hint = "bootstrap_expct: did you mean bootstrap_expect?\n"
+    assert at_terminal("validate", "a.hcl")[1].endswith(hint)
+    error = run("validate", "a.hcl")[2]
+    assert "did you mean" not in error
+    agent.says("PUT /v1/agent/reload", error.partition(": ")[2].encode(), 500)
+    assert at_terminal("reload", environ=agent.environ)[1].endswith(hint)
+    assert 'A file needs {"service": {…}}' in at_terminal("services", "register", "web.json")[1]
+
+
+@pytest.mark.parametrize("host", ["10.0.0.1", "::1", "db.example", "10.0.0.1=db", "db:10.0.0.1"])
+def test_secure_names_the_form_of_a_host(run: Run, host: str) -> None:
+    code, _, stderr = run("secure", "secured", "-host", host)
+    assert code == 1 and "NAME=ADDRESS" in stderr
+
+
+@pytest.mark.parametrize(("word", "meant"), [("serve", "agent -dev"), ("checks", "health"), ("helth", "health")])
+def test_commands_of_another_name(at_terminal: AtTerminal, word: str, meant: str) -> None:
+    assert at_terminal(word)[1].endswith(f"Did you mean: pyconsul {meant}?\n")
