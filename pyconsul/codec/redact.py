@@ -33,7 +33,7 @@ _IN_TEXTS = tuple(
         r"(\w:)[^\s/@:]{1,200}(?=@\w)",  # the same without a scheme
         rf"([?&][\w.-]{{0,40}}?{_NAME})[^\s&\"']+",  # in a query
         rf"({_NAME})(?!{HIDDEN}&)(?:{_QUOTED}|\S+?(?=[\"':,\])]{{0,4}}(?:\s|\Z)))",  # as in a join string
-        rf"(\bprovider=[^\n]{{1,200}}?(?:{_WORDS})\w{{0,20}}(?: {{1,9}}=|= )).+",  # the same with spaces around "="
+        rf"(provider=(?:(?!provider=).){{1,500}}?(?:{_WORDS})\w{{0,20}}(?: {{1,9}}=|= )).+",  # with spaces around "="
         r"((?<![\w+/]))(?:[a-z0-9+/]{22}==|[a-z0-9+/]{43}=)(?![\w=])",  # a gossip key
         rf"((?<![^\s\"'\[=])exec=[^\s\"']{{1,300}} )(?!{HIDDEN}\b)[^\n]+",  # the arguments of a join command
     )
