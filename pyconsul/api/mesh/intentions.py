@@ -15,6 +15,7 @@ from urllib.parse import unquote
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
+from pyconsul.api.chunked_json import Chunks, encode_rows
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, PrimaryWrite, Route
 from pyconsul.api.guards import body_field
@@ -125,12 +126,16 @@ def serialize_intention(rule: Intention) -> dict[str, Any]:
 
 
 def intentions_query(call: Call, body: Callable[[Store], Any]) -> CatalogQuery:
+    return _encoded_query(call, lambda store: json.encode(body(store)))
+
+
+def _encoded_query(call: Call, body: Callable[[Store], bytes | Chunks]) -> CatalogQuery:
     check_enabled(call.api)
     return CatalogQuery(
         call.options.mode,
         index=lambda store: store.config_entries.index,
         watch=watch_tables("config"),
-        body=lambda store: json.encode(body(store)),
+        body=body,
     )
 
 
@@ -153,10 +158,13 @@ def _local(name: str) -> str:
 
 
 def intentions(call: Call) -> CatalogQuery:
-    def body(store: Store) -> list[dict[str, Any]]:
-        return list(call.apply_filter(map(serialize_intention, by_precedence(all_intentions(store, peered=True)))))
+    def body(store: Store) -> bytes | Chunks:
+        rules = by_precedence(all_intentions(store, peered=True))
+        if call.record_filter is None:
+            return encode_rows(rules, serialize_intention)
+        return json.encode(list(call.apply_filter(map(serialize_intention, rules))))
 
-    return intentions_query(call, body)
+    return _encoded_query(call, body)
 
 
 def match_query(call: Call) -> tuple[str, dict[str, str]]:
