@@ -1,4 +1,4 @@
-// Tokens, policies and roles as the agent keeps them.
+// Tokens, policies, roles and auth methods, as the HTTP API has them.
 import { type Answer, call } from "./api";
 import { type AclKind, NEW } from "./paths";
 import { shorten } from "./format";
@@ -39,6 +39,25 @@ export interface Policy {
   /** Not in lists. */
   Rules?: string;
   Datacenters?: string[] | null;
+}
+
+export interface AuthMethod {
+  Name: string;
+  Type: string;
+  DisplayName?: string;
+  Description?: string;
+  MaxTokenTTL?: string;
+  TokenLocality?: string;
+  /** Not in lists. */
+  Config?: Record<string, unknown> | null;
+}
+
+export interface BindingRule {
+  ID: string;
+  Description: string;
+  Selector: string;
+  BindType: string;
+  BindName: string;
 }
 
 export const ANONYMOUS = "00000000-0000-0000-0000-000000000002";

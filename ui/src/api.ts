@@ -49,6 +49,8 @@ export const lastAnswerAt = signal(0);
 export const lastWriteAt = signal(1);
 /** Things may be missing on this page, because the token, or nobody without one, may see them. */
 export const partly = signal(false);
+/** The agent's default ACL policy, which also decides connections without an intention; "allow" without ACLs. */
+export const defaultPolicy = signal<"allow" | "deny" | undefined>(undefined);
 
 // Numbers beyond 2^53 stay text. A quote inside of a JSON string is escaped, so this cannot match within one.
 const BIG = /"(Flags|flags)":\s*(\d+)/g;
@@ -105,7 +107,9 @@ async function send(
     clearTimeout(timer);
     const text = await response.text();
     const filtered = response.headers.get("X-Consul-Results-Filtered-By-ACLs") === "true";
-    if (filtered || (!secret && response.headers.get("X-Consul-Default-ACL-Policy") === "deny")) partly.value = true;
+    const policy = response.headers.get("X-Consul-Default-ACL-Policy");
+    if (policy === "allow" || policy === "deny") defaultPolicy.value = policy;
+    if (filtered || (!secret && policy === "deny")) partly.value = true;
     unreachableSince.value = null;
     lastAnswerAt.value = Date.now();
     return { text, response };

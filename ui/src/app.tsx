@@ -16,6 +16,8 @@ import { Button, Command, Confirm, Dialog, Empty, Link, Loading, PageHead, Popup
 import { AclPage } from "./pages/acl";
 import { DockerPage } from "./pages/docker";
 import { EventsPage } from "./pages/events";
+import { IntentionPage } from "./pages/intention-form";
+import { IntentionsPage } from "./pages/intentions";
 import { CreatePage } from "./pages/kv-create";
 import { FolderPage } from "./pages/kv-folder";
 import { GuessPage, KeyPage } from "./pages/kv-key";
@@ -31,11 +33,12 @@ import { SettingsPage } from "./pages/settings";
 
 const MENU: [string, IconName, (dc: string) => string, string[]][] = [
   ["Overview", "overview", paths.overview, ["overview"]],
-  ["Docker", "docker", paths.docker, ["docker"]],
-  ["Key/Value", "key", (dc) => folderPath(dc, ""), ["folder", "key", "create", "guess"]],
-  ["Nodes", "server", paths.nodes, ["nodes", "node"]],
-  ["Sessions", "session", paths.sessions, ["sessions"]],
   ["Services", "services", paths.services, ["services", "service"]],
+  ["Nodes", "server", paths.nodes, ["nodes", "node"]],
+  ["Key/Value", "key", (dc) => folderPath(dc, ""), ["folder", "key", "create", "guess"]],
+  ["Docker", "docker", paths.docker, ["docker"]],
+  ["Intentions", "intentions", paths.intentions, ["intentions"]],
+  ["Sessions", "session", paths.sessions, ["sessions"]],
   ["Events", "event", paths.events, ["events"]],
   ["Access", "lock", paths.acls, ["acls"]],
   ["Settings", "settings", paths.settings, ["settings"]],
@@ -158,6 +161,7 @@ function Page({ route }: { route: Route }): JSX.Element {
     case "sessions": return <SessionsPage dc={route.dc} />;
     case "services": return <ServicesPage dc={route.dc} />;
     case "service": return <ServicePage key={route.name} {...route} />;
+    case "intentions": return route.id === undefined ? <IntentionsPage dc={route.dc} /> : <IntentionPage key={`${route.service} ${route.id}`} {...route} id={route.id} />;
     case "events": return <EventsPage />;
     case "search": return <SearchPage dc={route.dc} />;
     case "settings": return <SettingsPage />;
@@ -258,7 +262,7 @@ const SHORTCUTS: [string, string][] = [
   ["?", "this list"],
   ["/", "to the search field of the page"],
   ["Ctrl K", "search everything"],
-  ["g then o, d, k, n, s, v, e", "overview, Docker, keys, nodes, sessions, services, events"],
+  ["g then o, v, n, k, d, i, s, e", "overview, services, nodes, keys, Docker, intentions, sessions, events"],
   ["j, k or arrows", "next and previous row"],
   ["Enter", "open the row"],
   ["u", "up one folder"],

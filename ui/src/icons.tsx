@@ -8,6 +8,7 @@ const PATHS = {
   server: "M4 5h16v5H4zM4 14h16v5H4zM8 7.5h.01M8 16.5h.01",
   docker: "M3 12h18c0 4-3 7-8 7s-9-2-10-7zM6 9h3v3H6zM10 9h3v3h-3zM14 9h3v3h-3zM10 5h3v3h-3z",
   services: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM12 12l8-4.5M12 12v9M12 12L4 7.5",
+  intentions: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
   overview: "M4 13h6V4H4zM14 20h6v-9h-6zM14 8h6V4h-6zM4 20h6v-4H4z",
   session: "M12 21a9 9 0 1 0 0-18 9 9 0 0 0 0 18zM12 7v5l3.5 2",
   event: "M13 3 5 13.5h6L11 21l8-10.5h-6z",

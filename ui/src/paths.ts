@@ -9,6 +9,7 @@ export type Route =
   | { page: "docker"; dc: string; network?: string; engine?: string }
   | { page: "services"; dc: string }
   | { page: "service"; dc: string; name: string; tab: string; instance?: { node: string; id: string } }
+  | { page: "intentions"; dc: string; id?: string; service?: string }
   | { page: "nodes"; dc: string }
   | { page: "node"; dc: string; name: string; tab: string }
   | { page: "folder"; dc: string; prefix: string }
@@ -18,11 +19,12 @@ export type Route =
   | { page: "sessions"; dc: string }
   | { page: "events"; dc: string }
   | { page: "search"; dc: string }
-  | { page: "acls"; dc: string; kind: AclKind; id?: string }
+  | { page: "acls"; dc: string; kind: AclTab; id?: string }
   | { page: "settings" }
   | { page: "missing"; dc?: string };
 
 export type AclKind = "tokens" | "policies" | "roles";
+export type AclTab = AclKind | "auth-methods";
 /** Stands in place of the id of what is being made. */
 export const NEW = "create";
 
@@ -32,9 +34,9 @@ export interface Found {
   moved?: string;
 }
 
-const ACL_KINDS: AclKind[] = ["tokens", "policies", "roles"];
+const ACL_TABS: AclTab[] = ["tokens", "policies", "roles", "auth-methods"];
 const NODE_TABS = ["health-checks", "service-instances", "round-trip-time", "lock-sessions", "metadata"];
-const SERVICE_TABS = ["instances", "tags"];
+const SERVICE_TABS = ["instances", "intentions", "tags"];
 const INSTANCE_TABS = ["health-checks", "metadata", "upstreams", "exposed-paths", "addresses"];
 
 function decode(text: string): string {
@@ -75,6 +77,26 @@ export function createPath(dc: string, prefix: string, name = ""): string {
 
 const join = (dc: string, ...rest: string[]) => [dc, ...rest].map(encodeURIComponent).join("/");
 
+/** What identifies an intention. */
+export interface Ends {
+  SourceName: string;
+  SourcePeer?: string;
+  DestinationName: string;
+}
+
+/** As in the addresses of Consul's UI: partition (or peer), namespace and name of both ends. */
+export function intentionId({ SourceName, SourcePeer, DestinationName }: Ends): string {
+  return [...(SourcePeer ? ["peer", SourcePeer] : ["default"]), "default", SourceName, "default", "default", DestinationName].map(encodeURIComponent).join(":");
+}
+
+/** Also of versions without partitions. Nothing for the ID of a legacy intention. */
+export function parseIntentionId(id: string): Ends | undefined {
+  const parts = id.split(":").map(decode);
+  if (parts.length === 4) return { SourceName: parts[1], DestinationName: parts[3] };
+  if (parts.length === 6) return { SourceName: parts[2], DestinationName: parts[5] };
+  return parts.length === 7 ? { SourcePeer: parts[1], SourceName: parts[3], DestinationName: parts[6] } : undefined;
+}
+
 export const paths = {
   overview: (dc: string) => join(dc, "overview"),
   docker: (dc: string) => join(dc, "docker"),
@@ -84,12 +106,15 @@ export const paths = {
   service: (dc: string, name: string, tab = "instances") => join(dc, "services", name, tab),
   instance: (dc: string, name: string, node: string, id: string, tab = "health-checks") =>
     join(dc, "services", name, "instances", node, id, tab),
+  /** With `service`: below its tab. */
+  intentions: (dc: string, id?: string, service?: string) =>
+    join(dc, ...(service === undefined ? [] : ["services", service]), "intentions") + (id === undefined ? "" : `/${id.split(":").map(encodeURIComponent).join(":")}`),
   nodes: (dc: string) => join(dc, "nodes"),
   node: (dc: string, name: string, tab = "health-checks") => join(dc, "nodes", name, tab),
   sessions: (dc: string) => join(dc, "sessions"),
   events: (dc: string) => join(dc, "events"),
   search: (dc: string, text: string) => `${join(dc, "search")}?q=${encodeURIComponent(text)}`,
-  acls: (dc: string, kind: AclKind = "tokens", id?: string) => join(dc, "acls", kind, ...(id === undefined ? [] : [id])),
+  acls: (dc: string, kind: AclTab = "tokens", id?: string) => join(dc, "acls", kind, ...(id === undefined ? [] : [id])),
   settings: () => "settings",
 };
 
@@ -102,6 +127,7 @@ export function placeIn(dc: string, route: Route): string {
     case "node": return paths.nodes(dc);
     case "acls": return paths.acls(dc, route.kind);
     case "docker":
+    case "intentions":
     case "nodes":
     case "services":
     case "sessions":
@@ -148,6 +174,9 @@ export function findRoute(path: string, query: URLSearchParams, hash: string): F
     case "services":
       if (name === undefined) return { route: { page: "services", dc } };
       return serviceRoute(dc, name, more);
+    case "intentions":
+      if (more.length === 0) return { route: { page: "intentions", dc, id: name } };
+      break;
     case "sessions":
     case "events":
     case "search":
@@ -160,12 +189,13 @@ export function findRoute(path: string, query: URLSearchParams, hash: string): F
 }
 
 function aclRoute(dc: string, name: string | undefined, [id]: string[]): Found {
-  const kind = ACL_KINDS.find((each) => each === name);
+  const kind = ACL_TABS.find((each) => each === name);
   return kind ? { route: { page: "acls", dc, kind, id } } : { route: { page: "acls", dc, kind: "tokens" }, moved: paths.acls(dc) };
 }
 
 function serviceRoute(dc: string, name: string, more: string[]): Found {
   if (more[0] === "instances" && more.length >= 3) return instanceRoute(dc, name, more.slice(1));
+  if (more[0] === "intentions" && more.length === 2) return { route: { page: "intentions", dc, id: more[1], service: name } };
   if (more.length === 2 && !SERVICE_TABS.includes(more[0])) return instanceRoute(dc, name, more);
   const tab = SERVICE_TABS.includes(more[0]) ? more[0] : SERVICE_TABS[0];
   const route: Route = { page: "service", dc, name, tab };

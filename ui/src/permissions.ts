@@ -32,7 +32,7 @@ let queued: string[] = [];
 /** Whether the permission (as in "key:write") on something is given; undefined until the agent has said so. */
 export function may(right: string, segment = ""): boolean | undefined {
   if (access.value === "off") return true;
-  if (access.value === "closed") return !right.endsWith(":write");
+  if (access.value === "closed") return !right.includes(":write");
   if (tokenUnknown.value) return false;
   const question = `${right} ${segment}`;
   if (!asked.has(question)) queue([question]);
@@ -68,7 +68,7 @@ async function authorize(questions: string[]): Promise<Answer<{ Allow: boolean }
     const [, resource, level, segment] = question.match(/^(.*?):(\S+) (.*)$/s) as string[];
     return { Resource: resource, Access: level, Segment: segment };
   }));
-  const there = isElsewhere && await call<{ Allow: boolean }[]>("POST", "internal/acl/authorize", { body, accept: [...UNANSWERED, 500] });
+  const there = isElsewhere && await call<{ Allow: boolean }[]>("POST", "internal/acl/authorize", { body, accept: [...UNANSWERED, 400, 500] });
   return there && there.status === 200 ? there : call("POST", "internal/acl/authorize", { body, accept: UNANSWERED, local: true });
 }
 
@@ -107,6 +107,7 @@ function rightOf(route: Route, query: URLSearchParams): Right | null {
     case "guess": return ["key:write", route.key];
     case "docker": return ["key:write", "docker/"];
     case "node": return ["session:write", route.name];
+    case "intentions": return ["intention:write-any"];
     case "acls": return ["acl:write"];
     default: return null; // nothing is written there, or the permission depends on a name
   }

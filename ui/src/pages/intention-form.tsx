@@ -1,0 +1,254 @@
+// Creates, changes and deletes one intention. Each write reads first, to notice what others have written meanwhile.
+import type { ComponentChildren, JSX } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { defaultPolicy, errorText } from "../api";
+import { datacenters } from "../cluster";
+import { shellWord } from "../format";
+import { type Action, type Intention, WILDCARD, create, findById, findDeciding, findExact, hasDestination, isEditable, isSame, readIntentions, remove, update, useIntentions } from "../intentions";
+import { useSelf } from "../members";
+import { NEW, intentionId, parseIntentionId, paths } from "../paths";
+import { may, mayWrite } from "../permissions";
+import { go, isElsewhere, setGuard } from "../router";
+import { Button, Command, Confirm, Facts, Link, Notice, PageHead, toast } from "../ui";
+import { TextField } from "./acl-form";
+import { ActionOf, Permissions, ServiceField, WaitingForIntentions, endsLabel, jwtText, serviceLabel, sourceLabel } from "./intention-parts";
+
+interface Place {
+  dc: string;
+  /** From whose tab it was opened. */
+  service?: string;
+}
+
+type Changes = Pick<Intention, "Action" | "Description">;
+
+export function IntentionPage({ dc, service, id }: Place & { id: string }): JSX.Element {
+  const live = useIntentions();
+  const all = live.data.value;
+  const found = all && findById(all, id);
+  /** It stays on the page if somebody deletes it. */
+  const last = useRef(found);
+  last.current = found ?? last.current;
+  const ends = last.current ?? parseIntentionId(id);
+  const title = id === NEW ? "Create an intention" : ends ? endsLabel(ends) : "Intention";
+  return (
+    <>
+      <PageHead title={title} above={
+        <nav class="crumbs" aria-label="Path">
+          <ol>
+            {service && <li><Link to={paths.services(dc)}>Services</Link></li>}
+            <li><Link to={paths.intentions(dc, undefined, service)}>{service ?? "Intentions"}</Link></li>
+            <li><span>{title}</span></li>
+          </ol>
+        </nav>
+      } />
+      {!all ? <WaitingForIntentions error={live.error.value} />
+        : id === NEW ? <CreateForm dc={dc} service={service} all={all} />
+        : last.current ? <EditForm dc={dc} service={service} intention={last.current} gone={!found} />
+        : <Notice level="warn" title="There is no such intention (any more), or the token may not read it." />}
+    </>
+  );
+}
+
+function backToList({ dc, service }: Place, message: string): void {
+  setGuard(null);
+  toast(message);
+  go(paths.intentions(dc, undefined, service));
+}
+
+function CreateForm({ all, ...place }: Place & { all: Intention[] }): JSX.Element {
+  const [source, setSource] = useState("");
+  const [destination, setDestination] = useState(place.service ?? "");
+  const [changes, setChanges] = useState<Changes>({});
+  const intention: Intention = { SourceName: source.trim(), DestinationName: destination.trim(), ...changes };
+  const names = [intention.SourceName, intention.DestinationName];
+  const named = !names.includes("");
+  const partial = names.some((name) => name.includes(WILDCARD) && name !== WILDCARD);
+  const existing = findExact(all, intention);
+  const replaced = named && !partial && !existing ? findDeciding(all, intention) : undefined;
+  const link = (each: Intention) => <Link to={paths.intentions(place.dc, intentionId(each), place.service)}>{endsLabel(each)}</Link>;
+  const save = async () => {
+    const current = await readIntentions();
+    if (findExact(current, intention)) throw new Error("Nothing was written: somebody else has created this intention meanwhile.");
+    await create(intention, current);
+    backToList(place, `Created ${endsLabel(intention)}`);
+  };
+  return (
+    <Form
+      dc={place.dc} destination={intention.DestinationName} label="Create" onSave={save} changed={!existing && (source !== "" || Object.keys(changes).length > 0)}
+      ready={named && !partial && !existing && intention.Action !== undefined} disabled={mayWrite.value !== true}
+    >
+      <div class="sides">
+        <ServiceField label="Source" value={source} onChange={setSource} hints />
+        <ServiceField label="Destination" value={destination} onChange={setDestination} hints />
+      </div>
+      <div role="status" class="break">
+        {partial && <Notice level="bad" title="* cannot be a part of a name. Use * alone for all services, or create an intention for each." />}
+        {existing && <Notice level="warn" title="This intention exists already."><p>Open {link(existing)} to change it. It says: <ActionOf intention={existing} /></p></Notice>}
+        {replaced && <p class="hint">So far, {link(replaced)} decides this: <ActionOf intention={replaced} /></p>}
+      </div>
+      <Fields intention={intention} onChange={(more) => setChanges({ ...changes, ...more })} />
+    </Form>
+  );
+}
+
+function EditForm({ intention, gone, ...place }: Place & { intention: Intention; gone: boolean }): JSX.Element {
+  /** `base`: the version that the person saw when the changes began, or was told of since. */
+  const [edit, setEdit] = useState<{ base: Intention; changes: Changes }>();
+  const [deleting, setDeleting] = useState(false);
+  const { DestinationName: destination, Permissions: permissions, Meta = {}, JWT, ID } = intention;
+  const editable = isEditable(intention) && !gone;
+  const save = async () => {
+    if (!edit) return;
+    const current = findExact(await readIntentions(), intention);
+    if (!current) throw new Error("Nothing was written: somebody else has deleted this intention meanwhile.");
+    if (!isSame(current, edit.base)) {
+      setEdit({ ...edit, base: current });
+      throw new Error(`${changedMeanwhile(current)} Press Save again to apply your changes to that.`);
+    }
+    await update({ ...current, ...edit.changes });
+    backToList(place, `Saved ${endsLabel(intention)}`);
+  };
+  const facts: [string, ComponentChildren][] = [
+    ["Source", intention.SourcePeer ? sourceLabel(intention) : <ServiceLink dc={place.dc} name={intention.SourceName} />],
+    ["Destination", <ServiceLink dc={place.dc} name={destination} />],
+    ["Precedence", intention.Precedence],
+  ];
+  if (ID) facts.push(["Legacy ID", <code>{ID}</code>]);
+  if (JWT) facts.push(["Required JWT", jwtText(JWT)]);
+  for (const [key, value] of Object.entries(Meta)) facts.push([`Metadata: ${key}`, value]);
+  const source = Meta["external-source"];
+  const entry = `-kind service-intentions -name ${shellWord(destination)}${isElsewhere ? ` -datacenter ${shellWord(place.dc)}` : ""}`;
+  return (
+    <>
+      {gone && <Notice level="warn" title="This intention was deleted while it was open. This is what it was." />}
+      {source && <Notice level="warn" title={`This intention is managed by ${source}, which may undo changes that are made here.`} />}
+      <Facts facts={facts} />
+      <Form
+        dc={place.dc} destination={destination} label={editable ? "Save" : ""} onSave={save} changed={edit !== undefined && !gone} ready={edit !== undefined}
+        disabled={!editable || may("intention:write", destination) !== true}
+        actions={<Button kind="danger" icon="trash" writes={["intention:write", destination]} onClick={() => setDeleting(true)}>Delete</Button>}
+      >
+        <Fields intention={{ ...intention, ...edit?.changes }} onChange={(more) => setEdit({ base: edit?.base ?? intention, changes: { ...edit?.changes, ...more } })} />
+      </Form>
+      {intention.SourcePeer ? <p class="hint">Its source is a service of a cluster peer. pyconsul keeps such an intention, but only Consul can change it.</p>
+        : !gone && (permissions || JWT || !editable || (!ID && Object.keys(Meta).length > 0)) && (
+        <Notice>
+          <p>
+            {editable ? "Saving keeps HTTP permissions, JWT requirements and metadata. To change those," : "A name with a slash can be changed in its config entry only:"}
+            {" "}save the config entry to a file, edit it, and run <code>pyconsul config write FILE</code>.
+          </p>
+          <Command text={`pyconsul config read ${entry}`} />
+        </Notice>
+      )}
+      {deleting && <DeleteDialog {...place} intention={intention} onClose={() => setDeleting(false)} />}
+    </>
+  );
+}
+
+function changedMeanwhile({ Action, Description }: Intention): string {
+  return `Somebody else has changed this intention meanwhile. It now ${Action ? `says ${Action}` : "has HTTP permissions"}${Description ? `, with the description “${Description}”` : ""}.`;
+}
+
+function DeleteDialog({ intention, onClose, ...place }: Place & { intention: Intention; onClose: () => void }): JSX.Element {
+  const [seen, setSeen] = useState(intention);
+  const others = (useIntentions().data.value ?? []).filter((each) => intentionId(each) !== intentionId(seen));
+  const next = findDeciding(others, seen);
+  const isLast = !others.some((each) => hasDestination(each, seen.DestinationName));
+  const confirm = async () => {
+    const current = findExact(await readIntentions(), seen);
+    if (current && !isSame(current, seen)) {
+      setSeen(current);
+      throw new Error(`${changedMeanwhile(current)} Press Delete again to delete that.`);
+    }
+    if (current) await remove(current);
+    backToList(place, `Deleted ${endsLabel(seen)}`);
+  };
+  return (
+    <Confirm title={`Delete ${endsLabel(seen)}?`} confirm="Delete" danger writes={["intention:write", seen.DestinationName]} onClose={onClose} onConfirm={confirm}>
+      <p class="break">
+        It says <ActionOf intention={seen} />. Without it, {next ? <>{endsLabel(next)} decides: <ActionOf intention={next} /></> : <>the default policy decides{defaultPolicy.value && <>: <ActionOf intention={{ Action: defaultPolicy.value }} /></>}</>}.
+      </p>
+      {seen.Permissions && <p>Its HTTP permissions are deleted with it.</p>}
+      {isLast && (seen.JWT || (seen.Meta && !seen.ID)) && <p>It is the last intention of its destination, so the config entry is deleted, with its {seen.JWT ? "JWT requirement and " : ""}metadata.</p>}
+    </Confirm>
+  );
+}
+
+function ServiceLink({ dc, name }: { dc: string; name: string }): JSX.Element {
+  return name === WILDCARD ? <>{serviceLabel(name)}</> : <Link to={paths.intentions(dc, undefined, name)}>{name}</Link>;
+}
+
+function Fields({ intention, onChange }: { intention: Intention; onChange: (changes: Changes) => void }): JSX.Element {
+  const choices: [Action, string][] = [["allow", "Allow"], ["deny", "Deny"]];
+  return (
+    <>
+      {intention.Permissions ? <><strong>HTTP permissions</strong><Permissions permissions={intention.Permissions} /></> : (
+        <fieldset class="choice">
+          <legend>Action</legend>
+          {choices.map(([Action, label]) => (
+            <label class="check" key={Action}><input type="radio" name="action" checked={intention.Action === Action} onChange={() => onChange({ Action })} />{label}</label>
+          ))}
+        </fieldset>
+      )}
+      <TextField label="Description" value={intention.Description ?? ""} onChange={(Description) => onChange({ Description })} />
+    </>
+  );
+}
+
+interface FormProps {
+  dc: string;
+  destination: string;
+  /** Of the button that saves; "": there are no buttons. */
+  label: string;
+  changed: boolean;
+  ready: boolean;
+  disabled: boolean;
+  onSave: () => Promise<void>;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+function Form({ dc, destination, label, changed, ready, disabled, onSave, actions, children }: FormProps): JSX.Element {
+  const [error, setError] = useState("");
+  const [saving, setSaving] = useState(false);
+  useEffect(() => {
+    setGuard(changed ? () => "The changes are not saved." : null);
+    return () => setGuard(null);
+  }, [changed]);
+  const refused = destination !== "" && may("intention:write", destination) === false;
+  const submit = () => {
+    if (!ready || saving || refused) return;
+    setSaving(true);
+    setError("");
+    onSave().catch((problem) => setError(errorText(problem))).finally(() => setSaving(false));
+  };
+  return (
+    <form class="panel acl-form" onSubmit={(event) => { event.preventDefault(); submit(); }}>
+      <fieldset disabled={disabled}>{children}</fieldset>
+      <div role="alert">{error && <Notice level="bad" title={error} />}</div>
+      {refused && mayWrite.value && <Notice level="warn" title={`Writing this takes the permission intention:write on ${destination === WILDCARD ? "all services" : destination}.`} />}
+      {label && !refused && mayWrite.value && (
+        <>
+          {datacenters.value.length > 1 && <Replication dc={dc} />}
+          <div class="actions">
+            <Button kind="primary" writes disabled={!ready || saving} onClick={submit}>{label}</Button>
+            {actions}
+          </div>
+          {/* Enter submits a form with several fields only if it has such a button. */}
+          <input type="submit" hidden />
+        </>
+      )}
+    </form>
+  );
+}
+
+/** Only the agent's own datacenter is known to be a secondary, and only with agent:read. */
+function Replication({ dc }: { dc: string }): JSX.Element {
+  const primary = useSelf().data.value?.Config.PrimaryDatacenter;
+  return (
+    <p class="hint">
+      {primary && primary !== dc ? `${dc} is a secondary datacenter. Intentions are written in the primary, ${primary},` : "Intentions are written in the primary datacenter,"}
+      {" "}and replicated from there: a change applies to the primary and all its secondaries.
+    </p>
+  );
+}
