@@ -122,6 +122,21 @@ def test_old_addresses(logic: Any, path: str, fragment: str, moved: str) -> None
     assert route(logic, path, "", fragment)[1] == moved
 
 
+@pytest.mark.parametrize(
+    ("segment", "peer"),
+    [
+        ("default:default:a%253Ab:default:default:*", None),
+        ("default%3Adefault%3Aa%253Ab%3Adefault%3Adefault%3A*", None),
+        ("default:a%253Ab:default:*", None),
+        ("peer:east:default:a%253Ab:default:default:*", "east"),
+    ],
+)
+def test_addresses_of_intentions_in_consuls_ui(logic: Any, segment: str, peer: str | None) -> None:
+    for path in (f"dc1/intentions/{segment}", f"dc1/services/web/intentions/{segment}"):
+        ends = logic("paths.parseIntentionId", route(logic, path)[0]["id"])
+        assert (ends["SourceName"], ends["DestinationName"], ends.get("SourcePeer")) == ("a:b", "*", peer)
+
+
 def test_a_double_slash_before_create_is_one_folder(logic: Any) -> None:
     assert route(logic, "dc1/kv/folder//create")[0]["prefix"] == "folder/"
     assert route(logic, "dc1/kv/folder/create")[0]["prefix"] == "folder/"

@@ -1,5 +1,5 @@
-// The filters of lists under Consul's names, kept in the address: `status`, `kind`, `check`, `source` narrow a list,
-// `searchproperty` says what the search looks at. Values of one filter are alternatives, filters add up.
+// The filters of lists under Consul's names, kept in the address: `status`, `kind`, `check`, `source`, `access` narrow
+// a list, `searchproperty` says what the search looks at. Values of one filter are alternatives, filters add up.
 import type { ComponentChildren, JSX } from "preact";
 import { Icon } from "./icons";
 import { location_, setQueries, setQuery } from "./router";
@@ -17,7 +17,7 @@ export interface Facet {
 /** So few rows are looked through faster than filtered. */
 const FEW = 3;
 
-const NARROWING = ["status", "kind", "check", "source"];
+const NARROWING = ["status", "kind", "check", "source", "access"];
 
 /** The values that the address asks for; null: all. */
 export function chosenOf(name: string): string[] | null {

@@ -23,7 +23,7 @@ export interface RaftServer {
 }
 
 export interface AgentSelf {
-  Config: { Datacenter: string; NodeName: string; NodeID: string; Version: string };
+  Config: { Datacenter: string; PrimaryDatacenter?: string; NodeName: string; NodeID: string; Version: string };
   Member: Member;
   DebugConfig?: { DevMode?: boolean };
   Stats: Record<string, Record<string, string>>;

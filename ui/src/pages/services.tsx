@@ -16,6 +16,7 @@ import { location_, setQuery } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
 import { AllTags, RowTags, Sources, StateOf } from "./catalog-parts";
+import { ServiceIntentions } from "./intentions";
 
 /** A check with all its fields, as `/v1/health` has it. */
 export interface Check extends Required<CheckRow> {
@@ -204,8 +205,8 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
       {gone && <Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} />}
       {!catalog ? <Waiting what="this service" error={error} /> : (
         <>
-          <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
-          {tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <Empty title="No instance has tags" />) : instances.length > 0 && (
+          <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "intentions", title: "Intentions", to: paths.intentions(dc, undefined, name) }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
+          {tab === "intentions" ? <ServiceIntentions dc={dc} name={name} /> : tab === "tags" ? (tags.length > 0 ? <AllTags tags={tags} /> : <Empty title="No instance has tags" />) : instances.length > 0 && (
             <>
               <ListTools
                 label="Filter instances" shown={shown.length} total={instances.length}
