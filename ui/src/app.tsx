@@ -10,7 +10,7 @@ import { paused, pausedSince, setPaused } from "./live";
 import { access, refusal, tokenUnknown } from "./permissions";
 import { type Route, folderPath, paths, placeIn } from "./paths";
 import { datacenter, go, href, isElsewhere, leaving, location_, ownDatacenter, source } from "./router";
-import { loginOpen, startPage, theme, token } from "./settings";
+import { loginOpen, theme, token } from "./settings";
 import { helpOpen } from "./shortcuts";
 import { Button, Command, Confirm, Dialog, Empty, Link, Loading, PageHead, Popup, Toasts } from "./ui";
 import { AclPage } from "./pages/acl";
@@ -30,6 +30,7 @@ import { SearchPage } from "./pages/search";
 import { ServicePage, ServicesPage } from "./pages/services";
 import { SessionsPage } from "./pages/sessions";
 import { SettingsPage } from "./pages/settings";
+import { StartPage } from "./pages/start";
 
 const MENU: [string, IconName, (dc: string) => string, string[]][] = [
   ["Overview", "overview", paths.overview, ["overview"]],
@@ -133,10 +134,6 @@ function DatacenterChoice({ dc }: { dc: string }): JSX.Element {
 function Page({ route }: { route: Route }): JSX.Element {
   const known = datacenters.value;
   const dc = "dc" in route ? route.dc : undefined;
-  const start = route.page === "start" ? (ownDatacenter || known[0]) : undefined;
-  useEffect(() => {
-    if (start) go(startPage.peek() === "services" ? paths.services(start) : paths.overview(start), true);
-  }, [start]);
   if (dc !== undefined && known.length > 0 && !known.includes(dc)) {
     return (
       <>
@@ -149,7 +146,7 @@ function Page({ route }: { route: Route }): JSX.Element {
   }
   if (isElsewhere && known.length === 0) return <Loading what="the datacenters" />;
   switch (route.page) {
-    case "start": return <Loading what="the cluster" />;
+    case "start": return <StartPage />;
     case "overview": return <OverviewPage dc={route.dc} />;
     case "docker": return <DockerPage {...route} />;
     case "folder": return <WithTree {...route}><FolderPage key={route.prefix} {...route} /></WithTree>;
