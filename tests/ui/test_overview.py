@@ -66,7 +66,7 @@ def test_failing_checks_are_grouped_by_service_and_cause(site: Site, agent: Agen
     lines = page.locator(".alarms li")
     expect(lines).to_contain_text(FAILING, use_inner_text=True)
     expect(lines).to_have_count(len(FAILING))
-    verdict = "Attention. 1 service and 1 node have critical checks. 1 service and 1 node have warnings."
+    verdict = "Attention. 2 services and 1 node are critical. 1 service and 1 node have warnings."
     expect(page.locator("#verdict")).to_contain_text(verdict)
     expect(page.locator(".planned .cause")).to_have_text(["Kernel upgrade until 14:00", "Moving to the new ledger"])
     expect(page.get_by_role("link", name="Services: 5")).to_be_visible()
@@ -108,7 +108,7 @@ def test_a_token_that_sees_a_part_is_not_told_that_all_is_well(site: Site, agent
     assert "secret" not in site.main_text()
     call(agent, "PUT", f"/v1/acl/policy/{policy['ID']}?token={ROOT}", b'{"Name": "part", "Rules": ""}')
     register(agent, "b")  # wakes the blocking query
-    expect(verdict).to_contain_text("1 service has critical checks.")
+    expect(verdict).to_contain_text("1 service is critical.")
 
 
 def test_a_node_has_the_state_of_its_own_checks(site: Site, agent: AgentProcess) -> None:
@@ -136,7 +136,7 @@ def test_long_tags_are_readable_and_the_pages_accessible(site: Site, agent: Agen
         ("overview", "Kernel upgrade"),
         ("services", "traefik.enable"),
         ("services/shop/instances", "traefik.enable"),
-        ("services/shop/instances/worker1/shop", LONG_TAG),
+        ("services/shop/instances/worker1/shop/metadata", LONG_TAG),
         ("nodes", "worker8"),
     ):
         site.open(f"dc1/{path}")

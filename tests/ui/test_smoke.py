@@ -31,7 +31,7 @@ def test_the_tutorials_bookmark_shows_the_registered_engines(site: Site) -> None
 
 def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: Site, seeded: Cluster) -> None:
     page = site.open("")
-    expect(page.locator("#verdict")).to_have_text("Attention. 1 service has critical checks. 1 service has warnings.")
+    expect(page.locator("#verdict")).to_have_text("Attention. 1 service is critical. 1 service has a warning.")
     expect(page.locator(".alarms")).to_contain_text("connect: connection refused")
     assert site.path == "dc1/overview"
     expect(page.locator(".boot")).to_have_count(0)

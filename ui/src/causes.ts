@@ -58,7 +58,7 @@ function essenceOf(check: CheckRow, { node, instance }: Place): string {
   return found;
 }
 
-export const isUnreachable = (node: CatalogNode): boolean => node.checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
+const isUnreachable = (node: CatalogNode): boolean => node.checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
 
 /** The worst first; of equal ones, nodes before services. Other checks of an unreachable node are outdated and left out. */
 export function causesOf({ nodes }: Catalog): Cause[] {

@@ -125,6 +125,8 @@ export function tally(things: { state: State }[]): Tally {
   return counts;
 }
 
+export const totalOf = (counts: Tally): number => Object.values(counts).reduce((sum, count) => sum + count);
+
 /** The state of several instances: maintenance only if none of them is left to serve. */
 export function stateOfTally({ critical, warning, maintenance, passing, empty }: Tally): State {
   return critical ? "critical" : warning ? "warning" : passing ? "passing" : maintenance && !empty ? "maintenance" : "empty";

@@ -1,7 +1,7 @@
 // What the pages of nodes and services have in common: states, tags and sources.
 import type { JSX } from "preact";
 import { formatNumber } from "../format";
-import { type State, type Tally, stateOfTally } from "../health";
+import { type State, type Tally, stateOfTally, totalOf } from "../health";
 import { setQuery } from "../router";
 import { Badge, Link, Status, StatusOf } from "../ui";
 
@@ -17,7 +17,7 @@ export function exceptions({ critical, warning, maintenance }: Tally): string {
 
 /** How many instances there are, and how many of them are in the worst state. */
 export function InstanceCounts({ counts }: { counts: Tally }): JSX.Element {
-  const total = Object.values(counts).reduce((sum, count) => sum + count);
+  const total = totalOf(counts);
   const state = stateOfTally(counts);
   if (total === 0) return <span class="hint">none</span>;
   if (state === "critical" || state === "warning")
@@ -30,21 +30,27 @@ export function Sources({ sources }: { sources: string[] }): JSX.Element {
   return <>{sources.filter(Boolean).map((source) => <Badge key={source} kind="source" title={`Registered by ${source}`}><span class="sr-only">registered by </span>{source}</Badge>)}</>;
 }
 
-/** The characters of tags in a row of a list, unless its first tag is longer. Each tag counts `TAG_MARGIN` more. */
+/** The characters of tags in a row of a list, unless each tag is longer. Each tag counts `TAG_MARGIN` more. */
 const ROW_CHARACTERS = 90;
 const TAG_MARGIN = 4;
 
-/** The first tags, whole, and a link to all. `filters`: a click on a tag filters the list by it. */
+/** The tags that fit a row, whole, and a link to all. `filters`: a click on a tag filters the list by it. */
 export function RowTags({ tags, all, filters = false }: { tags: string[]; all: string; filters?: boolean }): JSX.Element | null {
   if (tags.length === 0) return null;
-  let used = 0;
-  const shown = tags.filter((tag, at) => (used += tag.length + TAG_MARGIN) <= ROW_CHARACTERS || at === 0);
+  const shown: string[] = [];
+  let room = ROW_CHARACTERS;
+  for (const tag of tags) {
+    if (tag.length > room) continue;
+    shown.push(tag);
+    room -= tag.length + TAG_MARGIN;
+  }
+  if (shown.length === 0) shown.push(tags[0]);
   const left = tags.length - shown.length;
   return (
     <span class="marks tags">
-      {shown.map((tag) => filters
-        ? <button key={tag} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", /\s/.test(tag) ? `"${tag}"` : `tag:${tag}`)}>{tag}</button>
-        : <Badge key={tag} title={tag}>{tag}</Badge>)}
+      {shown.map((tag, at) => filters
+        ? <button key={at} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", /\s/.test(tag) ? `"${tag}"` : `tag:${tag}`)}>{tag}</button>
+        : <Badge key={at} title={tag}>{tag}</Badge>)}
       {left > 0 && <Link class="more-tags" to={all}>{formatNumber(left)} more<span class="sr-only"> {left === 1 ? "tag" : "tags"}</span></Link>}
     </span>
   );

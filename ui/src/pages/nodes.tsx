@@ -135,15 +135,17 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
   const changed = useChanged(complete ? rows : undefined, ({ name }) => name, (row) => [row.state, stateOfTally(row.counts), row.member ? statusWord(row.member) : "", row.leads, row.voter].join(" "));
   const columns: Column<Row>[] = [
     {
-      id: "Node", title: "Node", main: true, width: "minmax(5rem, 2.3fr)", sort: (a, b) => compareText(a.name, b.name),
-      render: ({ name, leads }) => (
-        <span class="marks"><Link class="row-link" data-row to={paths.node(dc, name)}>{name}</Link>{leads && <Badge kind="accent">Leader</Badge>}</span>
+      id: "Node", title: "Node", main: true, width: "minmax(5rem, 3fr)", sort: (a, b) => compareText(a.name, b.name),
+      render: ({ name, member, leads, voter }) => (
+        <span class="marks">
+          <Link class="row-link" data-row to={paths.node(dc, name)} title={name}>{name}</Link>
+          {leads ? <Badge kind="accent">Leader</Badge> : member && isServer(member) && <Badge>{voter ? "Server" : "Server, not voting"}</Badge>}
+        </span>
       ),
     },
-    { id: "Status", title: "Node checks", width: "7.75rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: ({ state }) => <StateOf state={state} /> },
-    { id: "services", title: "Services", width: "minmax(8rem, 2.3fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
-    { id: "Member", title: "Member", width: "6.75rem", render: ({ member }) => (member ? <StatusOf word={statusWord(member)} /> : <span class="hint">not a member</span>) },
-    { id: "role", title: "Role", width: "6.25rem", render: ({ member, voter }) => (member && isServer(member) ? (voter ? "server, votes" : "server") : member ? "client" : "external") },
+    { id: "Status", title: "Node checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: ({ state }) => <StateOf state={state} /> },
+    { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
+    { id: "Member", title: "Member", width: "5.5rem", render: ({ member }) => (member ? <StatusOf word={statusWord(member)} /> : <span class="hint">external</span>) },
     { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", render: ({ address }) => <span class="with-copy">{address} <CopyButton text={address} what={`the address ${address}`} /></span> },
     { id: "version", title: "Version", width: "minmax(3.5rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
   ];
@@ -221,16 +223,16 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
 
 function NodeServices({ dc, name, instances }: { dc: string; name: string; instances: CatalogInstance[] }): JSX.Element {
   if (instances.length === 0) return <Empty title="No service is registered on this node" />;
-  const pathOf = ({ service }: CatalogInstance) => paths.instance(dc, service.Service, name, service.ID);
+  const pathOf = ({ service }: CatalogInstance, part?: string) => paths.instance(dc, service.Service, name, service.ID, part);
   const columns: Column<CatalogInstance>[] = [
     {
       id: "name", title: "Service", main: true, width: "minmax(0, 1.5fr)", sort: (a, b) => compareText(a.service.Service, b.service.Service),
       render: (each) => <span class="marks"><Link class="row-link" data-row to={pathOf(each)}>{each.service.Service}</Link><Sources sources={[sourceOf(each.service)]} /></span>,
     },
-    { id: "Status", title: "Status", width: "7.75rem", sort: (a, b) => compareStates(a.state, b.state), render: ({ state }) => <StateOf state={state} /> },
+    { id: "Status", title: "Status", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state), render: ({ state }) => <StateOf state={state} /> },
     { id: "id", title: "ID", render: ({ service }) => service.ID },
     { id: "port", title: "Port", width: "4rem", numeric: true, render: ({ service }) => (service.Port ? String(service.Port) : "") },
-    { id: "tags", title: "Tags", width: "minmax(0, 2.5fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each)} /> },
+    { id: "tags", title: "Tags", width: "minmax(0, 2.5fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each, "metadata")} /> },
   ];
   return <DataTable label={`Services on ${name}`} columns={columns} rows={instances} rowKey={({ service }) => service.ID} defaultSort="name:asc" />;
 }

@@ -1,6 +1,6 @@
 // The overview's lists of failing checks and of maintenance: one line for each service and cause.
 import type { JSX } from "preact";
-import type { Cause, Place } from "../causes";
+import { type Cause, type Place, causesOf } from "../causes";
 import { formatNumber, plural } from "../format";
 import { type Catalog, GOSSIP, groupBy, isMaintenance } from "../health";
 import { paths } from "../paths";
@@ -14,21 +14,21 @@ const NO_REASON = /^Maintenance mode is enabled for this \w+, but no reason was 
 interface Props {
   dc: string;
   catalog: Catalog;
-  causes: Cause[];
 }
 
-export function Causes({ dc, catalog, causes }: Props): JSX.Element {
+export function Causes(props: Props): JSX.Element {
+  const causes = causesOf(props.catalog);
   const planned = causes.filter(({ state }) => state === "maintenance");
   const failing = causes.filter(({ state }) => state !== "maintenance");
   return (
     <>
-      {failing.length > 0 && <section><h2>Failing checks</h2><ul class="causes alarms">{lines({ dc, catalog, causes: failing })}</ul></section>}
-      {planned.length > 0 && <section><h2>Maintenance</h2><ul class="causes planned">{lines({ dc, catalog, causes: planned })}</ul></section>}
+      {failing.length > 0 && <section><h2>Failing checks</h2><ul class="causes alarms">{lines(props, failing)}</ul></section>}
+      {planned.length > 0 && <section><h2>Maintenance</h2><ul class="causes planned">{lines(props, planned)}</ul></section>}
     </>
   );
 }
 
-function lines({ dc, catalog, causes }: Props): JSX.Element[] {
+function lines({ dc, catalog }: Props, causes: Cause[]): JSX.Element[] {
   return [...groupBy(causes, ({ state, service }) => `${state} ${service}`)].flatMap(([key, ofService]) => {
     const rest = ofService.length > CAUSES_MAX ? ofService.slice(CAUSES_MAX - 1) : [];
     const shown = ofService.slice(0, ofService.length - rest.length).map((cause) => <Line key={cause.key} dc={dc} catalog={catalog} cause={cause} />);
@@ -39,7 +39,7 @@ function lines({ dc, catalog, causes }: Props): JSX.Element[] {
 }
 
 /** `others`: it stands for so many causes. */
-function Line({ dc, catalog, cause, others }: { dc: string; catalog: Catalog; cause: Cause; others?: number }): JSX.Element {
+function Line({ dc, catalog, cause, others }: Props & { cause: Cause; others?: number }): JSX.Element {
   const { state, service, check, places } = cause;
   const pathOf = ({ node, instance }: Place) => (instance ? paths.instance(dc, service, node.Node, instance.service.ID) : paths.node(dc, node.Node));
   const list = `${service ? paths.service(dc, service) : paths.nodes(dc)}?status=${state}`;
@@ -75,7 +75,7 @@ function subjectOf({ state, check, places }: Cause): string {
 function extentOf({ service, places }: Cause, catalog: Catalog): string {
   if (service) return `${formatNumber(places.length)} of ${plural(catalog.services.get(service.toLowerCase())?.instances.length ?? 0, "instance")}`;
   const instances = places.flatMap(({ node }) => node.instances);
-  const names = [...new Set(instances.map((each) => each.service.Service))];
+  const names = [...new Set(instances.map((each) => each.service.Service))].sort();
   if (instances.length === 0) return "with no services";
   return `with ${plural(instances.length, "instance")} of ${names.length > PLACES_MAX ? plural(names.length, "service") : names.join(", ")}`;
 }

@@ -3,13 +3,12 @@ import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
 import { errorText, unreachableSince } from "../api";
 import { useCatalog } from "../catalog";
-import { type Cause, causesOf } from "../causes";
 import { datacenters, leader, noLeader, now } from "../cluster";
 import { useDamages } from "../damages";
 import { type Docker, useDocker } from "../docker";
 import { followDocker, followMembers } from "../feed";
 import { formatNumber, formatSpan, joinWords, parseDuration, plural } from "../format";
-import { type Catalog, GOSSIP, type Tally, isProxy, stateOfService, tally } from "../health";
+import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
 import { Icon } from "../icons";
 import { ALIVE, type Member, type RaftServer, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
@@ -36,7 +35,7 @@ interface Verdict {
 interface Facts {
   servers: RaftServer[];
   members: Member[];
-  causes: Cause[];
+  counts?: Counts;
   /** Why not all checks are known; "" if they are. */
   unknown: string;
   docker: Docker | null;
@@ -52,32 +51,39 @@ const LOOPBACK = /^(127\.|\[::1\])/;
 /** Of a cluster that this page reaches and that has a leader: else a banner says what is wrong. */
 function verdict(facts: Facts): Verdict | null {
   if (unreachableSince.value !== null || noLeader.value) return null;
-  const { servers, members, docker, expected, unknown } = facts;
+  const { servers, members, counts, docker, expected, unknown } = facts;
   // A server that the token may not see is not lost.
   const seen = !unknown || (servers.some(({ Leader }) => Leader) && servers.every(({ Node }) => members.some(({ Name }) => Name === Node)));
   const state = seen ? stateOf(facts) : null;
-  const down = seen ? quorumOf(servers, members).down.map(({ Node }) => Node) : [];
-  const critical = failingIn(facts.causes, "critical", down);
-  const troubles = [critical, failingIn(facts.causes, "warning", down)];
+  const critical = counts && failing(counts, "critical");
+  const troubles = [critical, counts && failing(counts, "warning")];
   const engines = docker?.engines.length ?? 0;
   if (docker && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
-  const sentences = (...parts: (string | false | null)[]) => parts.filter(Boolean).join(" ");
+  const sentences = (...parts: (string | false | null | undefined)[]) => parts.filter(Boolean).join(" ");
   if (state?.level === "bad") return { ...state, text: sentences(state.text, ...troubles, unknown) };
-  const more = state && state.level !== "ok" && `${state.word}. ${state.text}`;
+  const more = state && state.level !== "ok" && !state.alone && `${state.word}. ${state.text}`;
   if (troubles.some(Boolean)) return { level: critical ? "bad" : "warn", word: "Attention", text: sentences(...troubles, more, unknown) };
   if (state && !unknown) return state;
-  return { level: state?.level === "warn" ? "warn" : "none", word: "Partial view", text: sentences(unknown, more), alone: state?.alone };
+  return { level: state?.level === "warn" ? "warn" : "none", word: "Partial view", text: sentences(unknown, more) };
 }
 
-/** As "2 services and 1 node have critical checks."; "" if none has. `down`: servers that another sentence names. */
-function failingIn(causes: Cause[], state: "critical" | "warning", down: string[]): string {
-  const found = causes.filter((cause) => cause.state === state);
-  const services = new Set(found.map(({ service }) => service).filter(Boolean)).size;
-  const nodes = new Set(
-    found.flatMap(({ service, check, places }) => (service ? [] : places.filter(({ node }) => check.CheckID !== GOSSIP || !down.includes(node.Node)).map(({ node }) => node))),
-  ).size;
-  const subjects = [services > 0 && plural(services, "service"), nodes > 0 && plural(nodes, "node")].filter(Boolean);
-  return subjects.length === 0 ? "" : `${subjects.join(" and ")} ${services + nodes === 1 ? "has" : "have"} ${state === "critical" ? "critical checks" : "warnings"}.`;
+/** As "2 services and 1 node are critical."; "" if none is. */
+function failing({ services, nodes }: Counts, state: "critical" | "warning"): string {
+  const subjects = [services[state] > 0 && plural(services[state], "service"), nodes[state] > 0 && plural(nodes[state], "node")].filter(Boolean);
+  const [one, many] = state === "critical" ? ["is critical", "are critical"] : ["has a warning", "have warnings"];
+  return subjects.length === 0 ? "" : `${subjects.join(" and ")} ${services[state] + nodes[state] === 1 ? one : many}.`;
+}
+
+type Counts = Record<"services" | "instances" | "nodes", Tally>;
+
+/** Proxies count with their services, as in the list of services. */
+function countsOf(catalog: Catalog): Counts {
+  const services = [...catalog.services.values()].filter((service) => !isProxy(service));
+  return {
+    services: tally(services.map((service) => ({ state: stateOfService(service) }))),
+    instances: tally(services.flatMap(({ instances }) => instances)),
+    nodes: tally(catalog.nodes),
+  };
 }
 
 /** How the servers are. The first that holds. */
@@ -117,9 +123,9 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const known = useServers();
   const self = useSelf();
   const { catalog, error } = useCatalog();
-  const causes = useMemo(() => (catalog ? causesOf(catalog) : []), [catalog]);
-  const causeLists = useMemo(() => catalog && <Causes dc={dc} catalog={catalog} causes={causes} />, [dc, catalog, causes]);
-  const figures = useMemo(() => catalog && <CatalogFigures dc={dc} catalog={catalog} />, [dc, catalog]);
+  const counts = useMemo(() => catalog && countsOf(catalog), [catalog]);
+  // This page is rendered every second, and the lists may be long.
+  const causes = useMemo(() => catalog && <Causes dc={dc} catalog={catalog} />, [dc, catalog]);
   const sessions = useSessions();
   const { docker } = useDocker();
   const shared = useSharedNetworks();
@@ -146,7 +152,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy).map(({ Name }) => Name);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
-  const found = catalog || error ? verdict({ servers, members: list, causes, unknown, docker, expected, sick, dev }) : null;
+  const found = catalog || error ? verdict({ servers, members: list, counts, unknown, docker, expected, sick, dev }) : null;
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
@@ -166,8 +172,14 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       )}
 
       {!catalog && !error && <Waiting what="the checks" error={null} />}
-      {figures}
-      {causeLists}
+      {counts && (
+        <dl class="figures">
+          {([["Services", counts.services], ["Instances", counts.instances], ["Nodes", counts.nodes]] as const).map(([term, each]) => (
+            <Figure key={term} term={term} value={formatNumber(totalOf(each))} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={exceptions(each) || (catalog?.partial ? "that you may see" : "none is failing")} />
+          ))}
+        </dl>
+      )}
+      {causes}
 
       <Datacenters dc={dc} />
 
@@ -261,20 +273,6 @@ function Datacenters({ dc }: { dc: string }): JSX.Element | null {
         })}
       </ul>
     </section>
-  );
-}
-
-/** Proxies count with their services, as in the list of services. */
-function CatalogFigures({ dc, catalog }: { dc: string; catalog: Catalog }): JSX.Element {
-  const services = [...catalog.services.values()].filter((service) => !isProxy(service));
-  const instances = services.flatMap((service) => service.instances);
-  const detail = (counts: Tally) => exceptions(counts) || (catalog.partial ? "that you may see" : "none is failing");
-  return (
-    <dl class="figures">
-      <Figure term="Services" value={formatNumber(services.length)} to={paths.services(dc)} detail={detail(tally(services.map((service) => ({ state: stateOfService(service) }))))} />
-      <Figure term="Instances" value={formatNumber(instances.length)} to={paths.services(dc)} detail={detail(tally(instances))} />
-      <Figure term="Nodes" value={formatNumber(catalog.nodes.length)} to={paths.nodes(dc)} detail={detail(tally(catalog.nodes))} />
-    </dl>
   );
 }
 

@@ -85,7 +85,7 @@ export function ServicesPage({ dc }: { dc: string }): JSX.Element {
       id: "Name", title: "Service", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(a.name, b.name),
       render: ({ name, sources }) => <span class="marks"><Link class="row-link" data-row to={paths.service(dc, name)}>{name}</Link><Sources sources={sources} /></span>,
     },
-    { id: "Status", title: "Status", width: "minmax(11rem, 1.6fr)", sort: (a, b) => compareStates(a.state, b.state) || compareText(a.name, b.name), render: (row) => <ServiceHealth dc={dc} service={row} /> },
+    { id: "Status", title: "Status", width: "minmax(11rem, 2.4fr)", sort: (a, b) => compareStates(a.state, b.state) || compareText(a.name, b.name), render: (row) => <ServiceHealth dc={dc} service={row} /> },
     { id: "instances", title: "Instances", width: "6rem", numeric: true, sort: (a, b) => a.instances.length - b.instances.length, render: ({ instances }) => formatNumber(instances.length) },
     { id: "tags", title: "Tags", width: "minmax(0, 3fr)", render: ({ name, tags }) => <RowTags tags={tags} all={paths.service(dc, name, "tags")} filters /> },
   ];
@@ -173,21 +173,24 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
     [instances, query],
   );
   const tags = useMemo(() => tagsOf(instances), [instances]);
-  const pathOf = ({ node, service }: CatalogInstance) => paths.instance(dc, name, node.Node, service.ID);
+  const sources = [...new Set(instances.map(({ service }) => sourceOf(service)))];
+  const pathOf = ({ node, service }: CatalogInstance, part?: string) => paths.instance(dc, name, node.Node, service.ID, part);
   const columns: Column<CatalogInstance>[] = [
     {
-      id: "id", title: "Instance", main: true, width: "minmax(0, 1.8fr)", sort: (a, b) => compareText(a.service.ID, b.service.ID),
+      id: "id", title: "Instance", main: true, width: "minmax(0, 2fr)", sort: (a, b) => compareText(a.service.ID, b.service.ID),
       render: (each) => (
         <span class="marks">
-          <Link class="row-link" data-row to={pathOf(each)}>{each.service.ID}</Link>
-          <Sources sources={[sourceOf(each.service)]} />
+          <Link class="row-link" data-row to={pathOf(each)} title={each.service.ID}>{each.service.ID}</Link>
+          {sources.length > 1 && <Sources sources={[sourceOf(each.service)]} />}
           {each.state !== "maintenance" && inMaintenance(each) && <Badge>maintenance</Badge>}
         </span>
       ),
     },
-    { id: "Status", title: "Service checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state), render: ({ checks }) => <StateOf state={stateOfChecks(checks)} /> },
-    { id: "nodeStatus", title: "Node checks", width: "7.75rem", render: ({ node }) => <StateOf state={node.state} /> },
-    { id: "Node", title: "Node", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)}>{node.Node}</Link> },
+    {
+      id: "Status", title: "Status", width: "12.25rem", sort: (a, b) => compareStates(a.state, b.state),
+      render: ({ state, checks }) => <span class="marks"><StateOf state={state} />{state !== "passing" && state !== stateOfChecks(checks) && <span class="hint">by node</span>}</span>,
+    },
+    { id: "Node", title: "Node", width: "minmax(0, 1.6fr)", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)} title={node.Node}>{node.Node}</Link> },
     {
       id: "address", title: "Address", width: "minmax(0, 1.7fr)",
       render: ({ node, service }) => {
@@ -196,10 +199,10 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
       },
     },
   ];
-  if (tags.length > 0) columns.push({ id: "tags", title: "Tags", width: "minmax(0, 2.2fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each)} /> });
+  if (tags.length > 0) columns.push({ id: "tags", title: "Tags", width: "minmax(0, 2fr)", render: (each) => <RowTags tags={each.service.Tags ?? []} all={pathOf(each, "metadata")} /> });
   return (
     <>
-      <PageHead title={name} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")}>
+      <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")}>
         {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
       </PageHead>
       {gone && <Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} />}
@@ -256,21 +259,22 @@ function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
   const filter = wanted.node.includes("`") || wanted.id.includes("`") ? undefined : `Service.ID == \`${wanted.id}\` and Node.Node == \`${wanted.node}\``;
   const live = useLive<Instance[]>(`health/service/${encodeURIComponent(name)}`, { query: { filter } });
   const instance = live.data.value?.find(({ Node, Service }) => Node.Node === wanted.node && Service.ID === wanted.id);
+  const tags = instance?.Service.Tags ?? [];
   const tabs = ["health-checks", "metadata", "addresses"];
   const current = tabs.includes(tab) ? tab : "health-checks";
   return (
     <>
-      <PageHead title={wanted.id} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />} />
+      <PageHead title={wanted.id} heading={<>{wanted.id} {instance && <Sources sources={[sourceOf(instance.Service)]} />}</>} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />} />
       {!instance ? (live.at.value > 0 ? <Notice level="warn" title="There is no such instance (any more)." /> : <Waiting what="this instance" error={live.error.value} />) : (
         <>
-          <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ...(sourceOf(instance.Service) ? [["Registered by", sourceOf(instance.Service)] as [string, string]] : [])]} />
-          {instance.Service.Tags?.length ? <AllTags tags={instance.Service.Tags} /> : null}
+          <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ["Tags", tags.length > 0 ? <RowTags tags={tags} all={paths.instance(dc, name, wanted.node, wanted.id, "metadata")} /> : "none"]]} />
           <Tabs
             current={current}
-            tabs={[["health-checks", `Health checks (${instance.Checks.length})`], ["metadata", "Metadata"], ["addresses", "Addresses"]].map(([id, title]) => ({ id, title, to: paths.instance(dc, name, wanted.node, wanted.id, id) }))}
+            tabs={[["health-checks", `Health checks (${instance.Checks.length})`], ["metadata", "Tags and metadata"], ["addresses", "Addresses"]].map(([id, title]) => ({ id, title, to: paths.instance(dc, name, wanted.node, wanted.id, id) }))}
           />
           {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList checks={instance.Checks} filtered /> : <Empty title="There are no checks" />)}
-          {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : <Empty title="There is no metadata" />)}
+          {current === "metadata" && tags.length > 0 && <AllTags tags={tags} />}
+          {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : tags.length === 0 && <Empty title="There are no tags and no metadata" />)}
           {current === "addresses" && (Object.keys(instance.Service.TaggedAddresses ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.TaggedAddresses ?? {}).map(([tag, { Address, Port }]) => [tag, `${Address}:${Port}`])} /> : <Empty title="There are no tagged addresses" />)}
         </>
       )}
