@@ -18,7 +18,11 @@ from pyconsul.codec.quote import quote
 from pyconsul.config.interfaces import InterfaceAddress, default_route_names, has_ipv6, host_interfaces
 from pyconsul.errors import ConfigError
 
-_TEMPLATE = re.compile(r"\{\{(.*?)\}\}", re.DOTALL)
+_TEMPLATE = re.compile(r"\{\{(?:-\s)?(.*?)(?:\s-\}\}\s*|\}\})", re.DOTALL)
+_TRIMMED = re.compile(r"(?<!\s)\s+(?=\{\{-\s)")
+"""A dash removes the white space beside its braces."""
+_CONSTRUCT = re.compile(r"range|with|if|else|end|define|template|block|printf?|println|len|index|[$.(].*|/\*.*")
+"""Of Go's templates."""
 _WORD = re.compile(r'\s*(?:(\|)|"((?:[^"\\]|\\.)*)"|`([^`]*)`|([^\s|"`]+))')
 
 _RFC_BLOCKS = {
@@ -79,7 +83,7 @@ def expand_template(text: str, network: Network) -> str:
         return text.strip()
     if text.count("{{") != len(_TEMPLATE.findall(text)):
         raise ConfigError(f"template {quote(text)}: {{{{ without }}}}")
-    return _TEMPLATE.sub(lambda found: _pipeline(found.group(1), network), text).strip()
+    return _TEMPLATE.sub(lambda found: _pipeline(found.group(1), network), _TRIMMED.sub("", text)).strip()
 
 
 def _pipeline(text: str, network: Network) -> str:
@@ -95,6 +99,11 @@ def _pipeline(text: str, network: Network) -> str:
             stages.append([])
         elif quoted is not None:
             stages[-1].append(re.sub(r"\\(.)", r"\1", quoted))
+        elif raw is None and _CONSTRUCT.fullmatch(word):
+            raise ConfigError(
+                f"template: {quote(word)} is not supported. Use a function and filters, as in "
+                '{{ GetAllInterfaces | include "name" "eth0" | attr "address" }}'
+            )
         else:
             stages[-1].append(raw if raw is not None else word)
         at = found.end()

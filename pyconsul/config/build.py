@@ -273,7 +273,10 @@ class _Builder:
     def _addresses(self, ports: Ports) -> Addresses:
         values = self._values
         given = values.text("bind_addr")
+        earlier = len(values.errors)
         found = values.addresses("bind_addr", given)
+        if not found and "{{" in given and values.errors[earlier:]:
+            raise ConfigError(f"bind_addr cannot be empty\n\t{values.errors[earlier]}")
         if not found:
             why = "finds no address on this host" if "{{" in given else "is no IP address"
             raise ConfigError("bind_addr cannot be empty" + (f"\n\t{given} {why}" if given.strip() else ""))

@@ -98,6 +98,11 @@ def test_what_is_no_template_is_told(text: str) -> None:
         expand_template(text, HOST)
 
 
+def test_a_dash_removes_the_white_space_beside_a_template() -> None:
+    host = Network(lambda: [LO, ETH0], list)
+    assert expand_template("a {{- GetPrivateIP -}} :8301 {{ GetPrivateIP }}", host) == "a10.0.0.7:8301 10.0.0.7"
+
+
 def test_without_a_default_route_any_private_address_will_do() -> None:
     host = Network(lambda: [LO, ETH0], list)
     assert expand_template("{{ GetPrivateIP }}", host) == "10.0.0.7"

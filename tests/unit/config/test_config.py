@@ -79,6 +79,21 @@ def test_what_cannot_be_bound_is_named(given: str, why: str) -> None:
     assert refused(f"-bind={given}") == f"bind_addr cannot be empty\n\t{why}"
 
 
+@pytest.mark.parametrize(
+    ("given", "why"),
+    [
+        ('{{ range GetAllInterfaces }}{{ attr "address" . }}{{ end }}', '"range" is not supported. Use a function'),
+        ("{{- with $all := GetPrivateInterfaces -}}{{ end }}", '"with" is not supported'),
+        ("{{ $ip := GetPrivateIP }}{{ $ip }}", '"$ip" is not supported'),
+        ('{{ attr "address" (GetPrivateInterfaces) }}', '"(GetPrivateInterfaces)" is not supported'),
+        ("{{ GetPrivateIp }}", 'function "GetPrivateIp" not defined'),
+    ],
+)
+def test_an_invalid_template_is_not_blamed_on_the_host(given: str, why: str) -> None:
+    told = refused(f"-bind={given}")
+    assert told.startswith("bind_addr cannot be empty\n") and why in told and "finds no address" not in told
+
+
 def plain(value: Any) -> Any:
     """A configuration as JSON values."""
     if isinstance(value, msgspec.Struct):
