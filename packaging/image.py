@@ -47,7 +47,7 @@ FOLDERS = {
     "root": (0o700, (0, 0)),
     "tmp": (FOR_ALL, (0, 0)),
     "var/tmp": (FOR_ALL, (0, 0)),
-    **{name: (0o755, (0, 0)) for name in ("mnt", "opt", "run", "srv", "var/log", "usr/local/share/ca-certificates")},
+    **dict.fromkeys(("mnt", "opt", "run", "srv", "var/log", "usr/local/share/ca-certificates"), (493, (0, 0))),
 }
 """Mode and owner. A new volume gets those of its folder, so any user can keep data there."""
 
@@ -56,7 +56,9 @@ SCRIPT = f"""\
 import sys
 
 from pyconsul_cli.container.{{0}} import {{1}}
+from pyconsul_cli.own_process import restore_environment
 
+restore_environment()
 raise SystemExit({{1}}(sys.argv[1:]))
 """
 SCRIPTS = {

@@ -97,7 +97,7 @@ def _unpack(root: Path, package: bytes, wanted: tuple[str, ...]) -> None:
 
 def _link_target(name: str, target: str) -> str:
     """A link that leaves its folder is made absolute, since /lib and its like are links themselves."""
-    return os.path.normpath(f"/{os.path.dirname(name)}/{target}") if target.startswith("../") else target
+    return os.path.normpath(f"/{name}/../{target}") if target.startswith("../") else target
 
 
 def _applets(busybox: bytes) -> list[str]:

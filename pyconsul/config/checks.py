@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from collections.abc import Iterable, Mapping
@@ -34,6 +35,22 @@ CONTENT_PATH = re.compile(r"[A-Za-z0-9/_-]+")
 VERSIONED_PATH = re.compile(r"/v\d+/")
 DESCRIPTORS_RESERVED = 20
 _DEPLOYMENT_TABLE = "See https://www.consul.io/docs/internals/consensus.html#deployment-table"
+
+TAKE_OVER = """\
+Choose another data_dir, and take the data over from the running Consul or by a snapshot:
+  pyconsul migrate -from=http://ADDRESS:8500
+  consul snapshot save FILE, then pyconsul snapshot restore FILE"""
+TAKE_OVER_IN_CONTAINER = """\
+Take the data over by a snapshot. NAME is a server's container:
+1. Start the servers with Consul's image again. When they have a leader:
+     docker exec NAME consul snapshot save {0}/consul.snap
+2. Stop all servers. For each, put Consul's state aside; renaming it back is the way back:
+     docker run --rm --volumes-from NAME pyconsul mv {0}/raft {0}/raft-consul
+3. Start them with pyconsul's image and the same volumes. Then, at the server of step 1:
+     docker exec NAME consul ready -wait=1m
+     docker exec NAME consul snapshot restore {0}/consul.snap
+With ACLs, give a management token: docker exec -e CONSUL_HTTP_TOKEN=SECRET. In step 3 that is
+tokens.initial_management, or a new one from `consul acl bootstrap`."""
 
 
 def check_ports(ports: Ports) -> None:
@@ -201,9 +218,7 @@ def check_setup(config: RuntimeConfig) -> None:
     if has_consuls_state(config) and not has_own_state(config):
         raise ConfigError(
             f"{config.data_dir} holds the data of a Consul server, which pyconsul does not read. Nothing was changed.\n"
-            "Choose another data_dir, and take the data over from the running Consul or by a snapshot:\n"
-            "  pyconsul migrate -from=http://ADDRESS:8500\n"
-            "  consul snapshot save FILE, then pyconsul snapshot restore FILE"
+            + (TAKE_OVER_IN_CONTAINER.format(config.data_dir) if "PYCONSUL_IMAGE" in os.environ else TAKE_OVER)
         )
 
 

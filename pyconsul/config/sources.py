@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -125,6 +125,20 @@ def files_of(argv: Sequence[str]) -> list[str]:
     """The configuration files that a command line names now, including those in its directories."""
     paths = AGENT_FLAGS.parse(argv).strings("config-file")
     return [name for path in paths for name in (_in_folder(path, []) if Path(path).is_dir() else [path])]
+
+
+def omits_local_config(argv: Sequence[str], environ: Mapping[str, str]) -> bool:
+    """Whether CONSUL_LOCAL_CONFIG is set, and no file of this command line has its text.
+
+    The image's entry point writes that file, but does not always run, nor always name its folder.
+    """
+    wanted = environ.get("CONSUL_LOCAL_CONFIG", "").split()
+    if not wanted:
+        return False
+    try:
+        return all(_read(name, "json").split() != wanted for name in files_of(argv) if _format(name, in_folder=True))
+    except (OSError, ConfigError):
+        return True
 
 
 @redacted_errors()

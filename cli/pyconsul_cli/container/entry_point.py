@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.flags import AGENT_FLAGS
@@ -44,32 +45,56 @@ def _say(text: str) -> None:
 
 def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
     config_dir = environ.get("CONSUL_CONFIG_DIR") or CONFIG_DIR
-    data_dir = environ.get("CONSUL_DATA_DIR") or DATA_DIR
-    addresses = [*address_flag("bind", environ), *address_flag("client", environ)]
-    words = words or default_command()
-    command = with_program(words)
+    command, data_dir, folders = complete(words or default_command(), config_dir, environ)
     is_ours = command[0] in PROGRAMS
-    is_agent = is_ours and command[1:2] == ["agent"]
-    named = configured_data_dir(command[2:]) if is_agent else ""
-    if words[0] == "agent":
-        if not environ.get("CONSUL_DATA_DIR") and not _flag_values(words[1:], "data-dir"):
-            data_dir = choose_data_dir(data_dir, named)
-        folders = [] if _names_folder(words[1:], config_dir) else [f"-config-dir={config_dir}"]
-        command[2:2] = [f"-data-dir={data_dir}", *folders, *addresses]
     user = None
     if os.getuid() == 0 and "CONSUL_DISABLE_PERM_MGMT" not in environ:
-        user = choose_user(environ, [named, *command[1:]])
-    drops_root = is_ours and command[1:2] != ["docker-network"] and user is not None and _can_become(user, environ)
-    if user and drops_root:
-        _hand_over(user, data_dir, config_dir)
-    if text := environ.get("CONSUL_LOCAL_CONFIG"):
-        reads_folder = is_agent and _names_folder(command[2:], config_dir)
-        command += write_local_config(text, config_dir, user, elsewhere=IN_MEMORY if reads_folder else "")
-    if user and drops_root:
-        _drop_root(user, low_ports="CONSUL_ALLOW_PRIVILEGED_PORTS" in environ)
+        user = choose_user(environ, data_dir, command[1:])
+    needs_root = command[1:2] == ["docker-network"]
+    new_user = user if user and is_ours and not needs_root and _can_become(user, environ) else None
+    if new_user:
+        _hand_over(new_user, folders)
+    unwritten = environ.get("CONSUL_LOCAL_CONFIG", "")
+    if unwritten and user and surroundings.may_change_user():
+        with suppress(OSError):  # it is tried again below, since root may lack the right to write others' folders
+            _write_secret(f"{config_dir}/{LOCAL_FILE}", unwritten, user)
+            unwritten = ""
+    if new_user:
+        _drop_root(new_user, low_ports="CONSUL_ALLOW_PRIVILEGED_PORTS" in environ)
+    if unwritten:
+        reads_folder = _is_agent(command) and _names_folder(command[2:], config_dir)
+        command += write_local_config(unwritten, config_dir, elsewhere=IN_MEMORY if reads_folder else "")
     if is_ours and "TMPDIR" not in environ and not os.access("/tmp", os.W_OK):
-        os.environ["TMPDIR"] = data_dir if os.access(data_dir, os.W_OK) else IN_MEMORY
+        os.environ["TMPDIR"] = DATA_DIR if os.access(DATA_DIR, os.W_OK) else IN_MEMORY
     return command
+
+
+class Completed(NamedTuple):
+    command: list[str]
+    data_dir: str
+    """Empty unless it is an agent's."""
+    folders: list[str]
+    """Those that are given to the user: never one that only a flag names."""
+
+
+def complete(words: Sequence[str], config_dir: str, environ: Mapping[str, str]) -> Completed:
+    """What is run for a container's command. Raises CommandError."""
+    addresses = [*address_flag("bind", environ), *address_flag("client", environ)]
+    folders = [environ.get("CONSUL_DATA_DIR") or DATA_DIR, config_dir]
+    first, *flags = words
+    if first != "agent":
+        implied = first.startswith("-") or first in COMMANDS or first in GROUPS
+        command = ["consul", *words] if implied else list(words)
+        return Completed(command, configured_data_dir(command[2:]) if _is_agent(command) else "", folders)
+    added = [] if _names_folder(flags, config_dir) else [f"-config-dir={config_dir}"]
+    if not (data_dir := "".join(_flag_values(flags, "data-dir"))):
+        data_dir = folders[0] = environ.get("CONSUL_DATA_DIR") or choose_data_dir(DATA_DIR, configured_data_dir(flags))
+        added.insert(0, f"-data-dir={data_dir}")
+    return Completed(["consul", "agent", *added, *addresses, *flags], data_dir, folders)
+
+
+def _is_agent(command: Sequence[str]) -> bool:
+    return len(command) > 1 and command[0] in PROGRAMS and command[1] == "agent"
 
 
 def default_command() -> list[str]:
@@ -78,12 +103,6 @@ def default_command() -> list[str]:
         return ["agent", "-dev", "-client", "0.0.0.0"]
     _say("The container shares its network, so -client 0.0.0.0 is left out. To have it: agent -dev -client 0.0.0.0")
     return ["agent", "-dev"]
-
-
-def with_program(words: Sequence[str]) -> list[str]:
-    """``consul`` is implied before one of its commands, and before a flag."""
-    implied = words[0].startswith("-") or words[0] in COMMANDS or words[0] in GROUPS
-    return ["consul", *words] if implied else list(words)
 
 
 def address_flag(flag: str, environ: Mapping[str, str]) -> list[str]:
@@ -141,22 +160,33 @@ def choose_data_dir(usual: str, configured: str) -> str:
     return usual
 
 
-def choose_user(environ: Mapping[str, str], words: Sequence[str]) -> User:
-    """``consul``, unless the command works with files of the earlier images' user."""
-    usual = find_user("pyconsul" if OLD_UID in _owners(words) else "consul")
+def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[str]) -> User:
+    """``consul``, unless the command works with files of the earlier images' user, and has no data of consul's."""
+    usual = find_user("consul")
+    owners = {_owner(Path(data_dir, "node-id"))} if data_dir else set()
+    if not owners & {usual.uid, OLD_UID} and not environ.get("CONSUL_DATA_DIR"):
+        owners = set(map(_owner, _files_used([data_dir, *arguments])))
+    if OLD_UID in owners:
+        usual = find_user("pyconsul")
     return find_user(environ.get("CONSUL_UID") or str(usual.uid), environ.get("CONSUL_GID") or str(usual.gid))
 
 
-def _owners(words: Sequence[str]) -> Iterator[int]:
-    """Of the working directory, of each path among the words, and of what is in them or around them."""
+def _files_used(words: Sequence[str]) -> Iterator[Path]:
+    """What the old volume holds; the working directory and each path among the words, with what is in and above it."""
     paths = [Path(path) for word in words if (path := word.rpartition("=")[2].removeprefix("@")).startswith("/")]
-    for path in (*Path(OLD_DATA_DIR).glob("*"), *paths, Path.cwd()):
-        found = [path, *path.parents]
+    with suppress(OSError):
+        yield from Path(OLD_DATA_DIR).iterdir()
+    for path in {*paths, Path.cwd()} - {Path("/")}:
+        yield from (path, *path.parents)
         with suppress(OSError):
-            found += path.iterdir() if path != Path("/") else ()
-        for each in found:
-            with suppress(OSError):
-                yield each.stat().st_uid
+            yield from path.iterdir()
+
+
+def _owner(path: Path) -> int | None:
+    try:
+        return path.stat().st_uid
+    except OSError:
+        return None
 
 
 def _can_become(user: User, environ: Mapping[str, str]) -> bool:
@@ -173,8 +203,8 @@ def _can_become(user: User, environ: Mapping[str, str]) -> bool:
     return False
 
 
-def _hand_over(user: User, *folders: str) -> None:
-    """The folders, but not what is in them. One that is read-only or on NFS may do as it is; else the agent says so."""
+def _hand_over(user: User, folders: Sequence[str]) -> None:
+    """The folders, but not what is in them. A read-only one may do as it is; else the agent says so."""
     for folder in folders:
         with suppress(OSError):
             os.makedirs(folder, exist_ok=True)
@@ -193,11 +223,11 @@ def _drop_root(user: User, *, low_ports: bool) -> None:
         ) from error
 
 
-def write_local_config(text: str, folder: str, owner: User | None, *, elsewhere: str) -> list[str]:
+def write_local_config(text: str, folder: str, *, elsewhere: str) -> list[str]:
     """Into the folder, else below ``elsewhere``: then the flag for that file is returned. Raises CommandError."""
     path = f"{folder}/{LOCAL_FILE}"
     try:
-        _write_secret(path, text, owner)
+        _write_secret(path, text)
     except OSError as error:
         problem = f"CONSUL_LOCAL_CONFIG cannot be written to {path}: {errno_text(error)}"
     else:
@@ -208,15 +238,15 @@ def write_local_config(text: str, folder: str, owner: User | None, *, elsewhere:
         with suppress(OSError):
             descriptor, path = tempfile.mkstemp(f"-{LOCAL_FILE}", "consul-", elsewhere)
             os.close(descriptor)
-            _write_secret(path, text, owner)
+            _write_secret(path, text)
             _say(f"{problem}. It is read from {path}, after all other files")
             return [f"-config-file={path}"]
     raise CommandError(f"{problem}. Mount a tmpfs there, or name another folder in CONSUL_CONFIG_DIR")
 
 
-def _write_secret(path: str, text: str, owner: User | None) -> None:
+def _write_secret(path: str, text: str, owner: User | None = None) -> None:
     """Root follows no link in a folder of the agent's user."""
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
         file.write(os.fsencode(f"{text}\n"))
-        if owner and surroundings.may_change_user():
+        if owner:
             os.fchown(file.fileno(), owner.uid, owner.gid)

@@ -6,7 +6,7 @@ Where there is nothing to ask, it passes: an engine acts on "unhealthy", and tha
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,8 +18,9 @@ from pyconsul.errors import ConfigError
 from pyconsul_cli import main as cli
 
 READY = "/v1/status/ready"
+ENTRY_POINT = "/usr/libexec/pyconsul-entry-point"
 PYTHON = "/usr/lib/pyconsul/bin/python"
-SCRIPTS = ("consul", "pyconsul", "main.py")
+PROGRAMS = ("consul", "pyconsul")
 
 
 class NothingToAsk(Exception):
@@ -27,16 +28,22 @@ class NothingToAsk(Exception):
 
 
 def main(_words: Sequence[str]) -> int:
+    running = dict(command_lines())
+    if any(ENTRY_POINT in words for words in running.values()):
+        print("Not ready: the container is starting")
+        return 1
     try:
-        environ = client_settings(_configuration())
+        environ = client_settings(_configuration(running))
     except NothingToAsk as reason:
         print(f"Not checked: {reason}")
         return 0
     return cli.main(["ready"], environ=environ)
 
 
-def _configuration() -> RuntimeConfig:
-    for process, flags in agents():
+def _configuration(running: Mapping[Path, Sequence[str]]) -> RuntimeConfig:
+    for process, words in running.items():
+        if (flags := agent_flags(words)) is None:
+            continue
         with suppress(OSError):  # another user's is closed; it is the container's, unless a script has changed it
             os.chdir(process / "cwd")
         try:
@@ -46,23 +53,19 @@ def _configuration() -> RuntimeConfig:
     raise NothingToAsk("no agent runs in this container")
 
 
-def agents(proc: Path = Path("/proc")) -> Iterator[tuple[Path, list[str]]]:
-    """Process and flags of each. With ``--pid host``, other containers show, too, but have other mounts."""
+def command_lines(proc: Path = Path("/proc")) -> Iterator[tuple[Path, list[str]]]:
+    """Of the container's processes. With ``--pid host``, others show, too, but have other mounts."""
     mounts = (proc / "self/mountinfo").read_bytes()
     for process in sorted(proc.glob("[0-9]*"), key=lambda path: int(path.name)):
         with suppress(OSError):  # it has ended
-            words = os.fsdecode((process / "cmdline").read_bytes()).rstrip("\0").split("\0")
-            flags = agent_flags(words)
-            if flags is not None and (process / "mountinfo").read_bytes() == mounts:
-                yield process, flags
+            if (process / "mountinfo").read_bytes() == mounts:
+                yield process, os.fsdecode((process / "cmdline").read_bytes()).rstrip("\0").split("\0")
 
 
 def agent_flags(words: Sequence[str]) -> list[str] | None:
     """None unless it is an agent's command line. Where the program cannot rename itself, Python's words come first."""
-    program, *rest = words
-    if program == PYTHON and "agent" in rest:
-        return rest[rest.index("agent") + 1 :] if os.path.basename(rest[rest.index("agent") - 1]) in SCRIPTS else None
-    return rest[1:] if os.path.basename(program) in SCRIPTS and rest[:1] == ["agent"] else None
+    program, *rest = (words[2:] or words) if words[0] == PYTHON else words
+    return rest[1:] if os.path.basename(program) in PROGRAMS and rest[:1] == ["agent"] else None
 
 
 def client_settings(config: RuntimeConfig) -> dict[str, str]:
@@ -74,10 +77,11 @@ def client_settings(config: RuntimeConfig) -> dict[str, str]:
     if config.addresses.http:
         return {"CONSUL_HTTP_ADDR": _url("http", config.addresses.http[0])}
     tls = config.tls.https
-    if not config.addresses.https:
-        raise NothingToAsk("the agent has no HTTP API")
+    https = [address for address in config.addresses.https if not address.unix]
+    if not https:
+        raise NothingToAsk("the agent has no HTTP API, and no port for HTTPS")
     # The address is this container's own, and no secret is sent.
-    settings = {"CONSUL_HTTP_ADDR": _url("https", config.addresses.https[0]), "CONSUL_HTTP_SSL_VERIFY": "false"}
+    settings = {"CONSUL_HTTP_ADDR": _url("https", https[0]), "CONSUL_HTTP_SSL_VERIFY": "false"}
     if tls.verify_incoming:
         if not os.access(tls.key_file, os.R_OK):
             raise NothingToAsk("HTTPS needs a client certificate, and the agent has none in a file")
