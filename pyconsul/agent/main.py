@@ -28,7 +28,7 @@ from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
 from pyconsul.config.reload import changes
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.sources import files_of
+from pyconsul.config.sources import files_of, omits_local_config
 from pyconsul.config.tls import files_of_tls
 from pyconsul.errors import ConfigError, LockedError, PyconsulError
 from pyconsul.logs.agent_log import AgentLog
@@ -59,6 +59,11 @@ START_HINTS = {
 
 NO_DATA_DIR = "data_dir cannot be empty"
 DATA_DIR_HINT = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
+
+LOCAL_CONFIG_OMITTED = (
+    "CONSUL_LOCAL_CONFIG is NOT in effect: no configuration file of this agent has it. The image's entry point writes "
+    "it to /consul/config, and adds -config-dir only to a command that begins with the word agent"
+)
 
 SIGNAL_NAMES: dict[int, str] = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated", signal.SIGHUP: "hangup"}
 
@@ -190,6 +195,8 @@ class _Process:
     def _warn(self, config: RuntimeConfig) -> None:
         for warning in config.warnings:
             self._logger.warning(warning)
+        if omits_local_config(self._argv, os.environ):
+            self._logger.warning(LOCAL_CONFIG_OMITTED)
         if config.without_effect:
             keys = ", ".join(config.without_effect)
             self._logger.warning("Configuration keys without effect in this version", extra=pairs(keys=keys))
