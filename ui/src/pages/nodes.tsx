@@ -15,6 +15,7 @@ import { isElsewhere, location_ } from "../router";
 import { type Session, useSessions } from "../sessions";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
+import { NodeActions } from "./actions";
 import { InstanceCounts, RowTags, Sources, StateOf } from "./catalog-parts";
 import { type Check, CheckList } from "./services";
 import { SessionTable } from "./sessions";
@@ -194,7 +195,9 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
         title={name}
         above={<nav class="crumbs" aria-label="Path"><ol><li><Link to={paths.nodes(dc)}>Nodes</Link></li><li><span>{name}</span></li></ol></nav>}
         heading={<>{name} {row?.leads && <Badge kind="accent">Leader</Badge>}</>}
-      />
+      >
+        {row && checks.at.value > 0 && <NodeActions node={name} member={row.member} checks={own} />}
+      </PageHead>
       {!loaded && !row ? <Waiting what="this node" error={error} /> : !row ? (
         <Notice level="warn" title="There is no such node (any more)." />
       ) : (

@@ -15,8 +15,10 @@ import { paths } from "../paths";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
+import { InstanceActions } from "./actions";
 import { AllTags, RowTags, Sources, StateOf } from "./catalog-parts";
 import { ServiceIntentions } from "./intentions";
+import { ServicesWithoutNodes } from "./limited";
 
 /** A check with all its fields, as `/v1/health` has it. */
 export interface Check extends Required<CheckRow> {
@@ -94,7 +96,7 @@ export function ServicesPage({ dc }: { dc: string }): JSX.Element {
       <PageHead title="Services" count={catalog && plural(rows.length, "service")} />
       <ListTools label="Filter services" shown={shown.length} total={rows.length} facets={facets} properties={["Name", "Tags"]} />
       {!catalog ? <Waiting what="the services" error={error} /> : rows.length === 0 ? (
-        <Empty title={catalog.partial ? "There are no services that you may see" : "No service is registered"} />
+        <ServicesWithoutNodes><Empty title={catalog.partial ? "There are no services that you may see" : "No service is registered"} /></ServicesWithoutNodes>
       ) : shown.length === 0 ? <NothingFound what="services" /> : (
         <DataTable label="Services" columns={columns} rows={shown} rowKey={({ name }) => name} defaultSort="Status:asc" changed={changed} />
       )}
@@ -205,7 +207,7 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
       <PageHead title={name} heading={<>{name} <Sources sources={sources} /></>} above={<ServiceCrumbs dc={dc} name={name} />} count={plural(instances.length, "instance")}>
         {DASHBOARD && <a class="button" href={dashboardOf(dc, name)} target="_blank" rel="noopener noreferrer">Open dashboard</a>}
       </PageHead>
-      {gone && <Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} />}
+      {gone && <ServicesWithoutNodes name={name}><Notice level="warn" title={kept.length > 0 ? "This service was deregistered while it was open. This is what it was." : "There is no such service (any more)."} /></ServicesWithoutNodes>}
       {!catalog ? <Waiting what="this service" error={error} /> : (
         <>
           <Tabs current={tab} tabs={[{ id: "instances", title: "Instances", to: paths.service(dc, name, "instances") }, { id: "intentions", title: "Intentions", to: paths.intentions(dc, undefined, name) }, { id: "tags", title: `Tags (${tags.length})`, to: paths.service(dc, name, "tags") }]} />
@@ -264,7 +266,9 @@ function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
   const current = tabs.includes(tab) ? tab : "health-checks";
   return (
     <>
-      <PageHead title={wanted.id} heading={<>{wanted.id} {instance && <Sources sources={[sourceOf(instance.Service)]} />}</>} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />} />
+      <PageHead title={wanted.id} heading={<>{wanted.id} {instance && <Sources sources={[sourceOf(instance.Service)]} />}</>} above={<ServiceCrumbs dc={dc} name={name} more={wanted.id} />}>
+        {instance && <InstanceActions key={`${wanted.node} ${wanted.id}`} node={wanted.node} service={instance.Service} checks={instance.Checks} />}
+      </PageHead>
       {!instance ? (live.at.value > 0 ? <Notice level="warn" title="There is no such instance (any more)." /> : <Waiting what="this instance" error={live.error.value} />) : (
         <>
           <Facts facts={[["Address", <>{addressOf(instance)} <CopyButton text={addressOf(instance)} what="the address" /></>], ["Node", <Link to={paths.node(dc, wanted.node)}>{wanted.node}</Link>], ["Tags", tags.length > 0 ? <RowTags tags={tags} all={paths.instance(dc, name, wanted.node, wanted.id, "metadata")} /> : "none"]]} />

@@ -1,0 +1,216 @@
+// The buttons of an instance and of a node, and their confirmations.
+import type { ComponentChildren, JSX } from "preact";
+import { useState } from "preact/hooks";
+import {
+  type Target, agentOf, deregister, deregisterCommand, forceLeave, forceLeaveCommand, hasLiveAgent, hasMaintenance, lifeOf,
+  maintenanceCommand, readAgain, readMemberStatus, setMaintenance,
+} from "../actions";
+import type { ServiceRow } from "../health";
+import { type Member, isServer, statusWord } from "../members";
+import { paths } from "../paths";
+import { type Right, access, may } from "../permissions";
+import { datacenter, go, isElsewhere } from "../router";
+import { Button, Command, Confirm, Dialog, Notice, toast } from "../ui";
+
+/** The instances of the servers: the leader registers them, and no agent has them. */
+const SERVERS = "consul";
+
+interface DialogProps<T extends Target = Target> {
+  /** As it was when the dialog was opened: that is what the user confirms. */
+  target: T;
+  onClose: () => void;
+}
+
+type Instance = Target & { service: ServiceRow };
+
+export function InstanceActions(target: Instance): JSX.Element | null {
+  const [asked, setAsked] = useState<Instance | null>(null);
+  const { node, service } = target;
+  if (service.ID === SERVERS) return null;
+  const onService: Right = ["service:write", service.Service];
+  // The catalog also lets those remove an instance who may write its node. An agent does not.
+  const byNode = !hasLiveAgent(target) && may("node:write", node);
+  return (
+    <>
+      <MaintenanceButton target={target} permission={onService} />
+      {lifeOf(target) !== "alive" && <Button icon="trash" kind="danger" writes={byNode ? ["node:write", node] : onService} onClick={() => setAsked(target)}>Deregister</Button>}
+      {asked && <DeregisterDialog target={asked} onClose={() => setAsked(null)} />}
+    </>
+  );
+}
+
+export function NodeActions({ member, ...target }: Target & { member?: Member }): JSX.Element {
+  const [asked, setAsked] = useState<Member | null>(null);
+  const status = member && statusWord(member);
+  return (
+    <>
+      {status !== "left" && <MaintenanceButton target={target} permission={["node:write", target.node]} />}
+      {member && (status === "failed" || status === "left") && (
+        <Button icon="trash" kind="danger" writes={["operator:write"]} onClick={() => setAsked(member)}>{status === "failed" ? "Force leave" : "Remove from members"}</Button>
+      )}
+      {asked && <ForceLeaveDialog member={asked} onClose={() => setAsked(null)} />}
+    </>
+  );
+}
+
+function MaintenanceButton({ target, permission }: { target: Target; permission: Right }): JSX.Element {
+  const [asked, setAsked] = useState<Target | null>(null);
+  const on = hasMaintenance(target);
+  return (
+    <>
+      <Button icon={on ? "play" : "pause"} writes={permission} onClick={() => setAsked(target)}>{on ? "End maintenance" : "Start maintenance"}</Button>
+      {asked && <MaintenanceDialog target={asked} onClose={() => setAsked(null)} />}
+    </>
+  );
+}
+
+const Name = ({ children }: { children: string }) => <code class="break">{children}</code>;
+
+function Described({ target: { node, service } }: { target: Target }): JSX.Element {
+  if (!service) return <>all instances on the node <Name>{node}</Name></>;
+  return <>the instance <Name>{service.ID}</Name> of <Name>{service.Service}</Name> on <Name>{node}</Name></>;
+}
+
+const identityOf = ({ service }: Target) => JSON.stringify([service?.Service, service?.Address, service?.Port]);
+
+const changed = (what: string) => new Error(`Nothing was done: ${what} while this was open. Close this and look again.`);
+
+/** Raises an error unless the target is still the same one, under the same agent. */
+async function stillThere(target: Target): Promise<Target> {
+  const now = await readAgain(target);
+  const name = target.service?.ID ?? target.node;
+  if (!now) throw changed(`${name} was deregistered`);
+  if (identityOf(now) !== identityOf(target)) throw changed(`${name} was registered anew`);
+  if (agentOf(now) !== agentOf(target)) throw changed(`the agent of ${target.node} ${agentOf(now) === "other" ? "came to life" : "changed"}`);
+  return now;
+}
+
+/** For what this page cannot do itself. */
+function Instruction({ title, onClose, children }: { title: string; onClose: () => void; children: ComponentChildren }): JSX.Element {
+  return (
+    <Dialog title={title} onClose={onClose}>
+      <div class="dialog-body">{children}</div>
+      <div class="dialog-actions"><Button onClick={onClose}>Done</Button></div>
+    </Dialog>
+  );
+}
+
+function RunThere({ command, permission, children }: { command: string; permission: string; children: ComponentChildren }): JSX.Element {
+  return (
+    <>
+      <p>{children}</p>
+      <Command text={command} />
+      {access.value === "on" && <p class="hint">It needs a token with the permission {permission}, for example in <code>CONSUL_HTTP_TOKEN</code>.</p>}
+    </>
+  );
+}
+
+function RunOnNode({ target, command }: { target: Target; command: string }): JSX.Element {
+  const { node, service } = target;
+  return (
+    <RunThere command={command} permission={service ? `service:write on ${service.Service}` : `node:write on ${node}`}>
+      <strong>Only the agent of {node}{isElsewhere && ` in ${datacenter}`} can do this</strong>
+      {agentOf(target) === "failed" ? ", and it has failed. Once it is back, run" : ", and this page is served by another agent. Run"} this on that machine:
+    </RunThere>
+  );
+}
+
+function MaintenanceDialog({ target, onClose }: DialogProps): JSX.Element {
+  const [reason, setReason] = useState("");
+  const { node, service, checks } = target;
+  const name = service?.ID ?? node;
+  const enable = !hasMaintenance(target);
+  const verb = enable ? "Start maintenance" : "End maintenance";
+  const title = `${verb} of ${name}`;
+  const agent = agentOf(target);
+  if (agent === "none") {
+    return (
+      <Instruction title={title} onClose={onClose}>
+        <p>Maintenance mode is kept by a node's agent, and <Name>{node}</Name> has none: it was registered through the catalog.</p>
+        <p>{enable ? "To take an instance out of use, deregister it, or let the program that registered it report a critical check." : "Its maintenance check was registered in the same way. The program that did so has to remove it."}</p>
+      </Instruction>
+    );
+  }
+  const body = enable ? (
+    <>
+      <p>This takes <Described target={target} /> out of DNS and out of queries for healthy instances, until maintenance is ended. No process is stopped.</p>
+      <label class="field"><span>Reason (optional)</span><input value={reason} onInput={(event) => setReason(event.currentTarget.value)} autocomplete="off" /></label>
+    </>
+  ) : (
+    <>
+      <p>This puts <Described target={target} /> back into use, as far as the other checks pass.</p>
+      {service && hasMaintenance({ node, checks }) && <Notice title={`The node ${node} is in maintenance too, so the instance stays out of use.`} />}
+    </>
+  );
+  if (agent !== "this") {
+    return <Instruction title={title} onClose={onClose}>{body}<RunOnNode target={target} command={maintenanceCommand(target, enable, reason.trim())} /></Instruction>;
+  }
+  const run = async () => {
+    if (hasMaintenance(await stillThere(target)) === enable) throw changed(`somebody else ${enable ? "started" : "ended"} the maintenance of ${name}`);
+    await setMaintenance(target, enable, reason.trim());
+    toast(`${enable ? "Started" : "Ended"} maintenance of ${name}`);
+  };
+  return <Confirm title={title} confirm={verb} writes={service ? ["service:write", service.Service] : ["node:write", node]} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+}
+
+function DeregisterDialog({ target, onClose }: DialogProps<Instance>): JSX.Element {
+  const { node, service } = target;
+  const title = `Deregister ${service.ID}`;
+  const agent = agentOf(target);
+  const body = (
+    <>
+      <p>This removes <Described target={target} /> and its checks. No process is stopped.</p>
+      {lifeOf(target) === "unchecked" && <Notice level="warn" title="It has no checks, so it may well be running and in use." />}
+      <p class="hint">
+        {agent === "failed" ? `The agent of ${node} has failed. If it comes back, it registers the instance again.`
+          : agent === "none" ? `${node} has no agent. The program that registered the instance may register it again.`
+            : "If a configuration file of the agent defines it, remove it there too. Otherwise it returns with the next reload or start."}
+      </p>
+    </>
+  );
+  if (agent === "other") return <Instruction title={title} onClose={onClose}>{body}<RunOnNode target={target} command={deregisterCommand(service.ID)} /></Instruction>;
+  const run = async () => {
+    if (![lifeOf(target), "dead"].includes(lifeOf(await stillThere(target)))) throw changed(`${service.ID} came back to life`);
+    await deregister(target, service.ID);
+    toast(`Deregistered ${service.ID} from ${node}`);
+    go(paths.service(datacenter, service.Service));
+  };
+  return <Confirm title={title} confirm="Deregister" danger onConfirm={run} onClose={onClose}>{body}</Confirm>;
+}
+
+function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => void }): JSX.Element {
+  const node = member.Name;
+  const left = statusWord(member) === "left";
+  const [prune, setPrune] = useState(left);
+  const title = left ? `Remove ${node} from the members` : `Force ${node} to leave`;
+  const body = left ? <p>The node <Name>{node}</Name> has left. This removes it from every agent's list of members now, instead of when it is reaped.</p> : (
+    <>
+      <p>This tells the cluster that the failed node <Name>{node}</Name> will not come back. It is removed from the catalog with its instances and checks, and agents stop trying to reach it. If it does start again, it has to join again.</p>
+      {isServer(member) && (
+        <Notice level="warn" title="This node is a server.">
+          <p>The leader removes it from Raft, so it no longer counts for the quorum. Until another server replaces it, the cluster may survive fewer losses than it was built for.</p>
+        </Notice>
+      )}
+      <label class="check">
+        <input type="checkbox" checked={prune} onChange={(event) => setPrune(event.currentTarget.checked)} />
+        Also remove it from the list of members (prune)
+      </label>
+    </>
+  );
+  if (isElsewhere) {
+    return (
+      <Instruction title={title} onClose={onClose}>
+        {body}
+        <RunThere command={forceLeaveCommand(node, prune)} permission="operator:write"><strong>Only an agent in {datacenter} can do this.</strong> Run this on the machine of any live agent there:</RunThere>
+      </Instruction>
+    );
+  }
+  const run = async () => {
+    const now = await readMemberStatus(node);
+    if (now !== "failed" && now !== "left") throw changed(`${node} ${now === "" ? "was removed from the members" : now === "alive" ? "came back to life" : "began to leave"}`);
+    await forceLeave(node, prune);
+    toast(prune ? `Removed ${node} from the members` : `Forced ${node} to leave`);
+    go(paths.nodes(datacenter));
+  };
+  return <Confirm title={title} confirm={left ? "Remove" : "Force leave"} danger writes={["operator:write"]} onConfirm={run} onClose={onClose}>{body}</Confirm>;
+}
