@@ -153,7 +153,12 @@ def archive_files(layers: list[bytes], machine: str, python: Path) -> dict[str, 
     _, config_file, *layer_files = files
     described = {**add("manifest.v1+json", json.dumps(manifest).encode()), "platform": platform}
     names = [f"{NAME}:{tag}" for tag in TAGS]
-    named = [{**described, "annotations": {"org.opencontainers.image.ref.name": name}} for name in names]
+    # containerd stores its annotation as it is, and the kubelet looks for the name in full.
+    annotations = [
+        {"org.opencontainers.image.ref.name": name, "io.containerd.image.name": f"docker.io/library/{name}"}
+        for name in names
+    ]
+    named = [{**described, "annotations": each} for each in annotations]
     files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": named}).encode()
     files["manifest.json"] = json.dumps([{"Config": config_file, "RepoTags": names, "Layers": layer_files}]).encode()
     return files
