@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.ui.browser_settings import CHROMIUM
 
 
 @pytest.mark.slow
@@ -53,3 +54,19 @@ def test_writes_with_and_without_the_history_are_shown() -> None:
     title, row = ended.stdout.splitlines()
     assert title.split()[:3] == ["keys", "without/s", "with/s"]
     assert all(float(rate) > 0 for rate in row.split()[1:3])
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="Chromium is not installed")
+def test_the_cost_of_the_web_ui_is_shown() -> None:
+    pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
+    command = [sys.executable, "-m", "compat.bench.web_ui", "--nodes=5", "--seconds=0.2"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
+    assert ended.returncode == 0, ended.stderr
+    assert [row.split()[0] for row in ended.stdout.splitlines()[1:]] == [
+        "no",
+        "overview",
+        "services",
+        "nodes",
+        "service",
+    ]

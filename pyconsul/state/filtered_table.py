@@ -32,6 +32,9 @@ class FilteredTable(Table[K, V]):
     def values(self) -> list[V]:
         return self._filtered(self._table.values())
 
+    def unsorted_values(self) -> list[V]:
+        return self._filtered(self._table.unsorted_values())
+
     def range(self, low: K, high: K) -> Iterator[V]:
         return iter(self._filtered(self._table.range(low, high)))
 

@@ -73,6 +73,10 @@ class Table(Generic[K, V]):
         """All rows, sorted by key."""
         return list(map(self._rows.__getitem__, self._rows))  # faster than SortedDict.values
 
+    def unsorted_values(self) -> list[V]:
+        """All rows, in an order that differs between servers. Ten times as fast as ``values``."""
+        return list(dict.values(self._rows))
+
     def range(self, low: K, high: K) -> Iterator[V]:
         """Rows with ``low`` <= key < ``high``, sorted. Do not change the table while iterating."""
         return map(self._rows.__getitem__, self._rows.irange(low, high, inclusive=(True, False)))

@@ -61,6 +61,7 @@ function applyChanges(old: Copy | undefined, { Cursor: cursor, Reset, Partial, R
     if (rows.node) derived.push((rows.derived ??= nodeOf(rows.node, [...rows.services.values()], [...rows.checks.values()])));
     else nodes.delete(name);
   }
+  derived.sort((a, b) => (a.Node < b.Node ? -1 : 1));
   return { cursor, nodes, catalog: catalogOf(derived, Partial) };
 }
 

@@ -70,11 +70,7 @@ class ChangesQuery:
         acl_filter = store.acl_filter if isinstance(store, FilteredStore) and scope != WHOLE_CATALOG else None
         continues = scope == self._scope and whole.first_index <= self._since <= index
         changed = catalog.changed_rows.since(self._since) if continues else None
-        rows: list[Row] = (
-            [*catalog.nodes(), *catalog.services(), *catalog.checks()]
-            if changed is None
-            else [_current(catalog, acl_filter, name) for name in changed]
-        )
+        rows = _all_rows(catalog) if changed is None else [_current(catalog, acl_filter, name) for name in changed]
         frame = {"Cursor": f"{index}-{scope}", "Reset": changed is None, "Partial": scope != WHOLE_CATALOG, "Rows": []}
         return chunked_object_response(json.encode(frame), b"Rows", _encode(rows, acl_filter), read_head(index, meta))
 
@@ -85,6 +81,11 @@ def _scope(authorizer: Authorizer) -> str:
         return WHOLE_CATALOG
     rules = sorted(repr(rule) for rule in authorizer.rules if rule.kind in ("node", "service"))
     return hashlib.sha256(repr((authorizer.allows_by_default, rules)).encode()).hexdigest()[:16]
+
+
+def _all_rows(catalog: Catalog) -> list[Row]:
+    nodes, services, checks = catalog.node_table, catalog.service_table, catalog.check_table
+    return [*nodes.unsorted_values(), *services.unsorted_values(), *checks.unsorted_values()]
 
 
 def _current(catalog: Catalog, acl_filter: AclFilter | None, name: RowName) -> Row:

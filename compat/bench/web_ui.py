@@ -1,0 +1,152 @@
+"""What one open tab of the web UI costs with a large catalog (docs/performance.md, "The web UI").
+
+    python -m compat.bench.web_ui [--program /opt/old/bin/pyconsul]
+
+Needs Chromium and the extra ``ui-test``. The nodes are registered in the catalog; they are no members of the gossip
+pool.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import itertools
+import json
+import shlex
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from playwright.sync_api import sync_playwright
+
+from compat.bench import load
+from compat.bench.peers import Server
+from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
+from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AddressBlock, blocked_ms, request, wait_for
+from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS
+
+INSTANCES_PER_NODE = 4
+OTHER_SERVICES = 300
+CHANGES_PER_SECOND = 10
+DRAWN_WITHIN_MS = 300_000
+PAGES = {
+    "overview": ("overview", ".alarms li"),
+    "services": ("services", "a[data-row]"),
+    "nodes": ("nodes", "a[data-row]:text('node')"),
+    "service web": ("services/web/instances", "a[data-row]"),
+}
+"""The path of each page, and an element that is there once it is drawn."""
+COLUMNS = ("drawn s", "browser CPU s", "server CPU s", "idle %", "changing %", "browser %", "blocked ms")
+
+
+def registration(number: int, flipped: bool = False) -> tuple[str, bytes]:
+    """Each node has an instance of ``web``, of which two in five fail, and three of other services."""
+    node, slot = divmod(number, INSTANCES_PER_NODE)
+    name = f"app{number % (OTHER_SERVICES * 4 // 3)}" if slot else "web"
+    address, port = f"10.{node // 62500}.{node // 250 % 250}.{node % 250 + 1}", 20_000 + number % 9973
+    url, id_ = f"http://{address}:{port}/health", f"{name}-{number}"
+    fails = (not slot and node % 5 < 2) != flipped
+    refused = f'Get "{url}": dial tcp {address}:{port}: connect: connection refused'
+    check = (
+        {"Status": "critical", "Output": refused} if fails else {"Status": "passing", "Output": f"GET {url}: 200 OK"}
+    )
+    tags = ["v1", "traefik.enable=true", f"traefik.http.routers.{name}.rule=Host(`{name}.example.com`)"]
+    body = {
+        "Node": f"node{node}",
+        "Address": address,
+        "Service": {"ID": id_, "Service": name, "Port": port, "Tags": tags, "Meta": {"external-source": "nomad"}},
+        "Checks": [
+            {"CheckID": "alive", "Name": "The node is alive", "Status": "passing"},
+            {"CheckID": f"service:{id_}", "Name": f"Service '{name}' check", "ServiceID": id_, **check},
+        ],
+    }
+    return "/v1/catalog/register", json.dumps(body).encode()
+
+
+@contextmanager
+def server_with_catalog(program: Sequence[str], nodes: int) -> Iterator[Server]:
+    block = AddressBlock()
+    address = block.address(1)
+    with tempfile.TemporaryDirectory() as folder:
+        command = [*program, "agent", "-server", "-bootstrap", "-ui", f"-data-dir={folder}/data", "-node=server"]
+        server = Server(address, HTTP_PORT, [*command, f"-bind={address}", f"-client={address}"], Path(folder, "log"))
+        server.start()
+        try:
+            wait_for("a leader", lambda: request(address, "GET", "/v1/status/leader").json())
+            asyncio.run(load.put_all(server, nodes * INSTANCES_PER_NODE, registration))
+            yield server
+        finally:
+            server.kill()
+            block.release()
+
+
+class Measurement:
+    """Measures the pages in turn, at one server."""
+
+    def __init__(self, server: Server, nodes: int, seconds: float) -> None:
+        self._server, self._instances, self._seconds = server, nodes * INSTANCES_PER_NODE, seconds
+        self._changes = itertools.count()
+
+    def server_percent(self, wait: Callable[[float], object], changing: bool) -> float:
+        """The server's share of a core. ``changing``: one check after the other changes its status, and back."""
+        cpu_s, began = self._server.processor_seconds(), time.monotonic()
+        for step in range(1, round(self._seconds * CHANGES_PER_SECOND) + 1):
+            if changing:
+                pair, back = divmod(next(self._changes), 2)
+                path, body = registration(pair * 7 % self._instances, flipped=not back)
+                assert self._server.request("PUT", path, body)[0] == 200
+            wait(max(0, began + step / CHANGES_PER_SECOND - time.monotonic()))
+        return 100 * (self._server.processor_seconds() - cpu_s) / (time.monotonic() - began)
+
+    def of_page(self, page: Any, path: str, drawn: str) -> list[float]:
+        """The values of ``COLUMNS``. The browser's CPU time is that of the page's main thread."""
+        devtools = page.context.new_cdp_session(page)
+        devtools.send("Performance.enable", {"timeDomain": "threadTicks"})
+
+        def browser_s() -> float:
+            metrics = devtools.send("Performance.getMetrics")["metrics"]
+            return next(float(each["value"]) for each in metrics if each["name"] == "TaskDuration")
+
+        def wait(seconds: float) -> None:
+            page.wait_for_timeout(seconds * 1000)
+
+        logged = len(self._server.log.read_text())
+        cpu_s, began = self._server.processor_seconds(), time.monotonic()
+        page.goto(f"http://{self._server.address}:{HTTP_PORT}/ui/dc1/{path}")
+        page.locator(drawn).first.wait_for(timeout=DRAWN_WITHIN_MS)
+        values = [time.monotonic() - began, browser_s(), self._server.processor_seconds() - cpu_s]
+        values.append(self.server_percent(wait, changing=False))
+        cpu_s, began = browser_s(), time.monotonic()
+        values.append(self.server_percent(wait, changing=True))
+        values.append(100 * (browser_s() - cpu_s) / (time.monotonic() - began))
+        lines = self._server.log.read_text()[logged:].splitlines()
+        return [*values, max((blocked_ms(line) for line in lines if BLOCKED in line), default=0)]
+
+
+def show(title: str, values: Sequence[float | str]) -> None:
+    cells = (f"{value:15.2f}" if isinstance(value, float) else f"{value:>15}" for value in values)
+    print(f"{title:12}", *cells, sep="", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--nodes", type=int, default=5000, help="each has four instances")
+    parser.add_argument("--seconds", type=float, default=20, help="of each measurement of CPU time")
+    parser.add_argument("--program", type=shlex.split, default=PYCONSUL, help="another build of pyconsul")
+    options = parser.parse_args()
+    with server_with_catalog(options.program, options.nodes) as server, sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
+        measurement = Measurement(server, options.nodes, options.seconds)
+        show("", COLUMNS)
+        show("no tab", ["", "", "", *(measurement.server_percent(time.sleep, changing) for changing in (False, True))])
+        for title, (path, drawn) in PAGES.items():
+            with browser.new_context(viewport=DESKTOP) as context:
+                show(title, measurement.of_page(context.new_page(), path, drawn))
+        browser.close()
+
+
+if __name__ == "__main__":
+    main()
