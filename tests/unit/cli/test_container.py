@@ -1,0 +1,188 @@
+"""The decisions of the image's entry point and health check. compat/docker_engine/test_image.py runs them."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from pyconsul.config.build import read
+from pyconsul.config.sources import omits_local_config
+from pyconsul_cli.command import CommandError
+from pyconsul_cli.container import entry_point, health, surroundings
+from pyconsul_cli.container.users import User, find_user
+from pyconsul_cli.registry import COMMANDS
+
+FOLDERS = "-data-dir=/consul/data -config-dir=/config"
+
+
+def completed(command: str, **environ: str) -> entry_point.Completed:
+    return entry_point.complete(command.split(), "/config", environ)
+
+
+@pytest.mark.parametrize(
+    ("given", "environ", "runs"),
+    [
+        ("agent -dev", {}, f"consul agent {FOLDERS} -dev"),
+        ("agent -nonsense", {}, f"consul agent {FOLDERS} -nonsense"),
+        ("agent", {"CONSUL_DATA_DIR": "/d"}, "consul agent -data-dir=/d -config-dir=/config"),
+        ("agent", {"CONSUL_DATA_DIR": "", "CONSUL_BIND": ""}, f"consul agent {FOLDERS}"),
+        ("agent -data-dir /d --config-dir /config/", {}, "consul agent -data-dir /d --config-dir /config/"),
+        ("agent -bind=b", {"CONSUL_BIND": "-bind a"}, f"consul agent {FOLDERS} -bind a -bind=b"),
+        ("agent", {"CONSUL_CLIENT": "-x", "CONSUL_CLIENT_INTERFACE": "none"}, f"consul agent {FOLDERS} -x"),
+        ("consul agent -dev", {"CONSUL_BIND": "-bind=a"}, "consul agent -dev"),
+        ("pyconsul agent -dev", {}, "pyconsul agent -dev"),
+        ("--version", {}, "consul --version"),
+        ("sh -c agent", {}, "sh -c agent"),
+    ],
+)
+def test_the_command_is_completed(given: str, environ: dict[str, str], runs: str) -> None:
+    assert completed(given, **environ).command == runs.split()
+
+
+def test_every_command_may_be_the_first_word() -> None:
+    assert {completed(name).command[0] for name in COMMANDS} == {"consul"}
+
+
+def test_a_folder_that_only_a_flag_names_keeps_its_owner() -> None:
+    assert completed("agent -data-dir=/tmp")[1:] == ("/tmp", ["/consul/data", "/config"])
+
+
+@pytest.mark.parametrize(
+    ("with_data", "mounted", "chosen"),
+    [
+        ("", "", "usual"),
+        ("", "usual", "usual"),
+        ("", "usual configured", "usual"),
+        ("", "configured", "configured"),
+        ("configured", "usual", "configured"),
+        ("usual", "configured", "usual"),
+    ],
+)
+def test_data_is_never_left_behind(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, with_data: str, mounted: str, chosen: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(surroundings, "is_on_chosen_volume", mounted.split().__contains__)
+    if with_data:
+        Path(with_data).mkdir()
+        Path(with_data, "node-id").touch()
+    assert entry_point.choose_data_dir("usual", "configured") == chosen
+
+
+def test_it_does_not_guess_between_two_folders_with_data(tmp_path: Path) -> None:
+    (tmp_path / "old").mkdir()
+    for folder in (tmp_path, tmp_path / "old"):
+        (folder / "node-id").touch()
+    with pytest.raises(CommandError, match="choose one with -data-dir"):
+        entry_point.choose_data_dir(str(tmp_path), str(tmp_path / "old"))
+
+
+@pytest.mark.parametrize(
+    ("owners", "data_dir", "argument", "uid"),
+    [
+        ({}, "/consul/data", "", 100),
+        ({"/data": 8500}, "/consul/data", "", 100),
+        ({"/data": 8500}, "/data/new", "", 8500),
+        ({"/data": 8500, "/data/node-id": 100}, "/data", "", 100),
+        ({"/mnt/node-id": 8500}, "/mnt", "", 8500),
+        ({"/etc/secret.hcl": 8500}, "/consul/data", "-config-file=/etc/secret.hcl", 8500),
+        ({"/data": 8500}, "", "@/data/value", 8500),
+    ],
+)
+def test_the_user_is_the_one_who_owns_the_files(
+    monkeypatch: pytest.MonkeyPatch, owners: dict[str, int], data_dir: str, argument: str, uid: int
+) -> None:
+    def in_the_image(name: str, _group: str = "") -> User:
+        return User(int({"consul": "100", "pyconsul": "8500"}.get(name, name)), 0, (), "/")
+
+    monkeypatch.setattr(entry_point, "find_user", in_the_image)
+    monkeypatch.setattr(entry_point, "_owner", lambda path: owners.get(str(path)))
+    assert entry_point.choose_user({}, data_dir, [argument]).uid == uid
+    assert entry_point.choose_user({"CONSUL_UID": "7"}, data_dir, [argument]).uid == 7
+
+
+def test_users_by_name_and_number() -> None:
+    assert find_user("root")[:2] == (0, 0)
+    assert find_user("54321", "12345") == User(54321, 12345, (12345,), "/")
+    for name, group in (("nemo", ""), ("0", "nemo")):
+        with pytest.raises(CommandError, match=r"there is no \w+ 'nemo'"):
+            find_user(name, group)
+
+
+def test_local_config_is_written_for_its_user_alone(tmp_path: Path) -> None:
+    text = '{"node_meta": {"a": "b\\n"}}'
+    assert omits_local_config([f"-config-dir={tmp_path}"], {"CONSUL_LOCAL_CONFIG": text})
+    assert entry_point.write_local_config(text, str(tmp_path), elsewhere="") == []
+    assert (tmp_path / "local.json").stat().st_mode & 0o777 == 0o600
+    assert not omits_local_config([f"-config-dir={tmp_path}"], {"CONSUL_LOCAL_CONFIG": text})
+    assert omits_local_config([f"-config-dir={tmp_path}"], {"CONSUL_LOCAL_CONFIG": "{}"})
+    assert not omits_local_config([], {"CONSUL_LOCAL_CONFIG": ""})
+
+
+def test_local_config_goes_elsewhere_or_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "local.json").symlink_to("other")
+    flags = entry_point.write_local_config("{}", str(tmp_path), elsewhere=str(tmp_path))
+    assert not omits_local_config(flags, {"CONSUL_LOCAL_CONFIG": "{}"}) and not (tmp_path / "other").exists()
+    for elsewhere in ("", os.devnull):
+        with pytest.raises(CommandError, match="CONSUL_LOCAL_CONFIG cannot be written"):
+            entry_point.write_local_config("{}", str(tmp_path), elsewhere=elsewhere)
+
+
+@pytest.mark.parametrize(
+    ("socket", "own"),
+    [("", True), ("0: 3 0 0 1 3 77", True), ("0: 2 0 1 1 1 78 /run/docker.sock", False), ("0: 2 0 1 1 1 9 @a", False)],
+)
+def test_a_network_with_named_sockets_is_shared(tmp_path: Path, socket: str, own: bool) -> None:
+    assert not surroundings.has_own_network(tmp_path, tmp_path)
+    (tmp_path / "net").mkdir()
+    (tmp_path / "net/unix").write_text(f"Num RefCount Protocol Flags Type St Inode Path\n{socket}")
+    assert surroundings.has_own_network(tmp_path, tmp_path) is own
+    (tmp_path / "eth0/device").mkdir(parents=True)
+    assert not surroundings.has_own_network(tmp_path, tmp_path)
+
+
+def test_an_anonymous_volume_is_nobodys_choice(tmp_path: Path) -> None:
+    mounts = {"/": "/", "/anonymous": f"/volumes/{'a1' * 32}/_data", "/named\\040one": "/volumes/consul/_data"}
+    (tmp_path / "self").mkdir()
+    (tmp_path / "self/mountinfo").write_text("".join(f"2 1 8:1 {root} {at} rw\n" for at, root in mounts.items()))
+    paths = ("/none", "/anonymous", "/named one/below")
+    assert [surroundings.is_on_chosen_volume(path, tmp_path) for path in paths] == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("words", "flags"),
+    [
+        ("/usr/bin/consul agent -dev", ["-dev"]),
+        (f"{health.PYTHON} -IS /usr/bin/pyconsul agent", []),
+        (health.PYTHON, None),
+        ("consul snapshot agent", None),
+        ("consul lock a consul agent", None),
+        ("", None),
+    ],
+)
+def test_an_agent_is_known_by_its_command_line(words: str, flags: list[str] | None) -> None:
+    assert health.agent_flags(words.split(" ")) == flags
+
+
+@pytest.mark.parametrize(
+    ("flags", "address"),
+    [
+        (["-client=0.0.0.0", "-http-port=80"], "http://127.0.0.1:80"),
+        (["-client=::1"], "http://[::1]:8500"),
+        (["-client=192.0.2.7"], "http://192.0.2.7:8500"),
+        (["-hcl", 'addresses { http = "unix:///run/a" }'], "unix:///run/a"),
+        (["-http-port=-1", "-https-port=8501"], "https://127.0.0.1:8501"),
+    ],
+)
+def test_the_health_check_asks_where_the_agent_listens(flags: list[str], address: str) -> None:
+    assert health.client_settings(read(["-dev", *flags]))["CONSUL_HTTP_ADDR"] == address
+
+
+@pytest.mark.parametrize(
+    "flag", ["-http-port=-1", "-retry-join=tasks.consul", '-hcl=http_config { block_endpoints = ["/v1/status"] }']
+)
+def test_the_health_check_leaves_alone_what_it_cannot_judge(flag: str) -> None:
+    with pytest.raises(health.NothingToAsk):
+        health.client_settings(read(["-dev", flag]))
