@@ -80,11 +80,13 @@ async def test_a_blocking_query_gets_only_the_row_that_changed() -> None:
 
 
 async def test_equal_tags_are_sent_once() -> None:
-    local = LocalApi()
+    reader = Reader(local := LocalApi())
     for node, tags in (("a", ["x"]), ("b", ["y"]), ("c", ["y"]), ("d", ["x"])):
         register(local, node, "tagged", tags=tags)
-    services = [row["Service"] for row in (await Reader(local).read())["Rows"] if "Service" in row]
-    assert [each["Tags"] for each in services if each["Service"] == "tagged"] == [["x"], ["y"], 1, 0]
+    services = [row["Service"] for row in (await reader.read())["Rows"] if "Service" in row]
+    lists = [each["Tags"] for each in services if isinstance(each["Tags"], list)]
+    assert (lists.count(["x"]), lists.count(["y"])) == (1, 1)
+    assert [reader.copy["services", node, "i"]["Tags"] for node in "abcd"] == [["x"], ["y"], ["y"], ["x"]]
 
 
 @pytest.mark.parametrize("rules", ["", ALL_NODES + WEB, 'node "n1" { policy = "read" }\n' + WEB, WEB])
