@@ -29,7 +29,7 @@ const path = signal(OWN);
 
 export function useSessions(): Live<Session[]> {
   const live = useLive<Session[]>(path.value, { every: POLL_MS });
-  const missing = path.value === OWN && (live.status.value === 404 || (isElsewhere && live.status.value === 500)); // a datacenter of Consul's servers
+  const missing = path.value === OWN && ([404, 501].includes(live.status.value) || (isElsewhere && live.status.value === 500)); // a datacenter of Consul's servers
   useEffect(() => {
     if (missing) path.value = "session/list";
   }, [missing]);
