@@ -15,6 +15,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import rattler
@@ -44,13 +46,8 @@ def pins_of_python(machine: str) -> Path:
 def get_python(machine: str, folder: Path) -> None:
     """With its libraries, and the licences of all in ``share/licenses``. Raises ValueError if a package has changed,
     and SystemExit if one cannot be had."""
-    pins = [line.split() for line in pins_of_python(machine).read_text().splitlines()]
-    with tempfile.TemporaryDirectory() as name:
-        try:
-            asyncio.run(_fetch(machine, pins, Path(name)))
-        except ConnectionError as error:
-            raise SystemExit(str(error)) from error
-        for package in sorted(Path(name).iterdir()):
+    with conda_packages(machine, pins_of_python(machine)) as fetched:
+        for package in sorted(fetched.iterdir()):
             for file in json.loads((package / "info/paths.json").read_text())["paths"]:
                 if "prefix_placeholder" in file:
                     _settle(package / file["_path"], file["prefix_placeholder"].encode(), file["file_mode"])
@@ -58,6 +55,17 @@ def get_python(machine: str, folder: Path) -> None:
                 shutil.copytree(licences, folder / "share/licenses" / package.name)
             shutil.rmtree(package / "info")
             shutil.copytree(package, folder, symlinks=True, dirs_exist_ok=True)
+
+
+@contextmanager
+def conda_packages(machine: str, pins: Path) -> Iterator[Path]:
+    """A folder with each package that the file names, unpacked under its name. Raises as ``get_python``."""
+    with tempfile.TemporaryDirectory() as name:
+        try:
+            asyncio.run(_fetch(machine, [line.split() for line in pins.read_text().splitlines()], Path(name)))
+        except ConnectionError as error:
+            raise SystemExit(str(error)) from error
+        yield Path(name)
 
 
 async def _fetch(machine: str, pins: list[list[str]], folder: Path) -> None:

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import notices
 from fetch import HERE, LIBRARY, PLATFORMS, VERSION, get_packages, get_python
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -70,6 +71,7 @@ def made(machine: str = HERE) -> Iterator[tuple[Path, Path]]:
         get_python(machine, fetched)
         get_packages(machine, fetched / "packages")
         shutil.copytree(fetched / "share/licenses", folder / "licenses")
+        notices.collect(fetched / "packages", ROOT, folder / "licenses")
         _take_packages(fetched / "packages", folder)
         _take_python(fetched, folder)
         shutil.rmtree(fetched)
@@ -91,11 +93,6 @@ def let_everybody_run(folder: Path, *programs: Path) -> None:
 
 def _take_packages(packages: Path, folder: Path) -> None:
     for information in packages.glob("*.dist-info"):
-        licences = folder / "licenses" / information.name.split("-")[0]
-        licences.mkdir()
-        for file in information.rglob("*"):
-            if re.match("(?i)licen|copying|notice|authors", file.name) and file.is_file():
-                shutil.copy(file, licences)
         shutil.rmtree(information)
     for data in (*(packages / "botocore/data").iterdir(), *(packages / "boto3/data").iterdir()):
         if data.is_dir() and data.name not in SERVICES:
@@ -154,5 +151,3 @@ def _take_pyconsul(folder: Path, tools: Path) -> None:
         target = folder / LIBRARY / Path(package).name
         shutil.copytree(ROOT / package, target, ignore=shutil.ignore_patterns("__pycache__"))
         run_python(tools, *COMPILE, "-s", folder, target)
-    (folder / "licenses/pyconsul").mkdir()
-    shutil.copy(ROOT / "LICENSE", folder / "licenses/pyconsul")

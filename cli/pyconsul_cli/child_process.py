@@ -39,14 +39,15 @@ def start(
 ) -> subprocess.Popen[bytes]:
     """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. Raises StartError.
 
-    ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do.
+    ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do. The child gets the descriptors that
+    the caller passed on, and none of ours, which Python closes on exec.
     """
     argv = [environ.get("SHELL") or "/bin/sh", "-c", " ".join(words)] if shell else list(words)
     io.stdout.flush()
     io.stderr.flush()
     try:
         return subprocess.Popen(
-            argv, stdin=stdin, stdout=io.stdout, stderr=io.stderr, env=dict(environ), preexec_fn=before
+            argv, stdin=stdin, stdout=io.stdout, stderr=io.stderr, env=dict(environ), close_fds=False, preexec_fn=before
         )
     except FileNotFoundError as error:
         if "/" in argv[0]:

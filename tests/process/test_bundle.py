@@ -7,7 +7,8 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Mapping
+import sys
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,20 @@ PLACE = "var/cache/pyconsul"
 """Where root's first start unpacks it."""
 ELSEWHERE = {"/root": "ro", "/tmp": "ro", "/var/tmp": "ro", "/dev/shm": "ro"}
 AN_HOUR_S = 3600
+ENVIRONMENT = {
+    **dict.fromkeys((b"folder", b"user", b"cache", b"place", b"pyconsul_place", b"PYCONSUL_ENVIRON_0"), b"theirs"),
+    **dict.fromkeys((b"PATH", b"PWD", b"OLDPWD", b"_", b"spring.profile", b"my-flag"), b"/nowhere"),
+    b"IFS": b"/A",
+    b"SHLVL": b"7",
+    b"OPTIND": b"3",
+    b"LC_CTYPE": b"C",
+    b"SHELLOPTS": b"errexit:nounset:xtrace",
+    b"BASH_FUNC_greet%%": b"() {  echo hello\n}",
+    b"\xff": b"\xfe\n",
+    b"empty": b"",
+    **dict.fromkeys((b"LONG_1", b"LONG_2"), b"x" * 100_000),
+}
+"""What shells or Python would drop, change or obey."""
 
 
 @pytest.fixture(scope="module")
@@ -42,6 +57,40 @@ def host(installed: BareHost) -> BareHost:
     """The file has not run yet."""
     shutil.rmtree(installed.root / PLACE, ignore_errors=True)
     return installed
+
+
+@pytest.fixture(scope="module")
+def consul(installed: BareHost, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
+    """An agent that was started by a link of this name. It unpacks into a file system of its own."""
+    (installed.root / "usr/bin/consul").symlink_to("pyconsul")
+    block = AddressBlock()
+    ip = block.address(1)
+    program = installed.command("consul", mounts={"/var/cache": "exec"})
+    arguments = ["-dev", "-bind", ip, "-client", ip]
+    agent = AgentProcess("named", ip, tmp_path_factory.mktemp("named"), arguments, program=program)
+    with closing_agents([agent]):
+        agent.start()
+        agent.wait_for_leader()
+        wait_for("it can make sessions", agent.healthy_nodes)
+        yield agent
+    block.release()
+
+
+def environment_of_child(program: list[str], agent: AgentProcess, given: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
+    command = [
+        *program,
+        "lock",
+        f"-http-addr={agent.http_url}",
+        "-shell=false",
+        "job",
+        "/bin/cat",
+        "/proc/self/environ",
+    ]
+    done = subprocess.run(command, env=given, capture_output=True, check=False)
+    assert (done.returncode, done.stderr) == (0, b"")
+    got = dict(entry.split(b"=", 1) for entry in done.stdout.split(b"\0")[:-1])
+    assert got.pop(b"CONSUL_LOCK_HELD") == b"true"
+    return got
 
 
 def unpacked(host: BareHost) -> list[Path]:
@@ -154,3 +203,72 @@ def test_a_file_that_is_cut_off(host: BareHost) -> None:
     (host.root / "tmp/pyconsul").write_bytes(content[:-1])
     (host.root / "tmp/pyconsul").chmod(0o755)
     assert host.run("/tmp/pyconsul").stderr == "/tmp/pyconsul is not complete: copy it again\n"
+
+
+def test_the_process_has_the_name_it_was_started_by(installed: BareHost, consul: AgentProcess) -> None:
+    assert consul.process
+    process = Path(f"/proc/{consul.process.pid}")
+    assert (process / "comm").read_text() == "consul\n"
+    assert (process / "cmdline").read_text().rstrip("\0").split("\0") == ["/usr/bin/consul", "agent", *consul.arguments]
+    assert process.name in installed.run("pidof", "consul").stdout.split()
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash", "busybox"])
+def test_children_get_the_environment_of_the_caller(
+    installed: BareHost, consul: AgentProcess, shell: str, tmp_path: Path
+) -> None:
+    """With this machine's shells, on the first start and on a later one."""
+    found = shutil.which(shell)
+    if found is None:
+        pytest.skip(f"missing package: {shell}")
+    (tmp_path / "sh").symlink_to(found)
+    # No shell may come between the test and the file, so the mount is made by a process of its own.
+    mount = "mount -t tmpfs tmpfs /var/cache && echo mounted && exec cat"
+    with subprocess.Popen(
+        ["unshare", "--mount", "sh", "-c", mount], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as holder:
+        assert holder.stdout and holder.stdout.readline() == b"mounted\n"
+        enter = [str(shutil.which("nsenter")), f"--target={holder.pid}", "--mount"]
+        program = [*enter, str(tmp_path / "sh"), str(installed.root / FILE[1:])]
+        for given in (ENVIRONMENT, {}):
+            assert environment_of_child(program, consul, given) == given
+
+
+@pytest.mark.parametrize("given", [ENVIRONMENT, {}, {b"LC_CTYPE": b"C.UTF-8"}], ids=["odd", "empty", "UTF-8"])
+def test_so_they_do_without_the_one_file(consul: AgentProcess, given: Mapping[bytes, bytes]) -> None:
+    assert environment_of_child([sys.executable, "-m", "pyconsul_cli"], consul, given) == given
+
+
+def test_children_inherit_what_the_caller_has_set(installed: BareHost, consul: AgentProcess) -> None:
+    """As those of Consul do: umask, ignored signals and descriptors."""
+    show = "grep -e ^SigIgn -e ^Umask /proc/self/status; ls /proc/self/fd"
+    steps = f"""
+    umask 027; trap '' HUP; exec 7</dev/null
+    sh -c '{show}' >/tmp/direct
+    consul lock -http-addr={consul.http_url} job '{show}' >/tmp/child
+    """
+    assert installed.run("sh", "-ec", steps).returncode == 0
+    assert "7" in (installed.root / "tmp/direct").read_text().split()
+    assert (installed.root / "tmp/child").read_text() == (installed.root / "tmp/direct").read_text()
+
+
+def test_it_starts_without_proc(installed: BareHost) -> None:
+    done = installed.run(FILE, "version", mounts={"/proc": "ro"})
+    assert (done.returncode, done.stderr) == (0, "") and done.stdout.startswith("Consul v")
+
+
+def test_it_has_the_licences_of_what_is_linked_in(installed: BareHost) -> None:
+    assert installed.run(FILE, "version").returncode == 0
+    [folder] = unpacked(installed)
+    for name, words in {
+        "aiohttp/vendor/llhttp/LICENSE": "Fedor Indutny",
+        "cryptography/openssl/LICENSE.txt": "Apache License",
+        "cryptography/rust-crates/THIRDPARTY.yml": "pyo3",
+        "gcc-libs/GPL-3.0/COPYING": "Version 3, 29 June 2007",
+        "gcc-libs/RUNTIME.LIBRARY.EXCEPTION": "GCC RUNTIME LIBRARY EXCEPTION",
+        "google_re2/LICENSE": "The RE2 Authors",
+        "google_re2/abseil/LICENSE": "Apache License",
+        "pyconsul/web-ui.txt": "preact",
+        "uvloop/libuv/LICENSE": "libuv project contributors",
+    }.items():
+        assert words in (folder / "licenses" / name).read_text(), name
