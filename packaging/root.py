@@ -18,13 +18,8 @@ START = f"#!/{PROGRAM}/bin/python -ISXpyconsul=/usr/bin/pyconsul\n{tree.MAIN}"
 """No shell, which would change the environment. The kernel passes all options as one word. A link to this file is the
 program by another name."""
 
-AFTER_INSTALLATION = """\
-if [ -d /run/systemd/system ]; then
-  systemctl daemon-reload
-  # A new version; nothing is started that did not run. Why it does not start is no matter of packages.
-  systemctl try-restart pyconsul || true
-fi
-"""
+AS_CONSUL = "pyconsul-as-consul"
+"""The optional package that takes the place of Consul's."""
 
 
 def fill(root: Path, machine: str = HERE) -> None:
@@ -37,6 +32,16 @@ def fill(root: Path, machine: str = HERE) -> None:
     shutil.copy(root / PROGRAM / LIBRARY / "pyconsul_cli/pyconsul.service", unit)
     start.write_text(START)
     tree.let_everybody_run(root, start, root / PROGRAM / "bin/python")
+
+
+def fill_as_consul(root: Path) -> None:
+    """Not ``/etc/consul.d``: a package would reset its owner and mode."""
+    units = root / "usr/lib/systemd/system"
+    for folder in (units, root / "usr/bin"):
+        folder.mkdir(parents=True)
+    shutil.copy(tree.ROOT / "cli/pyconsul_cli/consul.service", units)
+    tree.let_everybody_run(root)
+    (root / "usr/bin/consul").symlink_to("pyconsul")
 
 
 def version_and_build() -> tuple[str, int]:

@@ -36,6 +36,21 @@ enable_local_script_checks = true
 check { name = "writes" args = ["sh", "-c", "touch /tmp/here && ! ls /home"] interval = "1s" }
 """
 
+CONSULS_PACKAGE = """
+mkdir -p /root/consul/DEBIAN /root/consul/usr/bin /root/consul/etc/consul.d
+cd /root/consul
+printf 'Package: consul\\nVersion: 1.16.1\\nArchitecture: all\\nMaintainer: none\\nDescription: none\\n' >DEBIAN/control
+printf '/etc/consul.d/consul.hcl\\n/etc/consul.d/consul.env\\n' >DEBIAN/conffiles
+echo 'data_dir = "/opt/consul"' >etc/consul.d/consul.hcl
+touch usr/bin/consul etc/consul.d/consul.env
+dpkg-deb --build . ../consul.deb
+dpkg --install ../consul.deb
+useradd --system --user-group consul
+install -d -o consul /opt/consul
+"""
+"""Installs one with the same files and user."""
+AFTER_AN_UPDATE = "/var/lib/dpkg/info/pyconsul.postinst configure 0.1.0"
+
 
 class Machine:
     """Runs on the file system in ``root``."""
@@ -55,9 +70,14 @@ class Machine:
         done = subprocess.run([*enter, *command], capture_output=True, text=True, timeout=COMMAND_S, check=False)
         return done.stdout
 
-    def told(self, name: str) -> str:
+    def told(self, name: str, service: str = "pyconsul") -> str:
         """A property of the service."""
-        return self.run("systemctl", "show", "--value", f"--property={name}", "pyconsul").strip()
+        return self.run("systemctl", "show", "--value", f"--property={name}", service).strip()
+
+    def as_root(self, steps: str) -> None:
+        """Shell commands, all of which must succeed."""
+        said = self.run("env", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "sh", "-ec", f"exec 2>&1\n{steps}\necho done")
+        assert said.endswith("done\n"), said
 
     def close(self) -> None:
         os.kill(self._init, signal.SIGKILL)
@@ -73,7 +93,7 @@ def booted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     reason = reason_against()
     if reason:
         pytest.skip(reason)
-    debian = cache_folder(f"debian-{RELEASE}", Path(__file__))
+    debian = cache_folder(f"debian-{RELEASE}", PACKAGES)
     fetch(debian, ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", RELEASE, "root"])
     run("cp", "--archive", debian / "root", root)
     before = os.umask(0o077)  # the service's user must be able to read the files all the same
@@ -175,3 +195,38 @@ def test_it_stays_away_after_it_has_left(machine: Machine) -> None:
     machine.run("pyconsul", "leave")
     wait_for("it has ended", lambda: machine.told("SubState") == "dead")
     assert machine.told("Result") == "success"
+
+
+def test_an_update_restarts_it_unless_the_policy_forbids_that(machine: Machine) -> None:
+    process = machine.told("MainPID")
+    assert machine.run("pidof", "pyconsul").split() == [process]
+    policy = "/usr/sbin/policy-rc.d"
+    machine.as_root(f"printf '#!/bin/sh\\nexit 101' >{policy}; chmod +x {policy}; {AFTER_AN_UPDATE}; rm {policy}")
+    assert machine.told("MainPID") == process
+    machine.as_root(AFTER_AN_UPDATE)
+    assert machine.told("MainPID") not in ("0", process)
+
+
+def test_a_second_package_takes_the_place_of_consuls(booted: Machine) -> None:
+    """With its configuration, its variables and its user."""
+    build("deb.py", booted.root / "optional", "--as-consul")
+    booted.as_root(f"""{CONSULS_PACKAGE}
+        echo 'server = true  bootstrap = true  bind_addr = "127.0.0.1"  node_name = "kept"' >>/etc/consul.d/consul.hcl
+        echo 'enable_local_script_checks = true' >>/etc/consul.d/consul.hcl
+        echo 'check {{ name = "c" args = ["printenv", "COLOUR"] interval = "1s" }}' >>/etc/consul.d/consul.hcl
+        echo COLOUR=turquoise >/etc/consul.d/consul.env
+        systemctl stop pyconsul
+        dpkg --install /optional/*.deb
+        systemctl start consul""")
+    process = booted.told("MainPID", "consul")
+    assert booted.run("pidof", "consul").split() == [process]
+    assert booted.run("cat", f"/proc/{process}/cmdline").startswith("/usr/bin/consul\0agent\0")
+    wait_for("the check has run", lambda: "turquoise" in booted.run("consul", "watch", *PASSING))
+    assert "kept" in booted.run("consul", "members").split()
+    assert booted.run("stat", "--format=%U", "/opt/consul/raft") == "consul\n"
+
+    booted.as_root(AFTER_AN_UPDATE)
+    assert booted.told("MainPID", "consul") not in ("0", process)
+    booted.as_root("dpkg --purge pyconsul-as-consul")
+    assert booted.told("ActiveState", "consul") == "inactive"
+    assert "kept" in (booted.root / "etc/consul.d/consul.hcl").read_text()

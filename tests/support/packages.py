@@ -13,9 +13,9 @@ from tests.support.paths import ROOT
 PACKAGING = ROOT / "packaging"
 
 
-def build(script: str, target: Path) -> None:
+def build(script: str, target: Path, *options: str) -> None:
     """Runs a script of ``packaging/``. Skips the test where the registry of its packages is out of reach."""
-    command = [sys.executable, str(PACKAGING / script), str(target)]
+    command = [sys.executable, str(PACKAGING / script), str(target), *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if "cannot be fetched from conda-forge" in done.stderr:
         pytest.skip(done.stderr)

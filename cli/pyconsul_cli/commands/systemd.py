@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 
+from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul_cli.command import Command, Context
 from pyconsul_cli.own_program import own_program
 
-PROGRAM = "/usr/bin/pyconsul"
-"""The placeholder in the unit file for the absolute path of the running program."""
+CONSUL_CONFIGURATION = "/etc/consul.d"
 
 HOMES = ("/home/", "/root/")
 
@@ -16,17 +16,23 @@ HOMES = ("/home/", "/root/")
 def run(context: Context) -> int:
     from pathlib import Path
 
-    unit = Path(__file__).parents[1].joinpath("pyconsul.service").read_text(encoding="utf-8")
+    name = "consul" if context.flags.boolean("consul") else "pyconsul"
+    unit = Path(__file__).parents[1].joinpath(f"{name}.service").read_text(encoding="utf-8")
+    placeholder = f"/usr/bin/{name}"  # for the absolute path of the running program
     program = own_program()
     private = next((path for path in (program[0], os.path.realpath(program[0])) if path.startswith(HOMES)), "")
     is_file = len(program) == 1
     if private:
-        how = f"as {PROGRAM}" if is_file else "into /opt/pyconsul (python3 -m venv /opt/pyconsul)"
+        how = f"as {placeholder}" if is_file else "into /opt/pyconsul (python3 -m venv /opt/pyconsul)"
         context.err(
             f"Warning: {private} is in a home directory, which the service cannot read.\n"
             f"Install pyconsul for all users, for example {how}."
         )
-    unit = unit.replace(PROGRAM, " ".join(program))
+    if name != "consul" and os.path.isdir(CONSUL_CONFIGURATION):
+        context.err(
+            f"Warning: this unit does not read {CONSUL_CONFIGURATION}. That of `pyconsul systemd -consul` does."
+        )
+    unit = unit.replace(placeholder, " ".join(program))
     if is_file:  # root unpacks it for the service's user
         unit = unit.replace("ExecStart=", f"ExecStartPre=+{program[0]} version\nExecStart=", 1)
     context.out(unit)
@@ -36,7 +42,11 @@ def run(context: Context) -> int:
 COMMANDS = {
     "systemd": Command(
         run,
+        flags=(Flag("consul", BOOL, "A unit in the place of Consul's: for /etc/consul.d and the user consul."),),
         about="Prints a systemd unit that runs an agent with the configuration files in /etc/pyconsul.d.",
-        examples=("systemd > /etc/systemd/system/pyconsul.service",),
+        examples=(
+            "systemd > /etc/systemd/system/pyconsul.service",
+            "systemd -consul > /etc/systemd/system/consul.service",
+        ),
     )
 }

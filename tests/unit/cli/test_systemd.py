@@ -9,7 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul_cli.commands import systemd
 from tests.unit.cli.canned_agent import Run
+
+
+@pytest.fixture(autouse=True)
+def consuls_folder(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
+    """Absent, whatever this machine has."""
+    monkeypatch.setattr(systemd, "CONSUL_CONFIGURATION", str(tmp_path / "consul.d"))
+    return tmp_path / "consul.d"
 
 
 def test_the_unit_starts_this_installation(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -23,11 +31,26 @@ def test_the_unit_starts_this_installation(run: Run, monkeypatch: pytest.MonkeyP
     assert "for example as /usr/bin/pyconsul." in run("systemd")[2]
 
 
+def test_consuls_configuration_is_read_or_warned_of(
+    run: Run, monkeypatch: pytest.MonkeyPatch, consuls_folder: Path
+) -> None:
+    monkeypatch.setitem(sys._xoptions, "pyconsul", "/usr/local/bin/consul")
+    consuls_folder.mkdir()
+    code, unit, warning = run("systemd", "-consul")
+    assert (code, warning) == (0, "")
+    assert "\nExecStart=/usr/local/bin/consul agent -config-dir=/etc/consul.d/\n" in unit
+    assert "\nUser=consul\n" in unit and "\nEnvironmentFile=-/etc/consul.d/consul.env\n" in unit
+    assert f"does not read {consuls_folder}. That of `pyconsul systemd -consul` does" in run("systemd")[2]
+
+
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
 def test_systemd_accepts_the_unit(run: Run, tmp_path: Path) -> None:
     assert run("secure", str(tmp_path / "secured"), "-host=a=192.0.2.1")[0] == 0
     units = tmp_path / "secured/a/etc/systemd/system"  # with a drop-in for the unit
     file = units / "pyconsul.service"
     file.write_text(run("systemd")[1])
-    found = subprocess.run(["systemd-analyze", "verify", file], capture_output=True, text=True, check=False)
+    (units / "consul.service").write_text(run("systemd", "-consul")[1])
+    found = subprocess.run(
+        ["systemd-analyze", "verify", file, units / "consul.service"], capture_output=True, text=True, check=False
+    )
     assert (found.returncode, found.stdout, found.stderr) == (0, "", "")

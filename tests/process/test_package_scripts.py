@@ -1,0 +1,64 @@
+"""What the packages for Debian and Red Hat ask of systemd, on hosts that have an old one or none."""
+
+from __future__ import annotations
+
+import runpy
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.process import bare_host
+from tests.process.bare_host import BareHost
+from tests.support.packages import PACKAGING
+
+pytestmark = pytest.mark.slow
+
+SCRIPTS = runpy.run_path(str(PACKAGING / "package_scripts.py"))
+SYSTEMCTL = """
+case $1 in show) echo MainPID=0; exit ;; esac
+echo "$*"
+case $* in *--now*) exit 1 ;; esac
+"""
+"""Prints what it is asked to do. As in version 215, there is no ``--now``."""
+RELOAD, RESTART = "daemon-reload", "try-restart pyconsul.service"
+STOP, DISABLE = "stop pyconsul.service", "--no-reload disable pyconsul.service"
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory: pytest.TempPathFactory) -> BareHost:
+    if reason := bare_host.reason_against():
+        pytest.skip(reason)
+    return BareHost(tmp_path_factory.mktemp("host"))
+
+
+@pytest.mark.parametrize(
+    ("booted", "programs", "asked"),
+    [
+        (True, {"systemctl": SYSTEMCTL}, [RELOAD, RESTART, STOP, DISABLE]),
+        (True, {"systemctl": 'echo "$*"; exit 1'}, [RELOAD, RESTART, STOP, DISABLE]),
+        (True, {"systemctl": SYSTEMCTL, "policy-rc.d": "exit 101"}, [RELOAD, DISABLE]),
+        (True, {"systemctl": SYSTEMCTL, "policy-rc.d": "exit 104"}, [RELOAD, RESTART, STOP, DISABLE]),
+        (
+            True,
+            {"systemctl": SYSTEMCTL, "deb-systemd-invoke": 'echo "helper $*"; exit 1'},
+            [RELOAD, f"helper {RESTART}", f"helper {STOP}", DISABLE],
+        ),
+        (False, {"systemctl": SYSTEMCTL}, [DISABLE]),
+        (False, {}, []),
+    ],
+    ids=["version 215", "masked or absent", "forbidden", "allowed", "Debian's helper", "chroot", "no systemd"],
+)
+def test_installation_and_removal(host: BareHost, booted: bool, programs: dict[str, str], asked: list[str]) -> None:
+    for folder in ("run", "usr/sbin"):
+        shutil.rmtree(host.root / folder, ignore_errors=True)
+    (host.root / "usr/sbin").mkdir()
+    if booted:
+        (host.root / "run/systemd/system").mkdir(parents=True)
+    for name, text in programs.items():
+        program = Path(host.root, "usr/sbin", name)
+        program.write_text(f"#!/bin/sh\n{text}")
+        program.chmod(0o755)
+    script = SCRIPTS["FUNCTIONS"] + "".join(SCRIPTS["PYCONSUL"])
+    done = host.run("env", "PATH=/usr/sbin:/bin", "sh", "-ec", script)
+    assert (done.returncode, done.stderr, done.stdout.splitlines()) == (0, "", asked)
