@@ -11,7 +11,7 @@ import pytest
 from pyconsul.testing.processes import Cluster, wait_for
 from tests.ui.accessibility import violations
 from tests.ui.browser_settings import DESKTOP
-from tests.ui.seeding import get, put
+from tests.ui.seeding import call, get, put
 from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -47,6 +47,15 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             assert get(west, "app/there")["Value"] == b"changed"  # type: ignore[index]
             assert get(east, "app/there") is None
             put(east, "app/there", b"east")
+            page.get_by_role("link", name="History").click()
+            expect(page.get_by_label("Before the change")).to_contain_text("west")
+            page.get_by_role("button", name="Restore this value").click()
+            expect(page.get_by_text("Restored app/there")).to_be_visible()
+            assert (west.kv_get("app/there"), east.kv_get("app/there")) == (b"west", b"east")
+            page.get_by_role("button", name="Undo").last.click()
+            wait_for("the restoring is undone", lambda: west.kv_get("app/there") == b"changed")
+            page.get_by_role("link", name="Value", exact=True).click()
+            expect(page.get_by_label("Value as text")).to_have_text("changed")
             page.get_by_role("button", name="Delete", exact=True).click()
             page.get_by_label("Also forget all former values").check()
             page.get_by_role("button", name="Delete and forget").click()
@@ -54,16 +63,38 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             assert get(west, "app/there") is None and get(east, "app/there") is not None
             assert west.request("GET", "/v1/history/app/there").json()["Changes"] == []
 
+            call(west, "DELETE", "/v1/kv/app/stays")
+            page.get_by_role("button", name="Restore", exact=True).click()
+            expect(page.get_by_role("link", name="stays")).to_be_visible()
+            wait_for("the deleted key is back", lambda: west.kv_get("app/stays") == b"west")
+
             page.get_by_role("link", name="Nodes").click()
             expect(page.get_by_role("table", name="Nodes")).to_contain_text(west.address)
             page.get_by_role("link", name="Overview").click()
             expect(page.locator(".card.leader")).to_contain_text(west.address)
             others = page.get_by_role("region", name="Datacenters")
             expect(others.get_by_role("listitem")).to_have_text(["dc1 1 of 1 server alive", "dc2 1 of 1 server alive"])
-            assert [each for each in site.failed if "/v1/kv/app/there?" not in each] == []  # the deleted key is 404
+            assert [each for each in site.failed if "/v1/kv/app/" not in each] == []  # what was deleted is 404
 
             # Gossip notices it late, so the test tells it.
             members = east.request("GET", "/v1/agent/members?wan=1").json()
             gone = [{**each, "Status": 4 if each["Tags"]["dc"] == "dc2" else 1} for each in members]
             page.route("**/v1/agent/members?*wan=1*", lambda route: route.fulfill(body=json.dumps(gone)))
             expect(others).to_contain_text("dc2 not reachable")
+
+            # Both servers are called docker1, and agent endpoints would reach the one of dc1.
+            site.writes.clear()
+            site.open("dc2/nodes/docker1")
+            for action, said in (
+                ("Start maintenance", "the agent of docker1 in dc2"),
+                ("Force leave", "an agent in dc2"),
+            ):
+                page.get_by_role("button", name=action).click()
+                expect(page.get_by_role("dialog")).to_contain_text(f"Only {said} can do this")
+                page.keyboard.press("Escape")
+            assert site.writes == []
+
+            page.route("**/v1/history/**", lambda route: route.fulfill(status=501, body="they are Consul's"))
+            site.open("dc2/kv/app/stays/edit?view=history")
+            expect(page.get_by_text("The servers of dc2 keep no history of keys: they run Consul")).to_be_visible()
+            expect(page.get_by_label("Value as text")).to_have_text("west")

@@ -218,3 +218,27 @@ def test_gaps_of_the_history_are_shown_as_text(site: Site) -> None:
         expect(page.get_by_text(warning)).to_be_visible()
     page.get_by_role("button", name="Delete", exact=True).click()
     expect(page.get_by_role("dialog")).to_contain_text(f"may not be able to restore what you delete{warning}")
+
+
+def test_the_history_of_a_deleted_key_is_forgotten_unless_it_exists_again(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    put(agent, "leaked/password", b"secret")
+    call(agent, "DELETE", "/v1/kv/leaked/password")
+    page = site.open("dc1/kv/leaked/password/edit")
+    page.get_by_role("button", name="Forget its history").click()
+    assert violations(page) == []
+
+    def create_first(route: Any) -> None:
+        put(agent, "leaked/password", b"new")
+        route.continue_()
+
+    page.route("**/v1/erase/**", create_first, times=1)
+    with page.expect_response("**/v1/erase/**"):
+        page.get_by_role("button", name="Forget", exact=True).click()
+    expect(page.get_by_label("Value as text")).to_have_text("new")
+    assert len(call(agent, "GET", "/v1/history/leaked/password")["Changes"]) == 3
+    call(agent, "DELETE", "/v1/kv/leaked/password")
+    site.open("dc1/kv/leaked/password/edit?view=history")
+    page.get_by_role("button", name="Forget its history").click()
+    page.get_by_role("button", name="Forget", exact=True).click()
+    expect(page.get_by_text("No change of this key is remembered")).to_be_visible()

@@ -1,21 +1,26 @@
-"""The page of an agent that takes no writes from here, and of one without access control."""
+"""The web UI with a limited token, of an agent that takes no writes from here, and of one without access control."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.ui.accessibility import violations
 from tests.ui.browser_settings import DESKTOP
-from tests.ui.seeding import put
+from tests.ui.seeding import put, register_service
 from tests.ui.site_under_test import Site
+from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
+HTML = "<!doctype html><script>window.hacked = 1</script>grüße".encode()
+SVG = b'<svg xmlns="http://www.w3.org/2000/svg" onload="window.hacked = 1"/>'
 WRITING = ("Create", "Import", "Move", "Delete", "Edit", "Rename", "Duplicate", "Save", "Invalidate session")
 
 
@@ -50,3 +55,108 @@ def test_every_page_of_access_control_says_that_it_is_off(site: Site, area: str)
     page = site.open(f"dc1/acls{area}")
     expect(page.get_by_text("Access control is off in this cluster")).to_be_visible()
     assert "403" not in site.main_text()
+
+
+@pytest.fixture(scope="module")
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
+    with cluster_with_acls(tmp_path_factory.mktemp("limited"), enable_key_list_policy=True) as cluster:
+        cluster.start()
+        agent = cluster.agents[0]
+        put(agent, "teams/a/app/page", HTML)
+        put(agent, "teams/a/app/image.svg", SVG)
+        for name in ("web", "db"):
+            register_service(agent, name, "passing", ["primary"])
+        yield agent
+    cluster.assert_no_tracebacks()
+
+
+@pytest.fixture
+def limited(browser: object, guarded: AgentProcess) -> Iterator[Site]:
+    with Site(browser, guarded.http_url, DESKTOP) as opened:
+        yield opened
+
+
+def rules(*resources: str, level: str = "read") -> str:
+    return " ".join(f'{resource} {{ policy = "{level}" }}' for resource in resources)
+
+
+def log_in(page: Any, secret: str) -> None:
+    page.locator("#account").click()
+    if page.get_by_role("button", name="Logged in").count():
+        page.get_by_role("button", name="Use another token").click()
+    page.get_by_label("Secret ID").fill(secret)
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def test_the_first_page_is_one_that_the_token_may_see(limited: Site, guarded: AgentProcess) -> None:
+    for given, path, seen in (
+        (rules('key_prefix "teams/a/app/"', level="list"), "dc1/kv/teams/a/app/", "image.svg"),
+        (rules('key_prefix "not/yet/"', level="write"), "dc1/kv/not/yet/", "Create a key here"),
+        (rules('key_prefix "teams/a/app/"', 'key_prefix "x/"', level="list"), "dc1/kv", "teams/a/app/"),
+        (rules('key "teams/a/app/page"'), "dc1/kv/teams/a/app/page/edit", "window.hacked"),
+        (rules('service "web"', 'node "outside"'), "dc1/services", "web"),
+        (rules('service "web"'), "dc1/services", "it also needs the permission node:read"),
+        (rules('node "outside"'), "dc1/nodes", "10.1.1.1"),
+        (rules('node_prefix ""'), "dc1/overview", "docker1"),
+        ('acl = "read"', "dc1/acls/tokens", "Anonymous Token"),
+        ("", "", "There is nothing here that this token may see"),
+    ):
+        page = open_as(limited, token_with(guarded, given), "")
+        expect(page.locator("main"), given).to_contain_text(seen)
+        assert limited.path == path, given
+
+
+def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: Site, guarded: AgentProcess) -> None:
+    keys = token_with(guarded, rules('key_prefix "teams/a/app/"', level="list"))
+    folder = f"{limited.base}/ui/dc1/kv/teams/a/app/"
+    page = limited.open("")
+    expect(page.get_by_text("This cluster needs a token")).to_be_visible()
+    assert violations(page) == []
+    log_in(page, keys)
+    expect(page).to_have_url(folder)
+    log_in(page, ROOT)
+    expect(page).to_have_url(f"{limited.base}/ui/dc1/overview")
+    page.reload()
+    expect(page.get_by_role("button", name="Logged in")).to_be_visible()
+    log_in(page, keys)
+    expect(page).to_have_url(folder)
+    limited.open("dc1/acls/tokens")
+    expect(page.get_by_text("This needs the permission acl:read")).to_be_visible()
+    page.get_by_role("link", name="Go to what you may see").click()
+    expect(page).to_have_url(folder)
+
+
+@pytest.mark.parametrize(("key", "value"), [("page", HTML), ("image.svg", SVG)], ids=["html", "svg"])
+def test_the_raw_value_needs_no_token_in_a_url_and_stays_text(limited: Site, key: str, value: bytes) -> None:
+    urls: list[str] = []
+    limited.context.on("request", lambda request: urls.append(request.url))
+    page = open_as(limited, ROOT, f"dc1/kv/teams/a/app/{key}/edit")
+    with limited.context.expect_page() as opened:
+        page.get_by_role("link", name="Raw value").click()
+    expect(opened.value.locator("pre")).to_have_text(value.decode())
+    assert opened.value.evaluate("[document.contentType, window.hacked]") == ["text/plain", None]
+    assert [url for url in (*urls, opened.value.url) if ROOT in url] == []
+
+
+def test_the_search_finds_what_the_token_may_see_and_no_secrets(limited: Site, guarded: AgentProcess) -> None:
+    write(guarded, "acl/policy", {"Name": "annas-policy"})
+    write(guarded, "acl/role", {"Name": "editors", "Description": "Anna and others"})
+    anna = write(guarded, "acl/token", {"Description": "Anna"})
+    page = open_as(limited, ROOT, "dc1/search?q=anna")
+    field, rows = page.get_by_role("searchbox"), page.locator("[data-row]")
+    expect(rows).to_have_text(["Anna", "annas-policy", "editors"])
+    assert anna["SecretID"] not in page.content()
+    field.fill(anna["AccessorID"][:13])
+    expect(rows).to_have_text(["Anna"])
+    field.fill(anna["SecretID"][:13])
+    expect(rows).to_have_count(0)
+
+    token = token_with(guarded, rules('service "web"', 'node "outside"') + rules(' key_prefix ""', level="list"))
+    open_as(limited, token, "dc1/search?q=primary")
+    expect(page.get_by_role("heading", level=2)).to_have_text(["1 service", "1 instance"])
+    expect(rows).to_have_text(["web", "web"])
+    field.fill("anna")
+    expect(page.get_by_text("No key matches “anna”")).to_be_visible()
+    expect(rows).to_have_count(0)
+    assert limited.failed == []

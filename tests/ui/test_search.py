@@ -8,8 +8,10 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster
+from tests.ui.accessibility import violations
 from tests.ui.seeding import call, put_many, register_service
 from tests.ui.site_under_test import Site
+from tests.ui.with_acls import write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -41,9 +43,34 @@ def test_services_stand_before_hundreds_of_keys(site: Site, seeded: Cluster) -> 
     rows = page.locator("[data-row]")
     expect(rows.nth(0)).to_have_text("web")
     expect(rows.nth(1)).to_have_text("web-1")
-    expect(rows.nth(5)).to_have_text("plenty/web-0")
+    expect(page.get_by_role("heading", name="7 instances")).to_be_visible()
+    expect(rows.nth(10)).to_have_text("plenty/web-0")
     page.get_by_role("link", name="All 7").click()
     expect(page.get_by_text("7 of 10")).to_be_visible()
     for number in range(1, 7):
         body = json.dumps({"Node": "outside", "ServiceID": f"web-{number}"}).encode()
         call(agent, "PUT", "/v1/catalog/deregister", body)
+
+
+def test_instances_are_found_without_loading_the_catalog_for_each_text(site: Site, seeded: Cluster) -> None:
+    agent = seeded.agents[0]
+    for number in range(8):
+        service = {"Service": "kiosk", "ID": f"stall-{number}", "Port": 7000 + number, "Tags": [f"aisle-{number % 2}"]}
+        write(agent, "catalog/register", {"Node": "market", "Address": "192.0.2.44", "Service": service})
+    urls: list[str] = []
+    site.page.on("request", lambda request: urls.append(request.url))
+    page = site.open("dc1/search")
+    field, rows = page.get_by_role("searchbox"), page.locator("[data-row]")
+    field.fill("stall")
+    expect(page.get_by_role("heading", name="8 instances")).to_be_visible()
+    page.get_by_role("button", name="Show more instances").click()
+    expect(rows).to_have_count(8)
+    field.fill("aisle-1 -stall-3")
+    expect(rows).to_have_text(["kiosk", "stall-1", "stall-5", "stall-7"])
+    assert violations(page) == []
+    field.fill("192.0.2.44:7004")
+    expect(rows).to_have_text(["stall-4"])
+    assert len([url for url in urls if "/v1/catalog/nodes" in url]) < 3  # once a minute
+    rows.click()
+    expect(page.locator("h1")).to_contain_text("stall-4")
+    write(agent, "catalog/deregister", {"Node": "market"})

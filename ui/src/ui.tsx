@@ -171,9 +171,10 @@ export function CopyButton({ text, what }: { text: string; what: string }): JSX.
   );
 }
 
-/** A command on a line of its own, to copy. */
+/** A command on a line of its own, to copy. It breaks before a flag rather than behind its dash. */
 export function Command({ text }: { text: string }): JSX.Element {
-  return <span class="command"><code class="break">{text}</code> <CopyButton text={text} what="the command" /></span>;
+  const parts = text.split(/(?<= )(?=-)/).map((part, at) => <span key={at}>{part}</span>);
+  return <span class="command"><code class="break">{parts}</code> <CopyButton text={text} what="the command" /></span>;
 }
 
 export async function copy(text: string, what: string): Promise<void> {
@@ -318,9 +319,14 @@ export function Confirm({ title, children, confirm, cancel = "Cancel", danger, w
       setBusy(false);
     }
   };
+  const confirmByEnter = (event: KeyboardEvent) => {
+    if (event.key !== "Enter" || event.isComposing || (event.target as HTMLInputElement).type !== "text") return;
+    event.preventDefault();
+    if (!busy && !(writes && readOnlyReason.peek())) void run();
+  };
   return (
     <Dialog title={title} onClose={onClose} wide={wide}>
-      <div class="dialog-body">
+      <div class="dialog-body" onKeyDown={confirmByEnter}>
         {children}
         <div role="alert">{error && <Notice level="bad" title={error} />}</div>
       </div>

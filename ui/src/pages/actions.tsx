@@ -90,28 +90,39 @@ function Instruction({ title, onClose, children }: { title: string; onClose: () 
   return (
     <Dialog title={title} onClose={onClose}>
       <div class="dialog-body">{children}</div>
-      <div class="dialog-actions"><Button onClick={onClose}>Done</Button></div>
+      <div class="dialog-actions"><Button onClick={onClose}>Close</Button></div>
     </Dialog>
   );
 }
 
-function RunThere({ command, permission, children }: { command: string; permission: string; children: ComponentChildren }): JSX.Element {
+interface RunThereProps {
+  title: string;
+  onClose: () => void;
+  command: string;
+  /** What the command does. */
+  children: ComponentChildren;
+}
+
+function RunThere({ who, why, where, permission, command, children, ...dialog }: RunThereProps & Record<"who" | "why" | "where" | "permission", string>): JSX.Element {
   return (
-    <>
-      <p>{children}</p>
+    <Instruction {...dialog}>
+      <Notice title={`Only ${who} can do this.`}>{why}</Notice>
+      {children}
+      <p>Run on {where}:</p>
       <Command text={command} />
       {access.value === "on" && <p class="hint">It needs a token with the permission {permission}, for example in <code>CONSUL_HTTP_TOKEN</code>.</p>}
-    </>
+    </Instruction>
   );
 }
 
-function RunOnNode({ target, command }: { target: Target; command: string }): JSX.Element {
+function RunOnNode({ target, ...rest }: RunThereProps & { target: Target }): JSX.Element {
   const { node, service } = target;
   return (
-    <RunThere command={command} permission={service ? `service:write on ${service.Service}` : `node:write on ${node}`}>
-      <strong>Only the agent of {node}{isElsewhere && ` in ${datacenter}`} can do this</strong>
-      {agentOf(target) === "failed" ? ", and it has failed. Once it is back, run" : ", and this page is served by another agent. Run"} this on that machine:
-    </RunThere>
+    <RunThere
+      {...rest} who={`the agent of ${node}${isElsewhere ? ` in ${datacenter}` : ""}`} where={`the machine of ${node}`}
+      why={agentOf(target) === "failed" ? "It has failed, so this has to wait until it is back." : "This page is served by another agent, so it gives you the command."}
+      permission={service ? `service:write on ${service.Service}` : `node:write on ${node}`}
+    />
   );
 }
 
@@ -143,7 +154,7 @@ function MaintenanceDialog({ target, onClose }: DialogProps): JSX.Element {
     </>
   );
   if (agent !== "this") {
-    return <Instruction title={title} onClose={onClose}>{body}<RunOnNode target={target} command={maintenanceCommand(target, enable, reason.trim())} /></Instruction>;
+    return <RunOnNode title={title} onClose={onClose} target={target} command={maintenanceCommand(target, enable, reason.trim())}>{body}</RunOnNode>;
   }
   const run = async () => {
     if (hasMaintenance(await stillThere(target)) === enable) throw changed(`somebody else ${enable ? "started" : "ended"} the maintenance of ${name}`);
@@ -168,7 +179,7 @@ function DeregisterDialog({ target, onClose }: DialogProps<Instance>): JSX.Eleme
       </p>
     </>
   );
-  if (agent === "other") return <Instruction title={title} onClose={onClose}>{body}<RunOnNode target={target} command={deregisterCommand(service.ID)} /></Instruction>;
+  if (agent === "other") return <RunOnNode title={title} onClose={onClose} target={target} command={deregisterCommand(service.ID)}>{body}</RunOnNode>;
   const run = async () => {
     if (![lifeOf(target), "dead"].includes(lifeOf(await stillThere(target)))) throw changed(`${service.ID} came back to life`);
     await deregister(target, service.ID);
@@ -199,10 +210,12 @@ function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => 
   );
   if (isElsewhere) {
     return (
-      <Instruction title={title} onClose={onClose}>
+      <RunThere
+        title={title} onClose={onClose} command={forceLeaveCommand(node, prune)} permission="operator:write"
+        who={`an agent in ${datacenter}`} why="This page is served from another datacenter, so it gives you the command." where="the machine of any live agent there"
+      >
         {body}
-        <RunThere command={forceLeaveCommand(node, prune)} permission="operator:write"><strong>Only an agent in {datacenter} can do this.</strong> Run this on the machine of any live agent there:</RunThere>
-      </Instruction>
+      </RunThere>
     );
   }
   const run = async () => {
