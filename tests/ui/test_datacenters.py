@@ -11,7 +11,7 @@ import pytest
 from pyconsul.testing.processes import Cluster, wait_for
 from tests.ui.accessibility import violations
 from tests.ui.browser_settings import DESKTOP
-from tests.ui.seeding import call, get, put
+from tests.ui.seeding import call, get, put, register_service
 from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -93,6 +93,13 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
                 expect(page.get_by_role("dialog")).to_contain_text(f"Only {said} can do this")
                 page.keyboard.press("Escape")
             assert site.writes == []
+            for agent in (east, west):
+                register_service(agent, "twin", "critical", [])
+            site.open("dc2/services/twin/instances/outside/twin/health-checks")
+            page.get_by_role("button", name="Deregister").click()
+            page.get_by_role("dialog").get_by_role("button", name="Deregister").click()
+            expect(page.get_by_text("Deregistered twin")).to_be_visible()
+            assert [len(call(agent, "GET", "/v1/catalog/service/twin")) for agent in (east, west)] == [1, 0]
 
             page.route("**/v1/history/**", lambda route: route.fulfill(status=501, body="they are Consul's"))
             site.open("dc2/kv/app/stays/edit?view=history")

@@ -6,7 +6,7 @@ import { call } from "./api";
 import { shellArgument, shellWord } from "./format";
 import { type CheckRow, GOSSIP, type ServiceRow, isMaintenance } from "./health";
 import { type Member, statusWord } from "./members";
-import { isElsewhere } from "./router";
+import { datacenter, isElsewhere } from "./router";
 
 /** An instance, or without `service` a node. `checks` has at least those of the node and of the instance. */
 export interface Target {
@@ -67,7 +67,8 @@ export async function setMaintenance({ node, service }: Target, enable: boolean,
 
 export async function deregister(target: Target, id: string): Promise<void> {
   if (agentOf(target) === "this") await call("PUT", `agent/service/deregister/${encodeURIComponent(id)}`, { query: { "if-node": target.node } });
-  else await call("PUT", "catalog/deregister", { body: JSON.stringify({ Node: target.node, ServiceID: id }) });
+  // This endpoint ignores `?dc=` too: only the body names the datacenter.
+  else await call("PUT", "catalog/deregister", { body: JSON.stringify({ Datacenter: datacenter, Node: target.node, ServiceID: id }) });
 }
 
 export async function forceLeave(node: string, prune: boolean): Promise<void> {
