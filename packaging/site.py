@@ -44,6 +44,7 @@ SECTIONS = {
         "reference/repair.md",
         "reference/access-control.md",
         "reference/systemd.md",
+        "reference/process.md",
         "reference/container.md",
         "reference/metrics.md",
         "guarantees.md",

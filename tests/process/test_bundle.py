@@ -239,6 +239,14 @@ def test_so_they_do_without_the_one_file(consul: AgentProcess, given: Mapping[by
     assert environment_of_child([sys.executable, "-m", "pyconsul_cli"], consul, given) == given
 
 
+def test_the_command_of_pip_has_its_name_too(consul: AgentProcess, tmp_path: Path) -> None:
+    link = tmp_path / "consul"
+    link.symlink_to(Path(sys.executable).with_name("pyconsul"))
+    command = [str(link), "lock", f"-http-addr={consul.http_url}", "job", "cat /proc/$PPID/comm /proc/$PPID/cmdline"]
+    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert said.rstrip("\0") == "consul\n" + "\0".join(command)
+
+
 def test_children_inherit_what_the_caller_has_set(installed: BareHost, consul: AgentProcess) -> None:
     """As those of Consul do: umask, ignored signals and descriptors."""
     show = "grep -e ^SigIgn -e ^Umask /proc/self/status; ls /proc/self/fd"
