@@ -33,6 +33,8 @@ UNUSED = (
         "cffi",
         "pycparser",
         "tzdata",
+        "_yaml",
+        "yaml/_yaml.*",
         "multidict/_testcapi.*",
     ),
     *(f"lib-dynload/{name}.*" for name in ("_curses*", "_interp*", "_lsprof", "_remote_debugging")),
@@ -41,8 +43,8 @@ UNUSED = (
 """Which modules pyconsul and its dependencies do without."""
 NEVER_LOADED = shutil.ignore_patterns("__pycache__", "*.h", "*.orig", "*.p[xy][dix]", "*.rst", "*.typed")
 
-SERVICES = {"s3", "signin", "sso", "sso-oidc", "sts"}
-"""Of the hundreds that boto3 has data for: where snapshots go, and where the credentials for that come from."""
+SERVICES = {"ec2", "ecs", "s3", "signin", "sso", "sso-oidc", "sts"}
+"""Of the hundreds that boto3 has data for: those of auto-join and of snapshots, and where credentials come from."""
 
 NEWEST_GLIBC = 17
 """After the 2: that of CentOS 7."""
@@ -97,6 +99,9 @@ def _take_packages(packages: Path, folder: Path) -> None:
     for data in (*(packages / "botocore/data").iterdir(), *(packages / "boto3/data").iterdir()):
         if data.is_dir() and data.name not in SERVICES:
             shutil.rmtree(data)
+        elif data.is_dir():
+            for old_version in sorted(data.iterdir())[:-1]:
+                shutil.rmtree(old_version)
     shutil.copytree(packages, folder / LIBRARY, ignore=NEVER_LOADED)
 
 
