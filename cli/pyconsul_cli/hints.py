@@ -48,9 +48,8 @@ def of_result(context: Context) -> str:
 
 def reworded(context: Context, error: CommandError) -> str:
     """The error's text. What the history does not know is no fault of the agent, and does not read like one."""
-    cause = error.__cause__
-    is_missing = context.command.name in HISTORY_COMMANDS and isinstance(cause, StatusError) and cause.code == 404
-    if is_missing and isinstance(cause, StatusError) and cause.body.startswith(HISTORY_REASONS):
+    cause = error.__cause__ if context.command.name in HISTORY_COMMANDS else None
+    if isinstance(cause, StatusError) and cause.code == 404 and cause.body.startswith(HISTORY_REASONS):
         reason = cause.body.decode(errors="replace").strip()
         return f"Error! {reason[0].upper()}{reason[1:]}"
     return str(error)
