@@ -16,7 +16,7 @@ python3 dev.py bundle   dist/pyconsul: everything as one executable file, for
 python3 dev.py deb      the same as a package for Debian and Ubuntu, with its
                         systemd unit
 python3 dev.py rpm      the same for Red Hat, SUSE and their relatives
-                        (both with --as-consul: a package that replaces Consul's)
+                        --as-consul: one that replaces Consul's package
 python3 dev.py image    dist/pyconsul-image.tar: for `docker load` and podman
 python3 dev.py reference
                         rewrites the generated parts of docs/reference
