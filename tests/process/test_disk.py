@@ -100,7 +100,9 @@ class TestFullDisk:
             assert agent.kv_get("before", consistency) == b"1"
             assert agent.kv_get("refused", consistency) is None
         assert "no space left on device" in agent.log()
+        assert agent.request("GET", "/v1/status/ready").body == b"This server's disk is full."
         ballast.unlink()
+        wait_for("it is ready without a write", lambda: agent.request("GET", "/v1/status/ready").status == 200)
         wait_for("writes are accepted again", lambda: agent.request("PUT", "/v1/kv/after", b"1").status == 200)
         assert "there is space on the device again" in agent.log()
         agent.kill9()

@@ -12,6 +12,7 @@ from pyconsul.agent.member_agent import LEAVING
 from pyconsul.rpc.forwarding.readiness import NO_REPLY, NO_SERVERS, SERVER_NOT_READY
 from pyconsul.server.readiness import NO_LEADER
 from pyconsul.testing.processes import AgentProcess, Cluster, run_command, wait_for
+from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
 
@@ -76,3 +77,23 @@ def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) 
 
         threads.submit(second.request, "PUT", "/v1/agent/leave")
         wait_for("the server reports that it leaves", lambda: reason(second) == LEAVING)
+
+
+def test_a_secondary_datacenter_is_ready_without_its_primary(tmp_path: Path) -> None:
+    with Cluster(tmp_path, 1, ["-datacenter", "dc2", "-hcl", ACLS, "-hcl", 'primary_datacenter = "dc1"']) as cluster:
+        (server,) = cluster.agents
+        server.start(wait=False)
+        wait_for("it is ready", lambda: not reason(server, "cannot-be-resolved"))
+
+
+def test_a_client_agent_with_a_server_that_lacks_the_endpoint(tmp_path: Path) -> None:
+    release = next(each for each in RELEASES if each.version == "0.2.0")
+    with Cluster(tmp_path, 1) as cluster:
+        (server,) = cluster.agents
+        server.command = [*release.program(tmp_path / "release"), "agent"]
+        server.start()
+        assert "has no /v1/status/ready" in run_command("ready", "-wait=1h", address=server.address).stderr
+        client = cluster.new_client(9)
+        client.start(wait=False)
+        wait_for("the client is ready", lambda: not reason(client))
+        client.kv_put("a", b"1")
