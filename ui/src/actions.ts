@@ -68,7 +68,7 @@ export async function setMaintenance({ node, service }: Target, enable: boolean,
 export async function deregister(target: Target, id: string): Promise<void> {
   if (agentOf(target) === "this") await call("PUT", `agent/service/deregister/${encodeURIComponent(id)}`, { query: { "if-node": target.node } });
   // This endpoint ignores `?dc=` too: only the body names the datacenter.
-  else await call("PUT", "catalog/deregister", { body: JSON.stringify({ Datacenter: datacenter, Node: target.node, ServiceID: id }) });
+  else await call("PUT", "catalog/deregister", { body: JSON.stringify({ Datacenter: isElsewhere ? datacenter : "", Node: target.node, ServiceID: id }) });
 }
 
 export async function forceLeave(node: string, prune: boolean): Promise<void> {
