@@ -1,0 +1,75 @@
+"""Auth methods and binding rules in the web UI, and the locality of tokens."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from pyconsul.testing.processes import AgentProcess
+from tests.support.identity_provider import Issuer
+from tests.ui.accessibility import violations
+from tests.ui.browser_settings import DESKTOP
+from tests.ui.site_under_test import Site
+from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write
+
+expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
+pytestmark = pytest.mark.slow
+
+SECRET = "the-jwt-of-the-service-account"
+
+
+@pytest.fixture(scope="module")
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
+    with cluster_with_acls(tmp_path_factory.mktemp("auth-methods")) as cluster:
+        cluster.start()
+        agent, issuer = cluster.agents[0], Issuer()
+        config = {"Host": f"https://u:{SECRET}@127.0.0.1:1", "CACert": issuer.certificate, "ServiceAccountJWT": SECRET}
+        write(agent, "acl/auth-method", {"Name": "pods", "Type": "kubernetes", "Config": config})
+        rule = {"AuthMethod": "pods", "BindType": "service", "BindName": "${serviceaccount.name}"}
+        write(agent, "acl/binding-rule", {**rule, "Selector": 'serviceaccount.namespace == "shop"'})
+        keys = {"JWTValidationPubKeys": [issuer.public], "ClaimMappings": {"sub": "job"}}
+        method = {"Name": "ci", "Type": "jwt", "Description": "<b>Builds</b>", "Config": keys}
+        write(agent, "acl/auth-method", {**method, "MaxTokenTTL": "90m", "TokenLocality": "global"})
+        write(agent, "acl/token", {"Description": "only here", "Local": True})
+        yield agent
+    cluster.assert_no_tracebacks()
+
+
+@pytest.fixture
+def site(browser: object, agent: AgentProcess) -> Iterator[Site]:
+    with Site(browser, agent.http_url, DESKTOP) as opened:
+        yield opened
+
+
+def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(site: Site) -> None:
+    page = open_as(site, ROOT, "dc1/acls/auth-methods")
+    expect(page.get_by_role("cell")).to_have_text(
+        ["ci", "jwt", "<b>Builds</b>", "global", "1 h 30 min", "pods", "kubernetes", "", "local", "unlimited"]
+    )
+    assert violations(page) == []
+    page.get_by_role("link", name="pods").click()
+    expect(page.get_by_role("table", name="Binding rules")).to_contain_text('serviceaccount.namespace == "shop"')
+    expect(page.locator("main")).to_contain_text("ServiceAccountJWT")
+    assert SECRET not in page.content()
+    page.get_by_text("PEM").click()
+    page.set_viewport_size({"width": 320, "height": 700})
+    assert violations(page) == []
+    assert page.evaluate("document.documentElement.scrollWidth") <= 320
+    site.open("dc1/acls/auth-methods/ci/binding-rules")  # as in Consul's UI
+    expect(page.get_by_text("every login is refused")).to_be_visible()
+    expect(page.get_by_text("sub → job")).to_be_visible()
+
+
+def test_auth_methods_take_the_permission_to_read_acls(site: Site, agent: AgentProcess) -> None:
+    secret = token_with(agent, 'service_prefix "" { policy = "read" }')
+    for path in ("dc1/acls/auth-methods", "dc1/acls/auth-methods/pods"):
+        expect(open_as(site, secret, path).get_by_text("You may not see")).to_be_visible()
+    assert site.failed == []
+
+
+def test_tokens_are_filtered_by_locality(site: Site) -> None:
+    table = open_as(site, ROOT, "dc1/acls/tokens?kind=local").get_by_role("table")
+    expect(table.get_by_role("link")).to_have_text(["only here"])
+    expect(table.get_by_role("cell", name="local", exact=True)).to_be_visible()
