@@ -28,14 +28,14 @@ def all_intentions(store: Store, *, peered: bool = False) -> Iterator[Intention]
                 yield entry, source
 
 
-def matching_intentions(store: Store, by: str, name: str) -> list[Intention]:
+def matching_intentions(store: Store, by: str, name: str, *, peered: bool = True) -> list[Intention]:
     """The intentions that match this source or destination, wildcards included, by precedence.
 
     As in Consul, destinations are compared ignoring case, and sources are not.
     """
     return by_precedence(
         (entry, source)
-        for entry, source in all_intentions(store, peered=by == "destination")
+        for entry, source in all_intentions(store, peered=peered)
         if (source["Name"] in (name, "*") if by == "source" else entry.name.lower() in (name.lower(), "*"))
     )
 
@@ -50,14 +50,14 @@ def by_precedence(rules: Iterable[Intention]) -> list[Intention]:
 
 def deciding_intention(store: Store, source: str, destination: str) -> Intention | None:
     """The intention that decides this connection; None: the default policy applies."""
-    rules = matching_intentions(store, "destination", destination)
-    return next((rule for rule in rules if rule[1]["Name"] in (source, "*") and "Peer" not in rule[1]), None)
+    rules = matching_intentions(store, "destination", destination, peered=False)
+    return next((rule for rule in rules if rule[1]["Name"] in (source, "*")), None)
 
 
 def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> list[str]:
     """The candidates that a service may connect to, at least with some requests."""
     rules: dict[str, tuple[int, Source]] = {}
-    for rank, (entry, rule) in enumerate(matching_intentions(api.consensus.store, "source", source)):
+    for rank, (entry, rule) in enumerate(matching_intentions(api.consensus.store, "source", source, peered=False)):
         rules.setdefault(entry.name.lower(), (rank, rule))
     allowed = api.config.acl.policy_in_force == "allow"
 

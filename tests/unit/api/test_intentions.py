@@ -66,7 +66,7 @@ async def test_a_source_of_a_peer_is_not_the_local_service_of_that_name(site: Lo
 
     assert await site.ask("GET", f"{INTENTIONS}/check?{pair}") == {"Allowed": False}
     await site.ask("GET", f"{INTENTIONS}/exact?{pair}", status=404)
-    assert await sources("/match?by=source&name=web") == ["/*"]
+    assert await sources("/match?by=source&name=web") == ["east/web", "/*"]
     await site.ask("PUT", f"{INTENTIONS}/exact?{pair}", {"Action": "deny"})
     assert await sources() == await sources("/match?by=destination&name=db") == ["/web", "east/web", "/*"]
     for source in ("web", "*"):
