@@ -133,7 +133,7 @@ def test_an_open_page_says_that_its_token_is_gone(site: Site, guarded: AgentProc
     page = site.open("dc1/nodes")
     expect(page.get_by_role("button", name="Live")).to_be_visible()
     ask(guarded, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
-    expect(page.get_by_text("The agent does not know the token")).to_be_visible()
+    expect(page.get_by_text("The agent does not know the token that")).to_be_visible()
 
 
 def test_logging_out_holds_for_all_tabs(site: Site) -> None:
