@@ -18,17 +18,24 @@ PACKAGES = {
     "ca-certificates": WHOLE,
     "curl": WHOLE,
     "dumb-init": WHOLE,
+    "findutils": ("usr/bin/find",),
     "iptables": WHOLE,
     "iputils-ping": WHOLE,
     "jq": WHOLE,
     "libc-bin": ("usr/bin/getent", "usr/lib/locale/*"),
     "libcap2-bin": WHOLE,
+    "net-tools": ("bin/netstat",),
     "netbase": WHOLE,
+    "netcat-openbsd": WHOLE,
     "openssl": WHOLE,
     "procps": ("usr/bin/pgrep", "usr/bin/pkill"),
     "tzdata": WHOLE,
+    "wget": ("usr/bin/wget",),
 }
-"""Which files are taken of each. The libraries that they need are pinned with them, and taken whole."""
+"""Which files are taken of each. The libraries that they need are pinned with them, and taken whole.
+
+Debian's BusyBox lacks options that Alpine's has: ``nc -z``, ``wget -T``, ``netstat -p``, ``find -delete``.
+"""
 UNUSED = (
     *(f"usr/share/{name}/*" for name in ("bash-completion", "bug", "doc", "gcc", "gdb", "info", "lintian", "locale")),
     *("usr/share/man/*", "usr/share/zsh/*", "usr/share/zoneinfo/right/*", "usr/share/zoneinfo/posix/*", "*/gconv/*"),
@@ -41,6 +48,7 @@ LINKS = {
     "etc/localtime": "/usr/share/zoneinfo/Etc/UTC",
     "etc/pki/tls/cert.pem": f"/{BUNDLE}",
     "etc/ssl/cert.pem": f"/{BUNDLE}",
+    "usr/bin/nc": "nc.openbsd",
     "var/run": "/run",
     **{
         f"usr/sbin/{family}{job}": "xtables-nft-multi"
@@ -48,6 +56,17 @@ LINKS = {
         for job in ("", "-save", "-restore")
     },
 }
+
+WGET = b"""\
+#!/bin/sh
+# With --spider, BusyBox sends GET. GNU's wget would send HEAD, which Consul's API refuses.
+spider=
+for word; do
+  shift
+  if [ "$word" = --spider ]; then spider=--output-document=/dev/null; else set -- "$@" "$word"; fi
+done
+exec /usr/bin/wget.gnu $spider "$@"
+"""
 
 
 def fill(root: Path, machine: str) -> None:
@@ -64,6 +83,8 @@ def fill(root: Path, machine: str) -> None:
     for applet in _applets((root / "bin/busybox").read_bytes()):
         if not any(os.path.lexists(root / folder / applet) for folder in ("bin", "sbin")):
             (root / "bin" / applet).symlink_to("busybox")
+    (root / "usr/bin/wget").rename(root / "usr/bin/wget.gnu")
+    write(root / "usr/bin/wget", WGET, 0o755)
     _trust_authorities(root)
     write(root / "etc/nsswitch.conf", b"passwd: files\ngroup: files\nhosts: files dns\n")
 
