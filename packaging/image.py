@@ -21,10 +21,9 @@ import tree
 from debian import ARCHITECTURES
 from fetch import HERE, get_python
 
-import pyconsul.version
+from pyconsul.version import VERSION
 
-NAME = "pyconsul"
-TAGS = ("latest", pyconsul.version.VERSION)
+TAGS = ("pyconsul:latest", f"pyconsul:{VERSION}")
 
 CONSUL, PYCONSUL = (100, 1000), (8500, 8500)
 """User and group: as in Consul's image, and as in ours before 0.3.0."""
@@ -69,7 +68,6 @@ SCRIPTS = {
 }
 
 COMPRESS = "import gzip, sys; open(sys.argv[2], 'wb').write(gzip.compress(open(sys.argv[1], 'rb').read(), 6))"
-OCI = "application/vnd.oci.image"
 
 
 def fill(folder: Path, machine: str) -> None:
@@ -129,39 +127,18 @@ def compressed(content: bytes, python: Path) -> bytes:
 
 
 def _digest(content: bytes) -> str:
-    return f"sha256:{hashlib.sha256(content).hexdigest()}"
+    return hashlib.sha256(content).hexdigest()
 
 
 def archive_files(layers: list[bytes], machine: str, python: Path) -> dict[str, bytes]:
-    """An OCI layout that is also an archive of ``docker save``, as Docker writes it since 25."""
-    files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
-
-    def add(kind: str, content: bytes) -> dict[str, object]:
-        files[f"blobs/{_digest(content).replace(':', '/')}"] = content
-        return {"mediaType": f"{OCI}.{kind}", "digest": _digest(content), "size": len(content)}
-
-    platform = {"architecture": ARCHITECTURES[machine], "os": "linux"}
+    """As ``docker save`` writes them. No OCI layout, which podman would prefer, and which has no health check."""
     created = {"created": "1970-01-01T00:00:00Z"}
-    rootfs = {"type": "layers", "diff_ids": [_digest(each) for each in layers]}
-    config = {**platform, **created, "config": settings(), "rootfs": rootfs, "history": [created for _ in layers]}
-    manifest = {
-        "schemaVersion": 2,
-        "mediaType": f"{OCI}.manifest.v1+json",
-        "config": add("config.v1+json", json.dumps(config).encode()),
-        "layers": [add("layer.v1.tar+gzip", compressed(each, python)) for each in layers],
-    }
-    _, config_file, *layer_files = files
-    described = {**add("manifest.v1+json", json.dumps(manifest).encode()), "platform": platform}
-    names = [f"{NAME}:{tag}" for tag in TAGS]
-    # containerd stores its annotation as it is, and the kubelet looks for the name in full.
-    annotations = [
-        {"org.opencontainers.image.ref.name": name, "io.containerd.image.name": f"docker.io/library/{name}"}
-        for name in names
-    ]
-    named = [{**described, "annotations": each} for each in annotations]
-    files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": named}).encode()
-    files["manifest.json"] = json.dumps([{"Config": config_file, "RepoTags": names, "Layers": layer_files}]).encode()
-    return files
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{_digest(each)}" for each in layers]}
+    described = {"architecture": ARCHITECTURES[machine], "os": "linux", "config": settings(), "rootfs": rootfs}
+    config = json.dumps({**described, **created, "history": [created for _ in layers]}).encode()
+    files = {f"{_digest(each)}.tar.gz": compressed(each, python) for each in layers}
+    manifest = {"Config": f"{_digest(config)}.json", "RepoTags": TAGS, "Layers": list(files)}
+    return {**files, f"{_digest(config)}.json": config, "manifest.json": json.dumps([manifest]).encode()}
 
 
 def write_archive(target: Path, machine: str) -> None:

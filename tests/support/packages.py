@@ -17,6 +17,6 @@ def build(script: str, target: Path, *options: str) -> None:
     """Runs a script of ``packaging/``. Skips the test where the registry of its packages is out of reach."""
     command = [sys.executable, str(PACKAGING / script), str(target), *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if "cannot be fetched from conda-forge" in done.stderr:
+    if "cannot be fetched" in done.stderr or "No mirror of Debian" in done.stderr:
         pytest.skip(done.stderr)
     assert done.returncode == 0, done.stdout + done.stderr
