@@ -87,7 +87,7 @@ export function useCatalog(): { catalog: Catalog | undefined; error: Error | nul
   const catalog = data.value?.catalog;
   useEffect(() => {
     if (unknown) dumps.value = true;
-    if (catalog?.partial) partly.value = true;
+    if (data.peek()?.catalog.partial) partly.value = true; // `catalog` may be that of the token before
   });
   if (dumps.value && status.value === 404) return { catalog, error: new Error("The servers are too old for this page: upgrade them") };
   return { catalog, error: unknown ? null : error.value };

@@ -25,6 +25,7 @@ export interface Session {
 
 const OWN = "internal/ui/sessions";
 const POLL_MS = 2000;
+const SESSION_REST_MS = 4;
 const path = signal(OWN);
 
 export function useSessions(): Live<Session[]> {
@@ -34,6 +35,11 @@ export function useSessions(): Live<Session[]> {
     if (missing) path.value = "session/list";
   }, [missing]);
   return live;
+}
+
+/** For pages that only count sessions: 5,000 of them are read every 20 s. */
+export function useSessionList(): Session[] | undefined {
+  return useLive<Session[]>("session/list", { every: POLL_MS, restMs: ({ length }) => length * SESSION_REST_MS }).data.value;
 }
 
 export const sessionName = (session: Session): string => session.Name || session.ID;

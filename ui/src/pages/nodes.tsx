@@ -12,7 +12,7 @@ import { useLive } from "../live";
 import { ALIVE, FAILED, type Member, isServer, statusWord, useMembers, useServers, versionOf } from "../members";
 import { paths } from "../paths";
 import { isElsewhere, location_ } from "../router";
-import { type Session, useSessions } from "../sessions";
+import { type Session, useSessionList, useSessions } from "../sessions";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
 import { NodeActions } from "./actions";
@@ -77,7 +77,7 @@ function useRows(): { rows: Row[]; loaded: boolean; complete: boolean; error: Er
   const members = useMembers();
   const known = useServers();
   const { catalog, error } = useCatalog();
-  const sessions = useSessions().data.value ?? [];
+  const sessions = useSessionList() ?? [];
   const coordinates = useCoordinates();
   const self = members.data.value?.find(({ Addr }) => Addr === window.location.hostname)?.Name ?? "";
   // These are new lists after each poll, and mostly the same.

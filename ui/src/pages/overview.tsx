@@ -13,7 +13,7 @@ import { Icon } from "../icons";
 import { ALIVE, type Member, type RaftServer, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { mayWrite } from "../permissions";
-import { useSessions } from "../sessions";
+import { useSessionList } from "../sessions";
 import { type Shared, useSharedNetworks } from "../shared-networks";
 import { checklist, expectedEngines } from "../settings";
 import { compareText } from "../table";
@@ -126,7 +126,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const counts = useMemo(() => catalog && countsOf(catalog), [catalog]);
   // This page is rendered every second, and the lists may be long.
   const causes = useMemo(() => catalog && <Causes dc={dc} catalog={catalog} />, [dc, catalog]);
-  const sessions = useSessions();
+  const sessions = useSessionList();
   const { docker } = useDocker();
   const shared = useSharedNetworks();
   useEffect(() => {
@@ -231,7 +231,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
           <h2>In the store</h2>
           <ul class="counts">
             <Count to={paths.nodes(dc)} count={list.length} one="member" />
-            <Count to={paths.sessions(dc)} count={sessions.data.value?.length} one="session" />
+            <Count to={paths.sessions(dc)} count={sessions?.length} one="session" />
             <li><Link to={folderPath(dc, "")}>Key/Value</Link></li>
             <LastSnapshot dc={dc} catalog={catalog} />
           </ul>
