@@ -9,13 +9,12 @@ import tempfile
 from pathlib import Path
 
 import package_scripts
+from debian import ARCHITECTURES
 from fetch import HERE
 from root import AS_CONSUL, fill, fill_as_consul, version_and_build
 from tree import ROOT
 
 from pyconsul.version import CONSUL_API_VERSION
-
-ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 CONTROL = """\
 Package: {name}

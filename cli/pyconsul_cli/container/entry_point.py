@@ -149,7 +149,7 @@ def choose_data_dir(usual: str, configured: str) -> str:
     there is any, where a volume is mounted. Raises CommandError if both have data."""
     if not configured or os.path.realpath(configured) == os.path.realpath(usual):
         return usual
-    used = [folder for folder in (configured, usual) if os.path.exists(f"{folder}/node-id")]
+    used = [folder for folder in (configured, usual) if _data_owners(folder)]
     if len(used) == 2:
         raise CommandError(f"Both {configured} (data_dir) and {usual} hold an agent's data: choose one with -data-dir")
     if used:
@@ -163,7 +163,7 @@ def choose_data_dir(usual: str, configured: str) -> str:
 def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[str]) -> User:
     """``consul``, unless the command works with files of the earlier images' user, and has no data of consul's."""
     usual = find_user("consul")
-    owners = {_owner(Path(data_dir, "node-id"))} if data_dir else set()
+    owners = _data_owners(data_dir) if data_dir else set()
     if not owners & {usual.uid, OLD_UID} and not environ.get("CONSUL_DATA_DIR"):
         owners = set(map(_owner, _files_used([data_dir, *arguments])))
     if OLD_UID in owners:
@@ -180,6 +180,11 @@ def _files_used(words: Sequence[str]) -> Iterator[Path]:
         yield from (path, *path.parents)
         with suppress(OSError):
             yield from path.iterdir()
+
+
+def _data_owners(folder: str) -> set[int | None]:
+    """Empty if no agent has used it. One with ``node_id`` in its configuration has no file for that."""
+    return {_owner(Path(folder, name)) for name in ("node-id", "raft", "serf")} - {None}
 
 
 def _owner(path: Path) -> int | None:

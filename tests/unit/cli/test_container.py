@@ -67,7 +67,7 @@ def test_data_is_never_left_behind(
     monkeypatch.setattr(surroundings, "is_on_chosen_volume", mounted.split().__contains__)
     if with_data:
         Path(with_data).mkdir()
-        Path(with_data, "node-id").touch()
+        Path(with_data, "raft").mkdir()
     assert entry_point.choose_data_dir("usual", "configured") == chosen
 
 
