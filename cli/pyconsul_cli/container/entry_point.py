@@ -173,7 +173,7 @@ def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[s
 
 def _files_used(words: Sequence[str]) -> Iterator[Path]:
     """What the old volume holds; the working directory and each path among the words, with what is in and above it."""
-    paths = [Path(path) for word in words if (path := word.rpartition("=")[2].removeprefix("@")).startswith("/")]
+    paths = [Path(name) for word in words if (name := word.rpartition("=")[2].removeprefix("@")).startswith("/")]
     with suppress(OSError):
         yield from Path(OLD_DATA_DIR).iterdir()
     for path in {*paths, Path.cwd()} - {Path("/")}:
