@@ -62,7 +62,7 @@ def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(sit
     expect(page.get_by_text("sub → job")).to_be_visible()
 
 
-def test_auth_methods_take_the_permission_to_read_acls(site: Site, agent: AgentProcess) -> None:
+def test_auth_methods_need_the_permission_to_read_acls(site: Site, agent: AgentProcess) -> None:
     secret = token_with(agent, 'service_prefix "" { policy = "read" }')
     for path in ("dc1/acls/auth-methods", "dc1/acls/auth-methods/pods"):
         expect(open_as(site, secret, path).get_by_text("You may not see")).to_be_visible()

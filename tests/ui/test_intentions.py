@@ -290,15 +290,15 @@ def test_the_permission_is_that_on_the_destination(site: Site, agent: AgentProce
     )
     secret = token_with(agent, f'{rules} service "cron" {{ policy = "read" }}')
     page = open_as(site, secret, "dc1/intentions")
-    expect(check(page, "monitor", "web")).to_contain_text("Allowed. To see why takes the permission intention:read")
-    expect(check(page, "cron", "api")).to_contain_text("This takes the permission service:read or intention:read")
+    expect(check(page, "monitor", "web")).to_contain_text("Allowed. Seeing why needs the permission intention:read")
+    expect(check(page, "cron", "api")).to_contain_text("This needs the permission service:read or intention:read")
     links(page).filter(has_text="cron to api").click()
-    expect(page.get_by_text("takes the permission intention:write on api")).to_be_visible()
+    expect(page.get_by_text("needs the permission intention:write on api")).to_be_visible()
     expect(button(page, "Delete")).to_have_count(0)
     page.go_back()
     button(page, "Create an intention").click()
     fill(page, "db", "*", "Allow")
-    expect(page.get_by_text("takes the permission intention:write on all services")).to_be_visible()
+    expect(page.get_by_text("needs the permission intention:write on all services")).to_be_visible()
     expect(button(page, "Create")).to_have_count(0)
     fill(page, "web", "db", "Allow")
     button(page, "Create").click()
@@ -311,6 +311,11 @@ def test_a_token_that_may_not_read_is_told_so(site: Site, agent: AgentProcess) -
     for path in ("dc1/intentions", "dc1/services/db/intentions", address("api", "db")):
         expect(open_as(site, secret, path).get_by_text("You may not see the intentions")).to_be_visible()
     assert site.failed == []
+
+
+def test_they_are_the_first_page_of_a_token_that_may_read_nothing_else(site: Site, agent: AgentProcess) -> None:
+    page = open_as(site, token_with(agent, 'service "db" { policy = "deny" intentions = "read" }'), "")
+    expect(check(page, "api", "db")).to_contain_text("Allowed by the intention api → db")
 
 
 def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: Site) -> None:

@@ -44,6 +44,7 @@ const CANDIDATES: ((dc: string) => Promise<string | false>)[] = [
   async (dc) => (await hasAny("catalog/services")) && paths.services(dc),
   async (dc) => (await hasAny("session/list")) && paths.sessions(dc),
   async (dc) => access.peek() === "on" && (await allowed("event:read")) && paths.events(dc),
+  async (dc) => (await allowed("intention:read", "*")) && paths.intentions(dc),
 ];
 
 /** null: the token sees nothing. */

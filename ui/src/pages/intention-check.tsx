@@ -63,14 +63,14 @@ function Decision({ dc, all, service, ends }: Props & { ends: Ends }): JSX.Eleme
       </>
     );
   }
-  if (!readable && !checkable) return <p>This takes the permission service:read or intention:read on {name}.</p>;
+  if (!readable && !checkable) return <p>This needs the permission service:read or intention:read on {name}.</p>;
   const allowed = checkable ? checked : defaultPolicy.value === "allow";
   if (allowed === undefined) return null;
   if (allowed instanceof Error) return <p class="problem">{errorText(allowed)}</p>;
   return (
     <p>
       <Verdict allowed={allowed} />
-      {readable ? " by the default policy: no intention matches." : `${allowed ? "" : ", or depends on the request"}. To see why takes the permission intention:read on ${name}.`}
+      {readable ? " by the default policy: no intention matches." : `${allowed ? "" : ", or depends on the request"}. Seeing why needs the permission intention:read on ${name}.`}
     </p>
   );
 }

@@ -1,6 +1,6 @@
 // Creates, changes and deletes one intention. Each write reads first, to notice what others have written meanwhile.
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { defaultPolicy, errorText } from "../api";
 import { datacenters } from "../cluster";
 import { shellWord } from "../format";
@@ -211,7 +211,7 @@ interface FormProps {
 function Form({ dc, destination, label, changed, ready, disabled, onSave, actions, children }: FormProps): JSX.Element {
   const [error, setError] = useState("");
   const [saving, setSaving] = useState(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     setGuard(changed ? () => "The changes are not saved." : null);
     return () => setGuard(null);
   }, [changed]);
@@ -226,7 +226,7 @@ function Form({ dc, destination, label, changed, ready, disabled, onSave, action
     <form class="panel acl-form" onSubmit={(event) => { event.preventDefault(); submit(); }}>
       <fieldset disabled={disabled}>{children}</fieldset>
       <div role="alert">{error && <Notice level="bad" title={error} />}</div>
-      {refused && mayWrite.value && <Notice level="warn" title={`Writing this takes the permission intention:write on ${destination === WILDCARD ? "all services" : destination}.`} />}
+      {refused && mayWrite.value && <Notice level="warn" title={`Writing this needs the permission intention:write on ${destination === WILDCARD ? "all services" : destination}.`} />}
       {label && !refused && mayWrite.value && (
         <>
           {datacenters.value.length > 1 && <Replication dc={dc} />}

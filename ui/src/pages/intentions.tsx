@@ -57,7 +57,7 @@ export function ServiceIntentions({ dc, name }: { dc: string; name: string }): J
         <Button icon="plus" kind="primary" writes={["intention:write", name]} onClick={() => go(paths.intentions(dc, NEW, name))}>Create an intention</Button>
       </Tools>
       <h2 class="break">Who may call {name}</h2>
-      {may("intention:read", name) === false && <Notice level="warn" title={`Some may be missing: to see all takes the permission intention:read on ${name}.`} />}
+      {may("intention:read", name) === false && <Notice level="warn" title={`Some may be missing: seeing all needs the permission intention:read on ${name}.`} />}
       {incoming.length === 0 ? <p class="hint">No intention applies.</p> : (
         <List dc={dc} service={name} label={`Who may call ${name}`} rows={incoming} shown={shown.incoming} isOverridden={(each) => findDeciding(incoming, { ...each, DestinationName: name }) !== each} />
       )}
