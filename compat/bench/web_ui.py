@@ -134,7 +134,7 @@ def show(title: str, values: Sequence[float | str]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--nodes", type=int, default=5000, help="each has four instances")
-    parser.add_argument("--seconds", type=float, default=20, help="of each measurement of CPU time")
+    parser.add_argument("--seconds", type=float, default=10, help="of each measurement of CPU time")
     parser.add_argument("--program", type=shlex.split, default=PYCONSUL, help="another build of pyconsul")
     options = parser.parse_args()
     with server_with_catalog(options.program, options.nodes) as server, sync_playwright() as playwright:
