@@ -61,7 +61,7 @@ def pin_packages() -> None:
     """Python itself is asked, since some packages need others only in certain versions of it."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
-    needed = [*project["dependencies"], *extras["docker-network"], *extras["s3"]]
+    needed = [*project["dependencies"], *extras["docker-network"], *extras["s3"], *extras["aws"], *extras["k8s"]]
     hashes: dict[str, set[str]] = {}
     with tempfile.TemporaryDirectory() as name:
         get_python(HERE, Path(name))
