@@ -15,6 +15,7 @@ import tomllib
 from pathlib import Path
 
 import debian
+import notices
 import pip
 import rattler
 import system
@@ -55,6 +56,15 @@ def pin_python(machine: str) -> None:
         each.file_name: each.sha256 for each in asyncio.run(solved) if each.name.normalized in LIBRARIES | {"python"}
     }
     pins_of_python(machine).write_text("".join(f"{found[name].hex()}  {name}\n" for name in sorted(found)))
+
+
+def pin_notices() -> None:
+    """These are only read, so they need not fit together."""
+    channels, platforms = [rattler.Channel("conda-forge")], [PLATFORMS[notices.MACHINE]]
+    [records] = asyncio.run(rattler.Gateway().query(channels, platforms, list(notices.LINKED), recursive=False))
+    ordered = sorted(records, key=lambda each: (each.version, each.build_number, each.file_name))
+    newest = {each.name.normalized: f"{each.sha256.hex()}  {each.file_name}\n" for each in ordered}
+    notices.NOTICES.write_text("".join(newest[name] for name in sorted(newest)))
 
 
 def pin_packages() -> None:
@@ -120,3 +130,4 @@ if __name__ == "__main__":
         pin_python(machine)
         pin_system(machine)
     pin_packages()
+    pin_notices()
