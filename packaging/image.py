@@ -46,7 +46,7 @@ FOLDERS = {
     "root": (0o700, (0, 0)),
     "tmp": (FOR_ALL, (0, 0)),
     "var/tmp": (FOR_ALL, (0, 0)),
-    **dict.fromkeys(("mnt", "opt", "run", "srv", "var/log", "usr/local/share/ca-certificates"), (493, (0, 0))),
+    **dict.fromkeys(("mnt", "opt", "run", "srv", "var/log", "usr/local/share/ca-certificates"), (0o755, (0, 0))),
 }
 """Mode and owner. A new volume gets those of its folder, so any user can keep data there."""
 

@@ -23,7 +23,6 @@ LINKED = {
     "libuv": "uvloop/libuv",
     "pybind11": "google_re2/pybind11",
     "readline": "gcc-libs/GPL-3.0",  # only for the text, to which the exception of libgcc and libstdc++ refers
-    "yaml": "pyyaml/libyaml",
 }
 """conda-forge's packages, and the folders that their licences go to."""
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.browser_settings import CHROMIUM
 from tests.support.paths import ROOT
-from tests.ui.browser_settings import CHROMIUM
 
 
 @pytest.mark.slow

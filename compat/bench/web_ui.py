@@ -26,7 +26,7 @@ from compat.bench import load
 from compat.bench.peers import Server
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AddressBlock, blocked_ms, request, wait_for
-from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS
+from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS
 
 INSTANCES_PER_NODE = 4
 OTHER_SERVICES = 300

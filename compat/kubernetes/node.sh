@@ -31,7 +31,7 @@ cat >containerd.toml <<EOF
 version = 2
 disabled_plugins = ["io.containerd.internal.v1.opt"]
 [plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "docker.io/library/pause:latest"
+sandbox_image = "pause:latest"
 restrict_oom_score_adj = true
 cni.bin_dir = "$plugins"
 EOF

@@ -6,12 +6,15 @@ Reasons are whole sentences, and empty if it is ready. Reading them needs no tok
 from __future__ import annotations
 
 import asyncio
+from typing import TYPE_CHECKING
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server import rpc_methods
-from pyconsul.server.consensus_server import ConsensusServer
+
+if TYPE_CHECKING:  # client agents do not load it
+    from pyconsul.server.consensus_server import ConsensusServer
 
 CONFIRM_SECONDS_MAX = 0.5
 """For the leader's confirmation. Kubernetes gives a probe one second by default."""

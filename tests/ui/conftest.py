@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.testing.processes import Cluster
-from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
+from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.seeding import seed_docker, seed_examples
 from tests.ui.site_under_test import WAIT_MS, Site
 

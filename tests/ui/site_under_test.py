@@ -8,7 +8,7 @@ from types import TracebackType
 from typing import Any
 from urllib.parse import urlsplit
 
-from tests.ui.browser_settings import DESKTOP, PHONE
+from tests.support.browser_settings import DESKTOP, PHONE
 
 WAIT_MS = 60_000
 """For everything that must come by itself. How soon is no matter of tests: the machine may be busy."""

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, request, wait_for
+from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import violations
-from tests.ui.browser_settings import DESKTOP, PHONE
 from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect

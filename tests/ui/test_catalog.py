@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster
-from tests.ui.browser_settings import DESKTOP
+from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import call, register_service
 from tests.ui.site_under_test import Site
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster
-from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS
+from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS
 from tests.ui.seeding import put
 from tests.ui.site_under_test import Site
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster, wait_for
+from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
-from tests.ui.browser_settings import DESKTOP
 from tests.ui.seeding import call, get, put, register_service
 from tests.ui.site_under_test import Site
 

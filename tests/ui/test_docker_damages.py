@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import violations
-from tests.ui.browser_settings import DESKTOP, PHONE
 from tests.ui.seeding import DN, LOCK_FLAGS, call_or_none, get, put, put_many
 from tests.ui.site_under_test import Site
 

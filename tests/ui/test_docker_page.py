@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster
+from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
-from tests.ui.browser_settings import DESKTOP
 from tests.ui.seeding import DN, ENGINES, call, put, register_engine, session
 from tests.ui.site_under_test import Site
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster, wait_for
-from tests.ui.browser_settings import DESKTOP
+from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import ENGINES, call, put, put_many, register_engine, register_service
 from tests.ui.site_under_test import Site
 

@@ -11,8 +11,8 @@ from urllib.parse import quote
 import pytest
 
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.browser_settings import DESKTOP
 from tests.ui.seeding import call
 from tests.ui.site_under_test import Site
 from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write

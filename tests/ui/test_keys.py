@@ -11,7 +11,7 @@ from urllib.parse import quote
 import pytest
 
 from pyconsul.testing.processes import Cluster
-from tests.ui.browser_settings import DESKTOP
+from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DN, EXAMPLES, LOCK_FLAGS, NETWORK, call, get, put, put_many, session
 from tests.ui.site_under_test import Site
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.browser_settings import DESKTOP, PHONE
 from tests.ui.seeding import LONG_TAG, call, check, maintenance, register, seed_services
 from tests.ui.site_under_test import Site
 

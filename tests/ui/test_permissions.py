@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
-from tests.ui.browser_settings import DESKTOP
 from tests.ui.seeding import put, register_service
 from tests.ui.site_under_test import Site
 from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write

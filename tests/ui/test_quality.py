@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster
+from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.seeding import ENGINES, NETWORK, put_many
 from tests.ui.site_under_test import Site
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import Cluster
-from tests.ui.browser_settings import DESKTOP
+from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DN, LOCK_FLAGS, call, put, register_engine, seed_docker, seed_examples
 from tests.ui.site_under_test import Site
 

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.testing.processes import AddressBlock, AgentProcess, Cluster, closing_agents
 from pyconsul.version import VERSION
-from tests.ui.browser_settings import DESKTOP
+from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DN, ENGINES, NETWORK, call, get, put, register_engine
 from tests.ui.site_under_test import Site
 

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from typing import TYPE_CHECKING
 
 from pyconsul.errors import PyconsulError
 from pyconsul.formats import FIRST, FOURTH
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
-from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, NO_LEADER, why_not_ready
 from pyconsul.server.rpc_replies import ReplyTasks
+
+if TYPE_CHECKING:  # client agents do not load it
+    from pyconsul.server.consensus_server import ConsensusServer
 
 REPLY_SECONDS_MAX = CONFIRM_SECONDS_MAX + 0.3
 
