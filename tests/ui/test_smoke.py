@@ -38,7 +38,7 @@ def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: Site, seeded: 
     leader = seeded.leader().name
     expect(page.locator(".card.leader")).to_contain_text(leader)
     expect(page.get_by_text("up to date")).to_have_count(2)
-    expect(page.locator(".figures")).to_contain_text("Commit index")
+    expect(page.locator(".figures").last).to_contain_text("Commit index")
     expect(page.locator(".card.leader")).to_contain_text(f"Version{VERSION}")
     expect(page.locator("main")).to_contain_text("3 of 3 engines")
     page.get_by_role("link", name="db on outside").click()
