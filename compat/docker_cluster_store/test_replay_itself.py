@@ -13,6 +13,8 @@ from compat.docker_cluster_store.fake_store import DEFECTS, FakeStore
 from compat.docker_cluster_store.replay import Report, replay
 from compat.docker_cluster_store.trace import SCENARIOS, TRACES, Exchange, load
 
+pytestmark = pytest.mark.slow
+
 # Where a defect shows, and the heading of RULES.md under which it must be reported.
 EXPECTED = {
     "answers with the store's index for one key": ("start", "index header"),

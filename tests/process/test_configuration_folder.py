@@ -6,6 +6,8 @@ import json
 import re
 from pathlib import Path
 
+import pytest
+
 from pyconsul.config.deprecated import MOVED
 from pyconsul.testing.processes import Cluster, run_command, wait_for
 
@@ -27,6 +29,7 @@ def write_folder(cluster: Cluster, number: int) -> Path:
     return own
 
 
+@pytest.mark.slow
 def test_three_hosts_with_monitoring(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster:
         for number, agent in enumerate(cluster.agents, 1):

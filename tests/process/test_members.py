@@ -240,6 +240,7 @@ def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None
                 wait_for(f"{agent.name} takes a write", lambda agent=agent: writes(agent))  # type: ignore[misc]
 
 
+@pytest.mark.slow
 def test_a_first_server_with_a_new_disk_comes_back_to_its_cluster(tmp_path: Path) -> None:
     """It was told to start a cluster, and still is."""
     with Cluster(tmp_path, size=1) as cluster:

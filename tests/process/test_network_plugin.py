@@ -36,6 +36,8 @@ from pyconsul_cli.docker_network.segments import Segments
 from tests.support import netns
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.slow
+
 VNI = 0x700001
 MACHINE = (
     'mount --make-rprivate / && mount -t tmpfs none /run && mkdir /run/netns && ip link set lo up && exec "$0" "$@"'

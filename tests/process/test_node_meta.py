@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
 from pyconsul.version import CONSUL_API_VERSION
 
@@ -32,6 +34,7 @@ def serf_health(agent: AgentProcess, node: str) -> str:
     return str(next(check["Status"] for check in checks if check["CheckID"] == "serfHealth"))
 
 
+@pytest.mark.slow
 def test_metadata_and_addresses_of_a_server_and_a_client(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, ["-node-meta=room:cellar"]) as cluster:
         server = cluster.agents[0]

@@ -11,6 +11,8 @@ import pytest
 
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
 
+pytestmark = pytest.mark.slow
+
 FLAGS = 3304740253564472344
 SESSION = b'{"Behavior":"delete","LockDelay":"1ms","TTL":"30s"}\n'
 

@@ -31,6 +31,7 @@ def folder(tmp_path: Path) -> Path:
     return make_files(tmp_path / "tls")
 
 
+@pytest.mark.slow
 def test_servers_and_clients_over_tls(tmp_path: Path, folder: Path) -> None:
     with Cluster(tmp_path, 3) as cluster:
         client = cluster.new_client(9)

@@ -35,6 +35,7 @@ def save(agent: AgentProcess) -> bytes:
     return answer.body
 
 
+@pytest.mark.slow
 def test_followers_and_client_agents_save_and_restore(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 3) as cluster:
         client = cluster.add(cluster.new_client(4))

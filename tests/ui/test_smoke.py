@@ -41,7 +41,7 @@ def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: Site, seeded: 
     expect(page.locator(".figures").last).to_contain_text("Commit index")
     expect(page.locator(".card.leader")).to_contain_text(f"Version{VERSION}")
     expect(page.locator("main")).to_contain_text("3 of 3 engines")
-    page.get_by_role("link", name="db on outside").click()
+    page.locator(".alarms").get_by_role("link", name="db", exact=True).click()
     expect(page.get_by_label("Output of db answers")).to_contain_text("connect: connection refused")
 
 

@@ -14,6 +14,8 @@ import pytest
 
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.slow
+
 COPIED = (
     "dev.py", ".gitignore", "packaging/release.py", "pyconsul/formats.py", "pyconsul/version.py",
     "tests/__init__.py", "tests/releases/__init__.py",

@@ -60,6 +60,7 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path)
 
 
+@pytest.mark.slow
 def test_all_stages_together_have_five_retries(project: Project) -> None:
     for name, count in (("a", 3), ("b", 2), ("c", 1)):
         project.write(f"test_{name}.py", FLAKY.format(count))
@@ -70,12 +71,14 @@ def test_all_stages_together_have_five_retries(project: Project) -> None:
     assert [test.partition("::")[0] for test in project.retried] == 3 * ["test_a.py"] + 2 * ["test_b.py"]
 
 
+@pytest.mark.slow
 def test_a_second_failure_stands(project: Project) -> None:
     project.write("test_a.py", "def test_wrong(): assert False")
     assert project.run()[0] == 1
     assert project.retried == ["test_a.py::test_wrong"]
 
 
+@pytest.mark.slow
 def test_a_failure_of_consensus_stands(project: Project) -> None:
     project.write("test_raft.py", FLAKY.format(1))
     code, output = project.run()
@@ -83,6 +86,7 @@ def test_a_failure_of_consensus_stands(project: Project) -> None:
     assert project.retried == []
 
 
+@pytest.mark.slow
 def test_what_a_shared_fixture_finds_is_not_hidden_by_retrying_the_last_test(project: Project) -> None:
     shared = """
 @pytest.fixture(scope="module")
@@ -108,6 +112,7 @@ def test_harmless(log): pass
     ],
     ids=["collection error", "crashed worker", "internal error", "stopped early"],
 )
+@pytest.mark.slow
 def test_a_broken_run_is_not_retried(project: Project, name: str, text: str, flags: list[str]) -> None:
     project.write("test_a.py", FLAKY.format(1))
     project.write(name, text)

@@ -35,6 +35,7 @@ def test_requests(connect: Callable[[], Client]) -> None:
         Client(Settings("127.0.0.1:1")).get(escape_path("/v1/status/leader"))
 
 
+@pytest.mark.slow
 def test_a_lock_excludes_others_and_tells_when_it_is_lost(connect: Callable[[], Client]) -> None:
     first, second = (Lock(connect, "job/.lock", name, 3) for name in ("first", "second"))
     assert first.acquire(None)
