@@ -13,7 +13,8 @@ from pyconsul.agent.settings import bootstrap_entries
 from pyconsul.api.mesh.config_kinds import serialize_config_entry as render_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
-from pyconsul.codec.redact import HIDDEN, redact_all, without_secrets
+from pyconsul.codec.join_entry import redact_entry
+from pyconsul.codec.redact import HIDDEN, redact, redact_all, without_secrets
 from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.auto_config import method_config
 from pyconsul.config.ca import normalize_names
@@ -207,10 +208,10 @@ def _gossip(config: RuntimeConfig) -> dict[str, Any]:
         "RejoinAfterLeave": join.rejoin_after_leave,
         "RetryJoinIntervalLAN": format_seconds(join.retry_interval_seconds),
         "RetryJoinIntervalWAN": format_seconds(join.retry_interval_wan_seconds),
-        "RetryJoinLAN": without_secrets(join.retry),
+        "RetryJoinLAN": [redact(redact_entry(entry)) for entry in join.retry],
         "RetryJoinMaxAttemptsLAN": join.retry_max,
         "RetryJoinMaxAttemptsWAN": join.retry_max_wan,
-        "RetryJoinWAN": without_secrets(join.retry_wan),
+        "RetryJoinWAN": [redact(redact_entry(entry)) for entry in join.retry_wan],
         "SerfAllowedCIDRsLAN": config.serf_lan_allowed_cidrs,
         "SerfAllowedCIDRsWAN": config.serf_wan_allowed_cidrs,
         "StaticRuntimeConfig": _same(config, "EncryptVerifyIncoming EncryptVerifyOutgoing"),

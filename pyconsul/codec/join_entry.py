@@ -26,8 +26,17 @@ _SHORT = dict(zip(b'abfnrtv\\"', b'\a\b\f\n\r\t\v\\"', strict=True))
 
 
 def is_lookup(entry: str) -> bool:
-    """Whether the entry says how to find addresses, instead of being one."""
-    return entry.startswith(EXEC) or "provider=" in entry
+    """Whether the entry is meant to say how to find addresses, instead of being one.
+
+    No address has ``=`` outside of templates. So a mistyped entry is neither logged nor sent to DNS with its secrets.
+    """
+    return "provider=" in entry or "=" in entry.partition("{{")[0]
+
+
+def command_of(entry: str) -> str | None:
+    """What follows ``exec=``; None for any other entry."""
+    key, equals, command = entry.partition("=")
+    return command.strip() if key.strip() + equals == EXEC else None
 
 
 def parse_pairs(entry: str) -> dict[str, str]:
@@ -80,20 +89,20 @@ def _unescape(escape: re.Match[bytes]) -> bytes:
 
 def provider_of(entry: str) -> str:
     """The provider's name for messages, also of an entry that cannot be parsed."""
-    found = re.search(r'provider= *("?)([\w-]{1,24})\1(?!\S)', entry)
+    found = re.search(r'provider *= *("?)([\w-]{1,24})\1(?!\S)', entry)
     return found[2] if found else HIDDEN
 
 
-def program_of(entry: str) -> str:
-    """The program of ``exec=…`` for messages."""
-    found = re.match(rf"{EXEC} *([\w./~+-]+)(?!\S)", entry)
+def program_of(command: str) -> str:
+    """A command's program for messages."""
+    found = re.match(r"""["']?([\w./~+-]+)["']?(?!\S)""", command)
     return found[1] if found else HIDDEN
 
 
 def redact_entry(entry: str) -> str:
     """The entry without a command's arguments, and with only the values of ``PUBLIC_KEYS``."""
-    if entry.startswith(EXEC):
-        return f"{EXEC}{program_of(entry)}{f' {HIDDEN}' if len(entry.split()) > 1 else ''}"
+    if (command := command_of(entry)) is not None:
+        return f"{EXEC}{program_of(command)}{f' {HIDDEN}' if len(command.split()) > 1 else ''}"
     if not is_lookup(entry):
         return entry
     try:

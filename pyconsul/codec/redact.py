@@ -19,8 +19,8 @@ _SECRET_NAME = re.compile(rf"{_WORDS}|^(?:encrypt|headers?|body)$", re.I)
 """Field names that hold secrets, including the headers and bodies of HTTP requests."""
 _AFTER_NAME = re.compile(rf"((?:{_WORDS})[^\s=:]*(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*\"|\S)*", re.I)
 """Matches ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for messages."""
-_LOOKUP = re.compile(r"^exec=|(?<!\S)provider=")
-"""An entry of ``retry_join`` that is no address."""
+_LOOKUP = re.compile(r"^ *exec *=|(?<!\S)provider *=")
+"""An entry of ``retry_join`` that is no address, in a value that may be anything."""
 
 # User input gets here through the log: all repetitions that may backtrack are bounded, to keep the time linear.
 _NAME = r"(?:(?:token|secret|passw|[_-]key|apikey)[\w.-]{0,40}(?<!file)|\bencrypt|(?<=[?&])key)=(?!<hidden>|true|false)"

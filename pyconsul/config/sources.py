@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.codec.hcl import parse_hcl, repair_comments
-from pyconsul.codec.join_entry import EXEC, is_lookup
+from pyconsul.codec.join_entry import EXEC
 from pyconsul.codec.json_text import parse_json_object
 from pyconsul.codec.quote import visible
 from pyconsul.codec.redact import HIDDEN, redact_all, redacted_errors
@@ -97,8 +97,8 @@ def from_command_line(argv: Sequence[str]) -> Sources:
     source.
     """
     parsed = AGENT_FLAGS.parse(argv)
-    if parsed.args and any(is_lookup(word) or f"={EXEC}" in word for word in argv):
-        raise ConfigError(f"Unexpected extra arguments: [{HIDDEN}]. Put provider=… or exec=… in quotes as a whole")
+    if parsed.args and any(word.startswith(EXEC) or f"={EXEC}" in word or "provider=" in word for word in argv):
+        raise ConfigError(f"Unexpected extra arguments: [{HIDDEN}]. Put the whole value of -retry-join in quotes")
     if parsed.args:
         raise ConfigError(f"Unexpected extra arguments: [{' '.join(redact_all(parsed.args))}]")
     sources = Sources(dev=parsed.boolean("dev"))

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.codec.duration import parse_duration
-from pyconsul.codec.join_entry import is_lookup, redact_entry
+from pyconsul.codec.join_entry import command_of, is_lookup, redact_entry
 from pyconsul.codec.quote import quote
 from pyconsul.config.addresses import ListenAddress, Network, expand_template, parse_ip
 from pyconsul.config.keys import CONFIG
@@ -198,6 +198,8 @@ class Values:
         try:
             return expand_template(entry, self.network)
         except ConfigError:
+            if command_of(entry) is not None:  # docker and kubectl take templates of their own
+                return entry
             why = "a template in {{ }} is invalid or finds no address"
             self.errors.append(f"{path}: error parsing {quote(redact_entry(entry))}: {why}")
             return ""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pyconsul.client.http.errors import ClientError, RequestError
 from pyconsul.codec.go_flags import BOOL, Flag
+from pyconsul.codec.join_entry import is_lookup, redact_entry
+from pyconsul.codec.redact import redact
 from pyconsul_cli.command import Command, CommandError, Context
 
 
@@ -15,6 +17,11 @@ def run(context: Context) -> int:
     wan = [("wan", "1")] if context.flags.boolean("wan") else []
     joined, last_error = 0, None
     for address in context.args:
+        if is_lookup(address):
+            flag = "-retry-join-wan" if wan else "-retry-join"
+            why = f"only addresses can be joined. For cloud auto-join, start the agent with {flag}"
+            context.err(f"Error joining address '{redact(redact_entry(address))}': {why}")
+            continue
         try:
             response = client.put(f"/v1/agent/join/{address}", wan)
         except ClientError as error:

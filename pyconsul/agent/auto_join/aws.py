@@ -56,13 +56,15 @@ def instance_metadata_url() -> str:
 
 
 def own_region() -> str:
-    """That of this task or instance."""
+    """That of this task or instance, as in Consul; without a metadata service, that of the environment."""
     try:
         with reading("the response"):
             if task_url := os.environ.get("ECS_CONTAINER_METADATA_URI_V4"):
                 return str(json.loads(metadata(f"{task_url}/task"))["TaskARN"].split(":")[3])
             return str(json.loads(_identity_document())["region"])
     except DiscoveryError as error:
+        if region := os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION"):
+            return region
         raise DiscoveryError(f"the entry has no region, and the metadata service gave none: {error}") from None
 
 

@@ -5,33 +5,54 @@ from __future__ import annotations
 import ipaddress
 import re
 import shlex
+import shutil
+import socket
 import subprocess
 from collections.abc import Mapping, Sequence
 
 from pyconsul.agent.auto_join.errors import DiscoveryError
-from pyconsul.codec.join_entry import EXEC, program_of
+from pyconsul.codec.join_entry import program_of
 from pyconsul.system.oserrors import exec_error, exit_text
 
 OUTPUT_BYTES_MAX = 256 * 1024
 
-_LABEL = r"[A-Za-z0-9-]{1,63}"
+_LABEL = r"[A-Za-z0-9_-]{1,63}"
 _WITH_PORT = re.compile(r"\[(.+)\](?::\d{1,5})?")
-_HOST = re.compile(rf"localhost|{_LABEL}(?:\.|(?:\.{_LABEL})+\.?)?:\d{{1,5}}|{_LABEL}(?:\.|(?:\.{_LABEL})+\.?)")
-"""A name needs a dot or a port. Otherwise, any word of a message or a secret would be logged and sent to DNS."""
+_HOST = re.compile(rf"{_LABEL}(?:\.{_LABEL})*\.?(?::\d{{1,5}})?")
 
 
-def addresses(entry: str) -> list[str]:
+def addresses(line: str) -> list[str]:
+    """``line``: what follows ``exec=``."""
+    program = program_of(line)
+    words = output_of(_split(line), program).decode(errors="replace").split()
+    for number, word in enumerate(words, 1):
+        if not is_address(word):
+            raise DiscoveryError(f"word {number} that {program} printed is not an address")
+    # A plain word may also be part of a message, or a secret, which the agent would log.
+    found = [word for word in words if not re.fullmatch(_LABEL, word) or _resolves(word)]
+    if words and not found:
+        raise DiscoveryError(f"no word that {program} printed is an address or the name of a known host")
+    return found
+
+
+def _split(line: str) -> list[str]:
+    """As in Nomad, the whole command may stand in quotes."""
     try:
-        command = shlex.split(entry.removeprefix(EXEC))
+        command = shlex.split(line)
+        if len(command) == 1 and not shutil.which(command[0]):
+            command = shlex.split(command[0])
     except ValueError:
         raise DiscoveryError("unbalanced quotes") from None
     if not command:
         raise DiscoveryError("the command is empty")
-    words = output_of(command, program_of(entry)).decode(errors="replace").split()
-    for number, word in enumerate(words, 1):
-        if not is_address(word):
-            raise DiscoveryError(f"word {number} that {program_of(entry)} printed is not an address")
-    return words
+    return command
+
+
+def _resolves(name: str) -> bool:
+    try:
+        return not name.isdigit() and bool(socket.getaddrinfo(name, None))  # a number would pass for an IP address
+    except OSError:
+        return False
 
 
 def is_address(word: str) -> bool:

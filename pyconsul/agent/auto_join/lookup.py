@@ -13,7 +13,7 @@ import sys
 
 from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.codec.duration import format_seconds
-from pyconsul.codec.join_entry import EXEC, parse_pairs, provider_of
+from pyconsul.codec.join_entry import EXEC, command_of, parse_pairs, provider_of
 from pyconsul.errors import DecodeError
 from pyconsul.system.oserrors import exit_text
 from pyconsul.system.processes import StartError, child_process
@@ -27,7 +27,8 @@ _CHILD = "import sys; sys.path[:] = sys.argv[1:]; from pyconsul.agent.auto_join.
 async def look_up(entry: str, timeout_seconds: float) -> list[str]:
     """The addresses for an entry of the agent's own configuration, and never for one from the network: it may run a
     program. Raises DiscoveryError."""
-    module, argument = ("exec", entry) if entry.startswith(EXEC) else _provider(entry)
+    line = command_of(entry)
+    module, argument = _provider(entry) if line is None else ("exec", line)
     request = json.dumps([module, argument, dict(os.environ)]).encode()  # by stdin: arguments are public
     flags = ["-I"] * sys.flags.isolated + ["-S"] * sys.flags.no_site
     command = [sys.executable, *flags, "-c", _CHILD, *map(str, sys.path)]

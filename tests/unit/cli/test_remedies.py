@@ -221,3 +221,8 @@ def test_secure_names_the_form_of_a_host(run: Run, host: str) -> None:
 @pytest.mark.parametrize(("word", "meant"), [("serve", "agent -dev"), ("checks", "health"), ("helth", "health")])
 def test_commands_of_another_name(at_terminal: AtTerminal, word: str, meant: str) -> None:
     assert at_terminal(word)[1].endswith(f"Did you mean: pyconsul {meant}?\n")
+
+
+def test_join_points_to_retry_join_and_repeats_no_secret(run: Run, agent: CannedAgent) -> None:
+    code, _, stderr = run("join", "-wan", "provider=aws secret_access_key=s3cr3t", environ=agent.environ)
+    assert code == 1 and "start the agent with -retry-join-wan\n" in stderr and "s3cr3t" not in stderr

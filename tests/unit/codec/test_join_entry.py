@@ -62,6 +62,10 @@ def test_any_text_can_be_quoted():
         ("exec=/bin/find", "exec=/bin/find"),
         ("exec=discover addrs provider=os", "exec=discover hidden"),
         ("exec=TOKEN=a find", "exec=hidden hidden"),
+        ("exec='find -t a'", "exec=find hidden"),
+        (" exec = find a", "exec=find hidden"),
+        ("provider = aws secret_access_key = a", "provider=aws secret_access_key=hidden"),
+        ("provder=os password = a", "provder=hidden password=hidden"),
     ],
 )
 def test_what_is_shown(entry, shown):

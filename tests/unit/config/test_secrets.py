@@ -37,7 +37,6 @@ def refusal(*words):
     ("text", "said"),
     [
         ('retry_join_wan = ["anything=SECRET provider=os a={{"]', "retry_join_wan: error parsing"),
-        ('retry_join = ["exec=find SECRET {{ SECRET }}"]', 'error parsing "exec=find hidden": a template'),
         ('retry_join = [["exec=find SECRET", "provider=os password = SECRET"]]', "'retry_join[0]' expected type"),
         ('retry_join "exec=find SECRET"', "exec=find hidden"),
         ('retry_join "provider=os password = SECRET"', "password =hidden"),

@@ -37,6 +37,14 @@ def test_the_metadata_service_may_be_disabled(cloud, monkeypatch):
     assert not cloud.requests
 
 
+@pytest.mark.parametrize("variable", ["AWS_REGION", "AWS_DEFAULT_REGION"])
+def test_the_region_of_the_environment_comes_last(cloud, monkeypatch, variable):
+    monkeypatch.setenv(variable, "eu-north-1")
+    assert own_region() == "eu-north-1"
+    cloud.routes[DOCUMENT] = {"region": "eu-west-1"}
+    assert own_region() == "eu-west-1"
+
+
 def test_the_default_addresses(monkeypatch):
     monkeypatch.delenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
     assert instance_metadata_url() == "http://169.254.169.254"

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import sys
 from pathlib import Path
 
@@ -10,13 +11,42 @@ import pytest
 from pyconsul.agent.auto_join import exec as command
 from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.agent.auto_join.lookup import look_up
+from pyconsul.config.build import load
+from pyconsul.errors import ConfigError
 from pyconsul.testing.config import agent_config
 
 ADDRESSES = ["10.0.0.1", "10.0.0.1:9301", "::1", "[::1]", "[fe80::1%3]:9301", "a.example.", "a:9301", "localhost"]
 
 
-def test_a_command_prints_addresses():
-    assert command.addresses(f"exec=printf '%s\\n\\t' {' '.join(ADDRESSES)}") == ADDRESSES
+@pytest.fixture
+def hosts(monkeypatch):
+    def getaddrinfo(name, port):
+        if name not in ("localhost", "app_consul_1", "0"):
+            raise socket.gaierror
+        return [name]
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+
+
+def test_a_plain_word_counts_if_it_resolves(hosts):
+    assert command.addresses("echo s3cr3t app_consul_1 ::1") == ["app_consul_1", "::1"]
+
+
+@pytest.mark.parametrize("line", ["'echo ::1'", '"echo ::1"', "\"sh -c 'echo ::1'\"", "'./my servers'"])
+def test_a_whole_command_in_quotes(line, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("my servers").write_text("#!/bin/sh\necho ::1")
+    Path("my servers").chmod(0o700)
+    assert command.addresses(line) == ["::1"]
+
+
+def test_a_command_keeps_its_own_templates():
+    entries = ("exec=docker inspect -f '{{.Name}}' a", "exec=kubectl -o go-template='{{range .items}}{{.a}} {{end}}'")
+    assert agent_config(retry_join=list(entries)).join.retry == entries
+
+
+def test_a_command_prints_addresses(hosts):
+    assert command.addresses(f"printf '%s\\n\\t' {' '.join(ADDRESSES)}") == ADDRESSES
 
 
 @pytest.mark.parametrize(
@@ -27,14 +57,14 @@ def test_a_command_prints_addresses():
         ("exec=/nowhere s3cr3t", "fork/exec /nowhere: no such file or directory"),
         ("exec=TOKEN=s3cr3t find", "fork/exec hidden: no such file or directory"),
         ("exec=sh -c 'echo s3cr3t >&2; exit 3'", "sh: exit status 3. Run it by hand to see its messages"),
-        ("exec=echo ::1 s3cr3t", "word 2 that echo printed is not an address"),
+        ("exec=echo s3cr3t 0", "no word that echo printed is an address or the name of a known host"),
         ("exec=echo ::1 ; echo ::2", "word 2 that echo printed is not an address"),
         ("exec=yes ::1", "yes printed more than 262144 bytes"),
     ],
 )
-def test_errors_of_a_command(entry, error):
+def test_errors_of_a_command(hosts, entry, error):
     with pytest.raises(DiscoveryError) as caught:
-        command.addresses(entry)
+        command.addresses(entry.removeprefix("exec="))
     assert str(caught.value) == error
 
 
@@ -91,3 +121,10 @@ async def test_no_process_is_left(tmp_path: Path, cancelled: bool):
         await asyncio.wait([task])
         assert await asyncio.to_thread(held.read) == ""  # its last writer is gone
     assert task.cancelled() if cancelled else task.result() == []
+
+
+@pytest.mark.parametrize("entry", ["provider=aws token=s3cr3t", "exec=find s3cr3t"])
+def test_an_entry_without_its_quotes(entry):
+    with pytest.raises(ConfigError) as caught:
+        load(["-dev", "-retry-join", *entry.split()])
+    assert str(caught.value) == "Unexpected extra arguments: [hidden]. Put the whole value of -retry-join in quotes"
