@@ -165,8 +165,9 @@ class ServerAgent(MemberAgent):
         """The primary datacenter, if another one is configured; None: this one."""
         if not self._server.config.names_primary:
             return None
-        name = self.config.primary_datacenter
-        primary = Primary(name, self.wan_router, lambda: self.tokens.now.replication)
+        name, acl = self.config.primary_datacenter, self.config.acl
+        is_needed = acl.enabled and acl.down_policy != "allow"
+        primary = Primary(name, self.wan_router, lambda: self.tokens.now.replication, is_needed=is_needed)
         self.wan_router.on_server_added = lambda datacenter: primary.on_server_added() if datacenter == name else None
         return primary
 

@@ -30,6 +30,7 @@ STALLED = "Writes are not committed: the servers' disks may be full or stalled."
 NO_QUORUM = "No quorum confirms that this server is still the leader."
 UNCONFIRMED = "The leader does not answer this server, or has lost its quorum."
 NO_ACLS = "The leader is setting up access control."
+NO_PRIMARY = "Every token is refused: none is replicated here, and the primary datacenter has not been reached yet."
 NO_NODE = "The leader has not registered this agent's node as alive yet."
 
 
@@ -80,9 +81,11 @@ def _unconfirmed(server: ConsensusServer) -> str:
 
 
 def _missing_state(server: ConsensusServer, node: str) -> str:
-    """What the first leader writes within moments of its election."""
-    store = server.consensus.store
-    owns_acls = server.config.initial_management is not None and server.duties.secondary is None
+    """What the first leader writes within moments of its election, or a secondary datacenter gets from its primary."""
+    store, secondary = server.consensus.store, server.duties.secondary
+    if secondary is not None and secondary.primary.is_awaited and len(store.acl.tokens) == 0:
+        return NO_PRIMARY
+    owns_acls = server.config.initial_management is not None and secondary is None
     # The policies come first, the anonymous token last. A leader that has ACLs disabled writes neither.
     if owns_acls and len(store.acl.policies) > 0 and ANONYMOUS_SECRET not in store.acl.tokens:
         return NO_ACLS

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from pyconsul.agent.member_agent import LEAVING
 from pyconsul.rpc.forwarding.readiness import NO_REPLY, NO_SERVERS, SERVER_NOT_READY
-from pyconsul.server.readiness import NO_LEADER
+from pyconsul.server.readiness import NO_LEADER, NO_PRIMARY
 from pyconsul.testing.processes import AgentProcess, Cluster, run_command, wait_for
 from tests.releases.released import RELEASES
 
@@ -79,11 +80,26 @@ def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) 
         wait_for("the server reports that it leaves", lambda: reason(second) == LEAVING)
 
 
-def test_a_secondary_datacenter_is_ready_without_its_primary(tmp_path: Path) -> None:
-    with Cluster(tmp_path, 1, ["-datacenter", "dc2", "-hcl", ACLS, "-hcl", 'primary_datacenter = "dc1"']) as cluster:
-        (server,) = cluster.agents
-        server.start(wait=False)
-        wait_for("it is ready", lambda: not reason(server, "cannot-be-resolved"))
+def test_a_secondary_datacenter_needs_its_primary_only_until_it_has_tokens(tmp_path: Path) -> None:
+    replicating = f'acl {{ enable_token_replication = true tokens {{ replication = "{SECRET}" }} }}'
+    with Cluster(tmp_path, 1, ["-hcl", ACLS, "-hcl", 'primary_datacenter = "dc1"'], token=SECRET) as cluster:
+        (primary,) = cluster.agents
+        cluster.token = ""  # so that it does not join the primary's LAN pool
+        secondary = cluster.add(cluster.new_agent(2, ["-datacenter", "dc2", "-hcl", replicating]))
+        secondary.token = SECRET
+        primary.arguments += ["-retry-join-wan", secondary.address]
+        secondary.start(wait=False)
+        wait_for("it reports that no token works", lambda: reason(secondary) == NO_PRIMARY)
+        assert secondary.request("PUT", "/v1/kv/a").status == 403
+
+        primary.start(wait=False)
+        replication = partial(secondary.request, "GET", "/v1/acl/replication")
+        wait_for("tokens are replicated", lambda: replication().json()["ReplicatedTokenIndex"] > 1)
+        wait_for("the token works", lambda: secondary.request("PUT", "/v1/kv/a").status == 200)
+        primary.kill9()
+        secondary.kill9()
+        secondary.start(wait=False)
+        wait_for("it is ready without its primary", lambda: not reason(secondary))
 
 
 def test_a_client_agent_with_a_server_that_lacks_the_endpoint(tmp_path: Path) -> None:

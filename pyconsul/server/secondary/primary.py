@@ -29,11 +29,17 @@ class Datacenters(Protocol):
 
 
 class Primary:
-    """``token``: returns the replication token, which may change; empty while there is none."""
+    """``token``: returns the replication token, which may change; empty while there is none. ``is_needed``: without the
+    primary, tokens that are not replicated are refused.
+    """
 
-    def __init__(self, datacenter: str, datacenters: Datacenters, token: Callable[[], str]) -> None:
+    def __init__(
+        self, datacenter: str, datacenters: Datacenters, token: Callable[[], str], *, is_needed: bool = False
+    ) -> None:
         self.datacenter = datacenter
         self.token = token
+        self.is_awaited = is_needed
+        """It is needed, and none of its servers has been alive since this one's start."""
         self._datacenters = datacenters
         self._server_joined = asyncio.Event()
 
@@ -55,5 +61,6 @@ class Primary:
                 await self._server_joined.wait()
 
     def on_server_added(self) -> None:
+        self.is_awaited = False
         joined, self._server_joined = self._server_joined, asyncio.Event()
         joined.set()
