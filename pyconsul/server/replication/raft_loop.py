@@ -290,6 +290,8 @@ class RaftLoop:
             # followers' clocks have gone on. (A follower waits longer instead: it has not been receiving.)
             core.paused_for(ticks - 1)
         core.tick()
+        if core.has_lease():
+            self.last_contact = now  # once deposed, it reports the age of its data from here
         if self.is_leader and len(core.voters) > 1:
             self.times.contact(core.silent_ticks() * self._tick_seconds)
         self.reads.expire(now)

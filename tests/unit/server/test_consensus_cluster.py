@@ -261,6 +261,15 @@ async def test_without_a_majority_writes_fail_and_stale_reads_go_on(cluster: Clu
     assert await value(follower, b"kept", ReadMode.STALE) == b"v"
 
 
+async def test_a_leader_counts_as_in_contact_for_as_long_as_it_leads(cluster: Cluster) -> None:
+    """Once deposed, it would otherwise report its data as older than its election."""
+    for number in range(3):
+        await cluster.start(number)
+    raft = (await cluster.leader()).raft
+    elected = raft.last_contact
+    await until(lambda: raft.is_leader and raft.last_contact > elected, "the leader's last contact to advance")
+
+
 async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
