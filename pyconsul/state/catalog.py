@@ -256,20 +256,35 @@ class Catalog:
         self.changed_rows.add(index, (NODES, node, "", ""))
         self.row_changed(NODES, index, node)
 
+    def node_case_changes(self, node: str, index: int) -> None:
+        """Call before the row is written. ACL rules tell cases apart, so other tokens may read the node's rows then."""
+        self.node_changed(node, index)
+        for service in self.services_of_node(node):
+            self._remember_instance(service, index)
+        for check in self.checks_of_node(node):
+            self._remember_check(check, index)
+
     def node_removed(self, node: str, index: int) -> None:
         self._index_table.set(_NODE_EXTINCTION, index)
         self.node_changed(node, index)
 
     def instance_changed(self, service: Service, index: int) -> None:
         """The instance's own row was written or removed."""
-        self.changed_rows.add(index, (SERVICES, service.node, service.id, service.service))
+        self._remember_instance(service, index)
         self.row_changed(SERVICES, index, service.node)
 
     def check_changed(self, check: Check, index: int) -> None:
-        service = check.service_name if check.service_id else ""
-        self.changed_rows.add(index, (CHECKS, check.node, check.check_id, service))
+        self._remember_check(check, index)
         self.row_changed(CHECKS, index, check.node)
         self._watches.touch("checks", check.service_name.lower())
+
+    def _remember_instance(self, service: Service, index: int) -> None:
+        node = self.node(service.node) or service
+        self.changed_rows.add(index, (SERVICES, node.node, service.id, service.service))
+
+    def _remember_check(self, check: Check, index: int) -> None:
+        service = check.service_name if check.service_id else ""
+        self.changed_rows.add(index, (CHECKS, check.node, check.check_id, service))
 
     def coordinates_changed(self, index: int) -> None:
         self._index_table.set(COORDINATES, index)

@@ -107,6 +107,9 @@ class Registration:
         create_index = index if old is None else old.create_index
         if old is not None and self._is_same(old, node):
             return
+        replaced = catalog.node(node.node)
+        if replaced is not None and replaced.node != node.node:
+            catalog.node_case_changes(replaced.node, index)
         catalog.node_table.put(msgspec.structs.replace(node, create_index=create_index, modify_index=index))
         catalog.node_changed(node.node, index)
         catalog.node_services_changed(node.node, index)
@@ -137,7 +140,7 @@ class Registration:
         if catalog.coordinate_table.delete(name.lower()) is not None:
             catalog.coordinates_changed(index)
         catalog.node_table.delete(name.lower())
-        catalog.node_removed(name, index)
+        catalog.node_removed(node.node, index)
         self._sessions.end_of_node(index, name)
         return True
 
@@ -157,6 +160,8 @@ class Registration:
         create_index = index if old is None else old.create_index
         catalog.service_table.put(msgspec.structs.replace(service, create_index=create_index, modify_index=index))
         catalog.instance_changed(service, index)
+        if old is not None and old.service != service.service:
+            catalog.instance_changed(old, index)  # for tokens that may read only the old name, even if just its case
         if old is not None and (old.service.lower(), connect_name(old)) != (
             service.service.lower(),
             connect_name(service),

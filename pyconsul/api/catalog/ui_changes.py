@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from pyconsul.acl.authorizer import Authorizer
@@ -72,7 +73,8 @@ class ChangesQuery:
         changed = catalog.changed_rows.since(self._since) if continues else None
         rows = _all_rows(catalog) if changed is None else [_current(catalog, acl_filter, name) for name in changed]
         frame = {"Cursor": f"{index}-{scope}", "Reset": changed is None, "Partial": scope != WHOLE_CATALOG, "Rows": []}
-        return chunked_object_response(json.encode(frame), b"Rows", _encode(rows, acl_filter), read_head(index, meta))
+        chunks = _encode(rows, catalog, acl_filter)
+        return chunked_object_response(json.encode(frame), b"Rows", chunks, read_head(index, meta))
 
 
 def _scope(authorizer: Authorizer) -> str:
@@ -96,23 +98,26 @@ def _current(catalog: Catalog, acl_filter: AclFilter | None, name: RowName) -> R
         row = catalog.node(node)
     else:
         row = catalog.service(node, row_id) if table == SERVICES else catalog.check(node, row_id)
-    return row if row is not None and (acl_filter is None or _is_readable(acl_filter, row)) else name
+    return row if row is not None and (acl_filter is None or _is_readable(catalog, acl_filter, row)) else name
 
 
-def _is_readable(acl_filter: AclFilter, row: Row) -> bool:
+def _is_readable(catalog: Catalog, acl_filter: AclFilter, row: Row) -> bool:
     if isinstance(row, tuple):
         _, node, _, service = row
     elif isinstance(row, Check):
         return acl_filter.check(row) is not None
+    elif isinstance(row, Service):
+        node, service = (catalog.node(row.node) or row).node, row.service  # the node's own row may have another case
     else:
-        node, service = row.node, row.service if isinstance(row, Service) else ""
+        node, service = row.node, ""
     return acl_filter.allows("node:read", node) and (not service or acl_filter.allows("service:read", service))
 
 
-def _encode(rows: Sequence[Row], acl_filter: AclFilter | None) -> Chunks:
+def _encode(rows: Sequence[Row], catalog: Catalog, acl_filter: AclFilter | None) -> Chunks:
     if acl_filter is not None:
         readable: list[Row] = []
-        yield from in_batches(rows, lambda part: readable.extend(row for row in part if _is_readable(acl_filter, row)))
+        is_readable = partial(_is_readable, catalog, acl_filter)
+        yield from in_batches(rows, lambda part: readable.extend(filter(is_readable, part)))
         rows = readable
     yield from encode_rows(rows, RowSerializer())
 

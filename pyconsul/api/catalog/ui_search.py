@@ -14,6 +14,7 @@ from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.guards import filtered
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.state_query import read_head
+from pyconsul.codec.host_port import join_host_port
 from pyconsul.model.catalog import Service
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.system.time_slices import in_batches
@@ -53,7 +54,7 @@ async def search(call: Call) -> Response:
             if node is None or acl_filter.node(node) is None:
                 continue
             host, tags = service.address or node.address, service.tags or ()
-            address = f"{host}:{service.port}" if service.port else host
+            address = join_host_port(host, service.port) if service.port else host
             text = "\n".join((service.id, address, *tags)).lower()
             if all(map(text.__contains__, wanted)) and not any(map(text.__contains__, unwanted)):
                 total += 1

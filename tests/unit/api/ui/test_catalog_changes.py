@@ -112,6 +112,30 @@ async def test_a_copy_equals_the_catalog(rules: str, batch: int, monkeypatch: py
             assert not rules or ALL_NODES in rules or "n2" not in str(changes).lower()
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [("a", "web"), ("a", "WEB"), ("a", "web")],
+        [("a", "web"), ("A", ""), ("a", "")],
+        [("A", "web"), ("a", ""), ("A", "")],
+        [("a", ""), ("A", None)],
+    ],
+    ids=["service", "node", "instance registered with another case", "deregistration"],
+)
+async def test_permissions_follow_the_case_of_a_name(
+    steps: list[tuple[str, str | None]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The catalog ignores case, and ACL rules do not. Each step has a node and a service; None deregisters."""
+    reader = Reader(local := LocalApi())
+    grant(local, monkeypatch, 'node "a" { policy = "read" }\n' + WEB)
+    for number, (name, service) in enumerate(steps):
+        node, instance = Node("", name, f"10.0.0.{number}", "dc1"), Service("", "i", service) if service else None
+        local.backend.consensus.apply(Deregister(name, "", "") if service is None else Register(node, instance, []))
+        await reader.read()
+        nodes, instances = [await local.ask("GET", f"/v1/catalog/{path}") for path in ("nodes", "service/web")]
+        assert [table for table, _, _ in sorted(reader.copy)] == ["nodes"] * len(nodes) + ["services"] * len(instances)
+
+
 async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     reader = Reader(local := LocalApi())
     register(local, "a")

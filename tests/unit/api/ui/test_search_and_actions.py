@@ -16,6 +16,7 @@ INSTANCES = (
     ("n1", "10.0.0.1", {"ID": "web-40", "Service": "web", "Port": 81, "Tags": ["Primary"]}),
     ("n2", "10.0.0.11", {"ID": "Web-4", "Service": "web", "Port": 80}),
     ("n2", "10.0.0.11", {"ID": "db", "Service": "db", "Address": "192.0.2.7", "Tags": ["primary"]}),
+    ("n3", "fd00::7", {"ID": "six", "Service": "six", "Port": 80}),
 )
 
 
@@ -50,6 +51,7 @@ async def search(site: LocalApi, query: str, token: str = ROOT) -> tuple[int, li
         ("has=10.0.0.1", ["a-web-4", "web-40", "Web-4"]),
         ("has=10.0.0.1:81", ["web-40"]),
         ("has=192.0.2", ["db"]),
+        ("has=[fd00::7]:80", ["six"]),
         ("has=.*", []),
     ],
 )
