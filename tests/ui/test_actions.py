@@ -187,6 +187,7 @@ def test_what_is_offered_depends_on_the_token_and_the_health(site: Site, cluster
         expect(page.get_by_role("link", name="Health checks")).to_be_visible()
         page.evaluate("fetch('/v1/status/leader').then(() => new Promise(requestAnimationFrame))")
         expect(page.get_by_role("button", name=ACTIONS), path).to_have_text(offered)
+        assert "Read-only" not in site.main_text()
 
 
 def test_an_external_instance_is_deregistered_only_as_it_was_confirmed(site: Site, cluster: Cluster) -> None:

@@ -17,6 +17,11 @@ from tests.ui.site_under_test import Site
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
+REFUSALS = (
+    {"status": 501, "body": "they are Consul's"},
+    {"status": 500, "body": "rpc error making call: this server is too old for it"},
+)
+
 
 def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path / "one", size=1, extra=["-ui"]) as first:
@@ -76,6 +81,11 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             expect(others.get_by_role("listitem")).to_have_text(["dc1 1 of 1 server alive", "dc2 1 of 1 server alive"])
             assert [each for each in site.failed if "/v1/kv/app/" not in each] == []  # what was deleted is 404
 
+            # As at a client agent, which is not in the WAN pool.
+            page.route("**/v1/agent/members?*wan=1*", lambda route: route.fulfill(body="[]"))
+            site.open("dc2/overview")
+            expect(page.locator(".card.leader")).to_contain_text(f"aliveAddress{west.address}")
+
             # Gossip notices it late, so the test tells it.
             members = east.request("GET", "/v1/agent/members?wan=1").json()
             gone = [{**each, "Status": 4 if each["Tags"]["dc"] == "dc2" else 1} for each in members]
@@ -101,7 +111,8 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             expect(page.get_by_text("Deregistered twin")).to_be_visible()
             assert [len(call(agent, "GET", "/v1/catalog/service/twin")) for agent in (east, west)] == [1, 0]
 
-            page.route("**/v1/history/**", lambda route: route.fulfill(status=501, body="they are Consul's"))
-            site.open("dc2/kv/app/stays/edit?view=history")
-            expect(page.get_by_text("The servers of dc2 keep no history of keys: they run Consul")).to_be_visible()
-            expect(page.get_by_label("Value as text")).to_have_text("west")
+            for refusal in REFUSALS:
+                page.route("**/v1/history/**", lambda route, _, refusal=refusal: route.fulfill(**refusal))
+                site.open("dc2/kv/app/stays/edit?view=history")
+                expect(page.get_by_text("The servers of dc2 keep no history of keys: they run Consul")).to_be_visible()
+                expect(page.get_by_label("Value as text")).to_have_text("west")

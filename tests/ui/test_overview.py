@@ -80,6 +80,14 @@ def test_failing_checks_are_grouped_by_service_and_cause(site: Site, agent: Agen
     expect(page.get_by_label("Output of api")).to_contain_text("no database")
 
 
+def test_different_checks_with_one_output_are_different_causes(site: Site, agent: AgentProcess) -> None:
+    names = ("backup", "queue")
+    for node, failing in zip("ab", names, strict=True):
+        checks = [check(name, "critical" if name == failing else "passing", "TTL expired") for name in names]
+        register(agent, node, {"ID": "jobs", "Service": "jobs"}, *checks)
+    expect(site.open("dc1/overview").locator(".alarms .cause")).to_have_text([f"{name}: TTL expired" for name in names])
+
+
 def test_maintenance_is_no_alarm_and_hides_no_failure(site: Site, agent: AgentProcess) -> None:
     register(agent, "a", {"Service": "web"}, check("web"), maintenance("New release", "web"))
     register(agent, "b", {"Service": "web"}, check("web"))
@@ -149,6 +157,7 @@ def test_long_tags_are_readable_and_the_pages_accessible(site: Site, agent: Agen
 
 def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: Site, agent: AgentProcess) -> None:
     register(agent, "host")
+    web = {"Service": "web", "Tags": ["long." * 16]}
     for begin in range(0, 200, 25):
         operations: list[Any] = []
         for port in range(8000 + begin, 8025 + begin):
@@ -156,14 +165,14 @@ def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: Site, age
                 "ServiceID": f"w{port}"
             }
             operations += [
-                {"Service": {"Verb": "set", "Node": "host", "Service": {"ID": f"w{port}", "Service": "web"}}},
+                {"Service": {"Verb": "set", "Node": "host", "Service": web | {"ID": f"w{port}"}}},
                 {"Check": {"Verb": "set", "Check": failing | {"Node": "host"}}},
             ]
         call(agent, "PUT", "/v1/txn", json.dumps(operations).encode())
     page = site.open("dc1/overview")
     expect(page.locator(".alarms li")).to_contain_text(["200 of 200 instances"])
     with page.expect_response(lambda response: "cursor=" in response.url and response.json()["Rows"]) as changes:
-        register(agent, "host", {"ID": "w8000", "Service": "web"}, check("c8000"))
+        register(agent, "host", web | {"ID": "w8000"}, check("c8000"))
     assert len(changes.value.json()["Rows"]) <= 2
     expect(page.locator(".alarms li")).to_contain_text(["199 of 200 instances"])
     page.set_viewport_size(PHONE)
@@ -171,3 +180,6 @@ def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: Site, age
     first = page.locator(".table-body .table-row").first
     expect(first).to_contain_text("critical", use_inner_text=True)
     assert first.evaluate("(row) => row.scrollHeight <= row.clientHeight && row.scrollWidth <= row.clientWidth")
+    page.set_viewport_size(DESKTOP)
+    first.get_by_role("link", name="1 tag").click()
+    expect(page.get_by_role("list", name="Tags")).to_have_text("long." * 16)

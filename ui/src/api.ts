@@ -42,6 +42,9 @@ const ANSWER_MS = 10_000;
 /** What no other datacenter is asked for. */
 const OF_HERE = /^(agent\/|catalog\/datacenters)/;
 
+/** An older server's 501 for an endpoint that it lacks. Forwarding between datacenters turns it into a 500. */
+const TOO_OLD = "this server is too old for it";
+
 /** Since when (ms) the agent is unreachable; null while it answers. */
 export const unreachableSince = signal<number | null>(null);
 export const lastAnswerAt = signal(0);
@@ -61,10 +64,11 @@ export function parse(text: string): unknown {
 
 export async function call<T>(method: string, path: string, options: CallOptions = {}): Promise<Answer<T>> {
   const { text, response } = await send(method, path, options);
+  const status = text.includes(TOO_OLD) && response.status === 500 ? 501 : response.status;
   if (response.type === "opaqueredirect") {
     throw new HttpError(301, "Nothing was done: the agent redirects this request to another name. Use a name without // and without . or .. between slashes");
   }
-  if (!response.ok && !options.accept?.includes(response.status)) throw new HttpError(response.status, text);
+  if (!response.ok && !options.accept?.includes(status)) throw new HttpError(status, text);
   if (method !== "GET" && response.ok && !path.startsWith("internal/")) lastWriteAt.value = Date.now();
   let data: unknown;
   try {
@@ -72,7 +76,7 @@ export async function call<T>(method: string, path: string, options: CallOptions
   } catch {
     data = text;
   }
-  return answer(response, data as T);
+  return answer(response, status, data as T);
 }
 
 async function send(
@@ -123,11 +127,11 @@ async function send(
   }
 }
 
-function answer<T>(response: Response, data: T): Answer<T> {
+function answer<T>(response: Response, status: number, data: T): Answer<T> {
   const number = (name: string) => Number(response.headers.get(name) ?? 0) || 0;
   return {
     data,
-    status: response.status,
+    status,
     index: number("X-Consul-Index"),
     knownLeader: response.headers.get("X-Consul-Knownleader") !== "false",
     lastContact: number("X-Consul-Lastcontact"),

@@ -82,7 +82,7 @@ const dumps = signal(false);
 export function useCatalog(): { catalog: Catalog | undefined; error: Error | null } {
   const changes = useLive<Copy>(dumps.value ? null : "internal/ui/catalog-changes", { merge: applyChanges, cursorOf: ({ cursor }) => cursor });
   const dump = useLive<{ catalog: Catalog }>(dumps.value ? "internal/ui/nodes" : null, { merge: fromDump, restMs: restAfterDump });
-  const unknown = [404, 501].includes(changes.status.value) || /too old for it/.test(changes.error.value?.message ?? "");
+  const unknown = [404, 501].includes(changes.status.value);
   const { data, error, status } = dumps.value ? dump : changes;
   const catalog = data.value?.catalog;
   useEffect(() => {

@@ -1,5 +1,5 @@
 // The checks that do not pass, grouped by service and cause.
-import { type Catalog, type CatalogInstance, type CatalogNode, type CheckRow, GOSSIP, type State, compareStates, isMaintenance, stateOfCheck } from "./health";
+import { type Catalog, type CatalogInstance, type CatalogNode, type CheckRow, GOSSIP, type State, compareStates, isMaintenance, isUnreachable, stateOfCheck } from "./health";
 
 /** Where a check does not pass: on an instance, or on the node itself. */
 export interface Place {
@@ -43,22 +43,23 @@ export function essence(output: string, names: string[]): string {
 }
 
 /** Rows are immutable, and most stay from one change to the next. */
-const essences = new WeakMap<CheckRow, string>();
+const essences = new WeakMap<CheckRow, { name: string; output: string }>();
 
-function essenceOf(check: CheckRow, { node, instance }: Place): string {
+/** Whether an instance has several checks, so that only a name tells which fails: all expired TTLs have one output. */
+export const hasSeveralChecks = ({ instance }: Place): boolean => (instance?.checks.filter((check) => !isMaintenance(check)).length ?? 0) > 1;
+
+function essenceOf(check: CheckRow, place: Place): string {
+  const { node, instance } = place;
   if (isMaintenance(check)) return check.Notes ?? "";
   if (check.CheckID === GOSSIP) return GOSSIP;
   let found = essences.get(check);
   if (found === undefined) {
     const names = [node.Node, node.Address, instance?.service.ID ?? "", instance?.service.Address ?? ""];
-    const output = essence(check.Output ?? "", names);
-    found = instance && output ? output : `${essence(check.Name || check.CheckID, names)}\n${output}`;
+    found = { name: essence(check.Name || check.CheckID, names), output: essence(check.Output ?? "", names) };
     essences.set(check, found);
   }
-  return found;
+  return instance && found.output && !hasSeveralChecks(place) ? found.output : `${found.name}\n${found.output}`;
 }
-
-const isUnreachable = (node: CatalogNode): boolean => node.checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
 
 /** The worst first; of equal ones, nodes before services. Other checks of an unreachable node are outdated and left out. */
 export function causesOf({ nodes }: Catalog): Cause[] {
@@ -72,7 +73,7 @@ export function causesOf({ nodes }: Catalog): Cause[] {
     if (cause.places.at(-1) !== place) cause.places.push(place);
   };
   for (const node of nodes) {
-    const unreachable = isUnreachable(node);
+    const unreachable = isUnreachable(node.checks);
     const counts = (check: CheckRow) => check.Status !== "passing" && (!unreachable || check.CheckID === GOSSIP || isMaintenance(check));
     for (const instance of [undefined, ...node.instances]) {
       const place = { node, instance };

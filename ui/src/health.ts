@@ -3,6 +3,8 @@
 /** The check that says whether gossip reaches a node. */
 export const GOSSIP = "serfHealth";
 export const PROXY = "connect-proxy";
+/** The service of the servers: the leader registers its instances, and no agent has them. */
+export const SERVERS = "consul";
 
 export interface NodeRow {
   Node: string;
@@ -45,6 +47,9 @@ export const worse = (a: State, b: State): State => (compareStates(a, b) <= 0 ? 
 
 /** Consul marks maintenance by a critical check with the reason in its notes. */
 export const isMaintenance = ({ CheckID }: CheckRow): boolean => CheckID === "_node_maintenance" || CheckID.startsWith("_service_maintenance:");
+
+/** Whether gossip says that the node of these checks has failed. */
+export const isUnreachable = (checks: CheckRow[]): boolean => checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
 
 export function stateOfCheck(check: CheckRow): State {
   if (check.Status === "passing") return "passing";

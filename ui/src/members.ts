@@ -2,6 +2,7 @@
 import { signal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { leader } from "./cluster";
+import { type CheckRow, type NodeRow, SERVERS, type ServiceRow, isUnreachable } from "./health";
 import { type Live, useLive } from "./live";
 import { datacenter, isElsewhere } from "./router";
 
@@ -44,7 +45,18 @@ export const statusWord = (member: Member): string => WORDS[member.Status] ?? "u
 export function useMembers(): Live<Member[]> {
   const live = useLive<Member[]>("agent/members", { every: POLL_MS, query: isElsewhere ? WAN : undefined, restMs: ({ length }) => length * MEMBER_REST_MS });
   const all = live.data.value;
-  return useMemo(() => (isElsewhere ? { ...live, data: signal(all && serversOf(all, datacenter)) } : live), [live, all]);
+  // A client agent is not in the WAN pool.
+  const byCatalog = isElsewhere && all?.length === 0;
+  const registered = useLive<Member[]>(byCatalog ? `health/service/${SERVERS}` : null, { every: POLL_MS, merge: registeredServers });
+  const pool = useMemo(() => (isElsewhere ? { ...live, data: signal(all && serversOf(all, datacenter)) } : live), [live, all]);
+  return byCatalog ? registered : pool;
+}
+
+/** The servers as their leader has registered them. */
+function registeredServers(_: unknown, instances: { Node: NodeRow; Service: ServiceRow; Checks: CheckRow[] }[]): Member[] {
+  return instances.map(({ Node, Service, Checks }) => ({
+    Name: Node.Node, Addr: Node.Address, Port: 0, Tags: { role: "consul", id: Node.ID, port: String(Service.Port) }, Status: isUnreachable(Checks) ? FAILED : ALIVE,
+  }));
 }
 
 /** The servers of all datacenters; nothing, if the agent is no server itself. */

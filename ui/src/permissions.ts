@@ -106,7 +106,7 @@ function rightOf(route: Route, query: URLSearchParams): Right | null {
     case "key":
     case "guess": return ["key:write", route.key];
     case "docker": return ["key:write", "docker/"];
-    case "node": return ["session:write", route.name];
+    case "node": return route.tab === "lock-sessions" ? ["session:write", route.name] : null; // its actions name their own
     case "intentions": return ["intention:write-any"];
     case "acls": return ["acl:write"];
     default: return null; // nothing is written there, or the permission depends on a name

@@ -5,15 +5,12 @@ import {
   type Target, agentOf, deregister, deregisterCommand, forceLeave, forceLeaveCommand, hasLiveAgent, hasMaintenance, lifeOf,
   maintenanceCommand, readAgain, readMemberStatus, setMaintenance,
 } from "../actions";
-import type { ServiceRow } from "../health";
+import { SERVERS, type ServiceRow } from "../health";
 import { type Member, isServer, statusWord } from "../members";
 import { paths } from "../paths";
 import { type Right, access, may } from "../permissions";
 import { datacenter, go, isElsewhere } from "../router";
 import { Button, Command, Confirm, Dialog, Notice, toast } from "../ui";
-
-/** The instances of the servers: the leader registers them, and no agent has them. */
-const SERVERS = "consul";
 
 interface DialogProps<T extends Target = Target> {
   /** As it was when the dialog was opened: that is what the user confirms. */

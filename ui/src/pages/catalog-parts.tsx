@@ -1,6 +1,6 @@
 // What the pages of nodes and services have in common: states, tags and sources.
 import type { JSX } from "preact";
-import { formatNumber } from "../format";
+import { formatNumber, plural } from "../format";
 import { type State, type Tally, stateOfTally, totalOf } from "../health";
 import { setQuery } from "../router";
 import { Badge, Link, Status, StatusOf } from "../ui";
@@ -48,10 +48,14 @@ export function RowTags({ tags, all, filters = false }: { tags: string[]; all: s
   const left = tags.length - shown.length;
   return (
     <span class="marks tags">
-      {shown.map((tag, at) => filters
-        ? <button key={at} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", /\s/.test(tag) ? `"${tag}"` : `tag:${tag}`)}>{tag}</button>
-        : <Badge key={at} title={tag}>{tag}</Badge>)}
+      <span class="shown-tags">
+        {shown.map((tag, at) => filters
+          ? <button key={at} type="button" class="badge tag" title={tag} onClick={() => setQuery("filter", /\s/.test(tag) ? `"${tag}"` : `tag:${tag}`)}>{tag}</button>
+          : <Badge key={at} title={tag}>{tag}</Badge>)}
+      </span>
       {left > 0 && <Link class="more-tags" to={all}>{formatNumber(left)} more<span class="sr-only"> {left === 1 ? "tag" : "tags"}</span></Link>}
+      {/* For rows of fixed height, where only the layout knows what is cut off. */}
+      <Link class="all-tags" to={all}>{plural(tags.length, "tag")}</Link>
     </span>
   );
 }

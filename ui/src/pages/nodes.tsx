@@ -206,6 +206,7 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
             facts={[
               ["Address", <>{row.address} <CopyButton text={row.address} what="the address" /></>],
               ["Node checks", <StateOf state={row.state} />],
+              ["Services", <InstanceCounts counts={row.counts} />],
               ["Member", row.member ? <StatusOf word={statusWord(row.member)} /> : "not a member"],
               ["Role", row.member && isServer(row.member) ? (row.voter ? "server, votes" : "server, does not vote") : row.member ? "client" : "external"],
               ["Version", row.member ? versionOf(row.member) : "–"],

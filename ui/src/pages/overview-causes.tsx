@@ -1,6 +1,6 @@
 // The overview's lists of failing checks and of maintenance: one line for each service and cause.
 import type { JSX } from "preact";
-import { type Cause, type Place, causesOf } from "../causes";
+import { type Cause, type Place, causesOf, hasSeveralChecks } from "../causes";
 import { formatNumber, plural } from "../format";
 import { type Catalog, GOSSIP, groupBy, isMaintenance } from "../health";
 import { paths } from "../paths";
@@ -85,7 +85,8 @@ function inMaintenance(places: Place[]): string {
   return count === 0 ? "" : places.length === 1 ? " (in maintenance)" : ` (${formatNumber(count)} in maintenance)`;
 }
 
-function textOf({ state, check }: Cause): string {
+function textOf({ state, check, places }: Cause): string {
   if (state === "maintenance") return !check.Notes || NO_REASON.test(check.Notes) ? "No reason was given." : check.Notes;
-  return check.Output?.trim() || `${check.Name || check.CheckID} has no output.`;
+  const [name, output] = [check.Name || check.CheckID, check.Output?.trim()];
+  return !output ? `${name} has no output.` : hasSeveralChecks(places[0]) ? `${name}: ${output}` : output;
 }

@@ -12,7 +12,7 @@ import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } fro
 import { Icon } from "../icons";
 import { ALIVE, type Member, type RaftServer, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
-import { mayWrite } from "../permissions";
+import { may } from "../permissions";
 import { useSessionList } from "../sessions";
 import { type Shared, useSharedNetworks } from "../shared-networks";
 import { checklist, expectedEngines } from "../settings";
@@ -166,7 +166,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
           {found.level !== "none" && <Icon name={found.level} />}
           <div>
             <p role="status" id="verdict"><strong>{found.word}.</strong> {found.text}</p>
-            {found.alone && mayWrite.value && <p><Link class="button primary" to={createPath(dc, "")}>Create a key</Link></p>}
+            {found.alone && may("key:write") && <p><Link class="button primary" to={createPath(dc, "")}>Create a key</Link></p>}
           </div>
         </section>
       )}

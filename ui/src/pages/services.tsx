@@ -8,7 +8,7 @@ import { matcher } from "../filter";
 import { formatNumber, plural } from "../format";
 import {
   type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, PROXY, STATES, type State, type Tally,
-  compareStates, isMaintenance, sourceOf, stateOfCheck, stateOfChecks, stateOfService, stateOfTally, tally,
+  compareStates, isMaintenance, isUnreachable, sourceOf, stateOfCheck, stateOfChecks, stateOfService, stateOfTally, tally,
 } from "../health";
 import { useLive } from "../live";
 import { paths } from "../paths";
@@ -310,7 +310,6 @@ export function CheckList({ checks, filtered = false }: { checks: Check[]; filte
   );
   const order = by.toLowerCase() === "name" ? compareName : (a: Check, b: Check) => compareStates(stateOfCheck(a), stateOfCheck(b)) || compareName(a, b);
   const sorted = [...shown].sort((a, b) => (direction === "desc" ? -1 : 1) * order(a, b));
-  const gossip = checks.some(({ CheckID, Status }) => CheckID === GOSSIP && Status === "critical");
   const facets = [
     { name: "status", title: "Status", values: STATES.slice(0, -1), present: checks.map(stateOfCheck) },
     { name: "kind", title: "Kind", values: ["service", "node"], present: checks.map(kindOfCheck) },
@@ -324,7 +323,7 @@ export function CheckList({ checks, filtered = false }: { checks: Check[]; filte
         </ListTools>
       )}
       {shown.length === 0 && <NothingFound what="checks" />}
-      {gossip && <Notice level="warn" title="The node does not answer to gossip, so the other statuses are those from before." />}
+      {isUnreachable(checks) && <Notice level="warn" title="The node does not answer to gossip, so the other statuses are those from before." />}
       <ul class="cards checks">
         {sorted.map((check) => (
           <li key={`${check.Node} ${check.CheckID}`} class="card">
