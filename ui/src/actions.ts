@@ -15,7 +15,7 @@ export interface Target {
   checks: CheckRow[];
 }
 
-/** The agent of a node: the one that serves this page, another live one, a failed one, or none (an external node). */
+/** The agent of a node: the one that serves the web UI, another live one, a failed one, or none (an external node). */
 export type Agent = "this" | "other" | "failed" | "none";
 
 const SERVING_NODE = document.documentElement.dataset.node ?? "";

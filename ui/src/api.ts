@@ -30,9 +30,9 @@ export interface CallOptions {
   wait?: number;
   /** Statuses besides 2xx whose body is data. */
   accept?: number[];
-  /** Instead of the one that the page uses. */
+  /** Instead of the one that the web UI uses. */
   token?: string;
-  /** Asks the agent's own datacenter, whichever the page shows. */
+  /** Asks the agent's own datacenter, whichever is shown. */
   local?: boolean;
 }
 
@@ -48,7 +48,7 @@ const TOO_OLD = "this server is too old for it";
 /** Since when (ms) the agent is unreachable; null while it answers. */
 export const unreachableSince = signal<number | null>(null);
 export const lastAnswerAt = signal(0);
-/** When this page changed something last. */
+/** When this tab changed something last. */
 export const lastWriteAt = signal(1);
 /** Things may be missing on this page, because the token, or nobody without one, may see them. */
 export const partly = signal(false);

@@ -172,7 +172,7 @@ function Page({ route }: { route: Route }): JSX.Element {
   }
 }
 
-/** What is wrong between this page and the cluster, with how old the data is. */
+/** What is wrong between this tab and the cluster, with how old the data is. */
 function Banners(): JSX.Element {
   const since = unreachableSince.value;
   return (

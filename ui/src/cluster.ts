@@ -9,7 +9,7 @@ const PACE_TROUBLE_MS = 1000;
 /** Datacenters come and go more rarely than leaders. */
 const LOOKS_PER_LIST = 5;
 const RETRY_MAX_MS = 10_000;
-/** A change of leaders that the page sees takes a moment; only a longer absence is worth a banner. */
+/** A change of leaders that this tab sees takes a moment; only a longer absence is worth a banner. */
 const CHANGE_MS = 2000;
 
 /** RPC address of the leader, "" when there is none, null before the first answer. */
@@ -26,7 +26,7 @@ interface Leaderless {
 
 /** What the servers say to having no leader; null before they did. */
 export const whyLeaderless = signal<Leaderless | null>(null);
-/** The last leader was seen by this page, so another may follow soon. */
+/** The last leader was seen by this tab, so another may follow soon. */
 let changing = false;
 /** The nearest first. */
 export const datacenters = signal<string[]>([]);

@@ -28,7 +28,7 @@ const POLL_MS = 5000;
 export const idOf = ({ Changes: [first] }: Damage): string => first.Key;
 
 export function useDamages(): Live<Damage[]> {
-  return useLive<Damage[]>("internal/ui/docker-damages", { every: POLL_MS, query: { prefix: prefixInUse.value, stale: undefined }, right: ["key:read", prefixInUse.value] });
+  return useLive<Damage[]>("internal/ui/docker-damages", { every: POLL_MS, query: { prefix: prefixInUse.value, stale: undefined }, permission: ["key:read", prefixInUse.value] });
 }
 
 /** Each is cured whole or not at all. Those that are cured leave the list at once. */

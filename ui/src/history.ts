@@ -56,7 +56,7 @@ export const historyKept = signal(true);
 /** They keep none because they run Consul or an older release, not because it is switched off. */
 export const historyUnsupported = signal(false);
 let noneUntil = 0;
-/** When this page had something forgotten last: what was read before is not shown. */
+/** When this tab had something forgotten last: what was read before is not shown. */
 export const forgottenAt = signal(0);
 
 /** Changes of a key, or with `recurse` of all that begin with it; null: no history is kept. Asks a busy agent `again`. */
@@ -117,7 +117,7 @@ export function usePast(prefix: string, query: Query, version: unknown): Past | 
             setRead({ past, forgotten });
           }
         },
-        () => undefined, // the page says already that the agent is gone, or a newer read follows
+        () => undefined, // a banner says already that the agent is gone, or a newer read follows
       );
     }, Math.max(0, own.began + own.pause - Date.now()));
     return () => {

@@ -42,7 +42,7 @@ export const WILDCARD = "*";
 const PATH = "connect/intentions";
 
 /** All that the token may read, by precedence. The permission on `*` means: on any service. */
-export const useIntentions = (): Live<Intention[]> => useLive(PATH, { right: ["intention:read", WILDCARD] });
+export const useIntentions = (): Live<Intention[]> => useLive(PATH, { permission: ["intention:read", WILDCARD] });
 
 /** As they are now, and not from a stale read. */
 export const readIntentions = async (): Promise<Intention[]> => (await call<Intention[]>("GET", PATH)).data;

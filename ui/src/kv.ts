@@ -112,7 +112,7 @@ export async function transaction(writes: Write[]): Promise<RawEntry[]> {
 /** The values that were written last from here. */
 const written = new Map<string, string>();
 
-/** Whether what is stored is what this page wrote. */
+/** Whether what is stored is what this tab wrote. */
 export const isOwn = (entry: RawEntry) => written.get(entry.Key) === (entry.Value ?? "");
 
 /** Writes with check-and-set; false: the key is not as `index` says any more (0: it exists already). */

@@ -5,7 +5,7 @@
 import { type Signal, batch, computed, effect, signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { type Answer, HttpError, call, lastWriteAt, unreachableSince } from "./api";
-import { type Right, askAgain, may, tokenUnknown } from "./permissions";
+import { type Permission, askAgain, may, tokenUnknown } from "./permissions";
 import { liveDefault, token } from "./settings";
 
 /** Short, because a browser has six connections to an agent: with several windows, other reads wait for these. */
@@ -26,7 +26,7 @@ export interface LiveOptions<T = unknown> {
   query?: Record<string, string | number | undefined>;
   accept?: number[];
   /** Without it nothing is asked. */
-  right?: Right;
+  permission?: Permission;
   /** Makes the data from the last data and a response. Without it, the response is the data. */
   merge?: (old: T | undefined, response: never) => T;
   /** For an endpoint that returns only changes: the parameter `cursor` of the next request. */
@@ -76,8 +76,8 @@ class Watch<T> implements Live<T> {
 
   enter(): void {
     if (this.users++ > 0) return;
-    const right = this.options.right;
-    const allowed = computed(() => !tokenUnknown.value && (right === undefined || may(...right)));
+    const permission = this.options.permission;
+    const allowed = computed(() => !tokenUnknown.value && (permission === undefined || may(...permission)));
     this.stopping = effect(() => {
       if (this.secret !== token.value) this.forget();
       // Also a paused page shows what was written from here.
@@ -116,11 +116,11 @@ class Watch<T> implements Live<T> {
 
   /** As if the agent had refused. */
   private refuse(): void {
-    const [right, segment] = this.options.right ?? [];
+    const [permission, segment] = this.options.permission ?? [];
     batch(() => {
       this.data.value = undefined;
       this.status.value = 403;
-      this.error.value = new HttpError(403, right ? `This needs the permission ${right}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
+      this.error.value = new HttpError(403, permission ? `This needs the permission ${permission}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
     });
   }
 

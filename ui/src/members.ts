@@ -98,11 +98,11 @@ function asServer({ Name, Addr, Tags }: Member): RaftServer {
 function useRaft(): Live<{ Servers: RaftServer[]; Index: number }> {
   // With a leader the answer is the leader's, who knows how far the others are.
   const query = leader.value ? { stale: undefined } : { stale: "" };
-  return useLive("operator/raft/configuration", { every: POLL_MS, query, right: ["operator:read"] });
+  return useLive("operator/raft/configuration", { every: POLL_MS, query, permission: ["operator:read"] });
 }
 
 export function useSelf(): Live<AgentSelf> {
-  return useLive<AgentSelf>(isElsewhere ? null : "agent/self", { every: POLL_MS, right: ["agent:read"] });
+  return useLive<AgentSelf>(isElsewhere ? null : "agent/self", { every: POLL_MS, permission: ["agent:read"] });
 }
 
 export interface Quorum {
@@ -137,7 +137,7 @@ const HEALTH_POLL_MS = 5000;
 
 /** What autopilot thinks of the servers: an answer of 429 says that not all is well, with the same body. */
 export function useHealth(): Live<{ Healthy: boolean; FailureTolerance: number; Servers: ServerHealth[] | null }> {
-  return useLive(leader.value ? "operator/autopilot/health" : null, { every: HEALTH_POLL_MS, accept: [429], query: { stale: undefined }, right: ["operator:read"] });
+  return useLive(leader.value ? "operator/autopilot/health" : null, { every: HEALTH_POLL_MS, accept: [429], query: { stale: undefined }, permission: ["operator:read"] });
 }
 
 /** pyconsul's own version, which agents state since 0.2.0. */

@@ -1,4 +1,4 @@
-// Which address shows what: reading and writing of the page's paths. Pure, no browser state.
+// Which address shows what: reading and writing of the web UI's paths. Pure, no browser state.
 //
 // A key is any string, so its segments are percent-encoded one by one; keys with an empty, "." or ".." segment are
 // named by ?key= or ?folder=, because proxies and browsers change such paths.

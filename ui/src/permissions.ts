@@ -7,17 +7,17 @@ import { token } from "./settings";
 
 type Access = "unknown" | "off" | "on" | "closed";
 
-/** What the agent wrote into the page; nothing, if the page is served by another program. */
+/** What the agent wrote into index.html; nothing, if another program serves the web UI. */
 const TOLD: Record<string, Access> = { open: "off", "read-only": "closed", "by-token": "on" };
 const told: Access = TOLD[document.documentElement.dataset.access ?? ""] ?? "unknown";
 
 /** "off": there is no access control; "closed": this agent takes no writes from here; "unknown": not told yet. */
 export const access = signal<Access>(told);
-/** The agent does not know the token that the page uses, so it refuses everything. */
+/** The agent does not know the token that the web UI uses, so it refuses everything. */
 export const tokenUnknown = signal(false);
 
 /** A permission, as in "key:read", and on what. */
-export type Right = [string, string?];
+export type Permission = [string, string?];
 
 const RETRY_MS = 2000;
 const FRESH_MS = 10_000;
@@ -30,20 +30,20 @@ let askedAt = 0;
 let queued: string[] = [];
 
 /** Whether the permission (as in "key:write") on something is given; undefined until the agent has said so. */
-export function may(right: string, segment = ""): boolean | undefined {
+export function may(permission: string, segment = ""): boolean | undefined {
   if (access.value === "off") return true;
-  if (access.value === "closed") return !right.includes(":write");
+  if (access.value === "closed") return !permission.includes(":write");
   if (tokenUnknown.value) return false;
-  const question = `${right} ${segment}`;
+  const question = `${permission} ${segment}`;
   if (!asked.has(question)) queue([question]);
   return answers.value.get(question);
 }
 
 /** Like `may`, once the agent has answered. */
-export function allowed(right: string, segment = ""): Promise<boolean> {
+export function allowed(permission: string, segment = ""): Promise<boolean> {
   return new Promise((resolve) => {
     const stop = effect(() => {
-      const answer = may(right, segment);
+      const answer = may(permission, segment);
       if (answer === undefined) return;
       resolve(answer);
       queueMicrotask(() => stop());
@@ -92,14 +92,14 @@ async function ask(): Promise<void> {
       if (!current) answers.value = new Map([...answers.peek(), ...questions.map((question): [string, boolean] => [question, false])]);
     } else access.value = "off";
   } catch (error) {
-    // The page says elsewhere that the agent is gone.
+    // A banner says that the agent is gone.
     if (error instanceof HttpError) access.value = "off";
     else setTimeout(() => token.peek() === current && queue(questions), RETRY_MS);
   }
 }
 
 /** What the buttons of a page need that change something, unless they say it themselves. */
-function rightOf(route: Route, query: URLSearchParams): Right | null {
+function permissionOf(route: Route, query: URLSearchParams): Permission | null {
   switch (route.page) {
     case "folder": return ["key:write", route.prefix];
     case "create": return ["key:write", route.prefix + (query.get("name") ?? "")];
@@ -115,8 +115,8 @@ function rightOf(route: Route, query: URLSearchParams): Right | null {
 
 /** Whether something may be written where the page is; undefined until the agent has said so. */
 export const mayWrite = computed(() => {
-  const right = rightOf(location_.value.route, location_.value.query);
-  return right === null ? access.value !== "closed" : may(...right);
+  const permission = permissionOf(location_.value.route, location_.value.query);
+  return permission === null ? access.value !== "closed" : may(...permission);
 });
 
 /** Why nothing can be written here; "" when something can. */

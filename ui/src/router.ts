@@ -5,7 +5,7 @@ import { findRoute, type Route } from "./paths";
 
 const root = document.documentElement;
 const contentPath = root.dataset.contentPath ?? "/ui/";
-/** Of the agent that serves the page. */
+/** Of the agent that serves the web UI. */
 export const ownDatacenter = root.dataset.datacenter ?? "";
 
 interface Location {
@@ -32,7 +32,7 @@ let guard: (() => string) | null = null;
 export const leaving = signal<Leaving | null>(null);
 export const location_ = signal<Location>(read());
 /**
- * What the page shows, as long as it is open: another datacenter is loaded as a page of its own, so that nothing that
+ * The datacenter that is shown until the next load: another datacenter is loaded as a page of its own, so that nothing that
  * was read here is taken for something of there, and nothing that goes on here is written there.
  */
 export const datacenter = datacenterOf(location_.peek().route) ?? ownDatacenter;

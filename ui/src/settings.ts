@@ -14,7 +14,7 @@ function save(store: () => Storage, name: string, value: string): void {
     if (value) store().setItem(name, value);
     else store().removeItem(name);
   } catch {
-    // Storage is off or full: the choice holds until the page is closed.
+    // Storage is off or full: the choice holds until the tab is closed.
   }
 }
 

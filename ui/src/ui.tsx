@@ -9,7 +9,7 @@ import { Icon, type IconName } from "./icons";
 import { type Action, feed, tell, withdraw } from "./feed";
 import { href, location_, setQuery } from "./router";
 import { leaderlessSince, readOnlyReason } from "./cluster";
-import { type Right, access, may, mayWrite } from "./permissions";
+import { type Permission, access, may, mayWrite } from "./permissions";
 
 interface LinkProps extends Omit<AnchorHTMLAttributes, "href"> {
   /** Below the content path. */
@@ -52,7 +52,7 @@ interface ButtonProps {
    * It changes something in the cluster: off while nothing can be written, and not there where that is refused. With
    * a permission, if it needs another than the page.
    */
-  writes?: boolean | Right;
+  writes?: boolean | Permission;
   disabled?: boolean;
   title?: string;
   pressed?: boolean;

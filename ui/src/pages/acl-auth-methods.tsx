@@ -33,7 +33,7 @@ const RULE_COLUMNS: Column<BindingRule>[] = [
 ];
 
 export function AuthMethodPage({ dc, name }: { dc: string; name: string }): JSX.Element {
-  const live = useLive<AuthMethod>(`acl/auth-method/${encodeURIComponent(name)}`, { right: ["acl:read"] });
+  const live = useLive<AuthMethod>(`acl/auth-method/${encodeURIComponent(name)}`, { permission: ["acl:read"] });
   const method = live.data.value;
   return (
     <>
@@ -54,7 +54,7 @@ export function AuthMethodPage({ dc, name }: { dc: string; name: string }): JSX.
 }
 
 function BindingRules({ method }: { method: string }): JSX.Element {
-  const live = useLive<BindingRule[]>("acl/binding-rules", { query: { authmethod: method }, right: ["acl:read"] });
+  const live = useLive<BindingRule[]>("acl/binding-rules", { query: { authmethod: method }, permission: ["acl:read"] });
   const rules = live.data.value;
   if (!rules) return <Waiting what="the binding rules" error={live.error.value} />;
   if (rules.length === 0) return <Empty title="There are no binding rules, so every login is refused" />;

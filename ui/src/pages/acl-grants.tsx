@@ -19,7 +19,7 @@ const ends: [string, string][] = [["", "never"], ["1h", "after an hour"], ["24h"
 const NAMES_MS = 10_000;
 
 function useNames(path: string): string[] {
-  return (useLive<{ Name: string }[]>(path, { right: ["acl:read"], every: NAMES_MS }).data.value ?? []).map(({ Name }) => Name);
+  return (useLive<{ Name: string }[]>(path, { permission: ["acl:read"], every: NAMES_MS }).data.value ?? []).map(({ Name }) => Name);
 }
 
 function GrantFields<T extends Grants>({ dc, holder, change }: { dc: string; holder: T; change: (fields: Partial<Grants>) => void }): JSX.Element {

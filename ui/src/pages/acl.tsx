@@ -45,7 +45,7 @@ type Row = Token | Policy | Role | AuthMethod;
 const tokenLocality = ({ Local }: Token) => (Local ? "local" : "global");
 
 function ListPage({ dc, kind }: { dc: string; kind: AclTab }): JSX.Element {
-  const live = useLive<Row[]>(`acl/${kind}`, { right: ["acl:read"] });
+  const live = useLive<Row[]>(`acl/${kind}`, { permission: ["acl:read"] });
   const rows = live.data.value;
   return (
     <>
@@ -109,7 +109,7 @@ const EMPTY_TOKEN: Token = { AccessorID: "", SecretID: "", Description: "", Loca
 const EMPTY_NAMED = { ID: "", Name: "", Description: "" };
 
 function RecordPage({ dc, kind, id }: { dc: string; kind: AclKind; id: string }): JSX.Element {
-  const live = useLive<Token | Policy | Role>(id === NEW ? null : `acl/${ONE[kind]}/${encodeURIComponent(id)}`, { right: ["acl:read"] });
+  const live = useLive<Token | Policy | Role>(id === NEW ? null : `acl/${ONE[kind]}/${encodeURIComponent(id)}`, { permission: ["acl:read"] });
   const record = id === NEW ? (kind === "tokens" ? EMPTY_TOKEN : EMPTY_NAMED) : live.data.value;
   const form = { dc, id, onSaved: (saved: Token | Policy | Role) => { live.data.value = saved; } };
   const title = id === NEW ? `Create a ${ONE[kind]}` : record ? ("AccessorID" in record ? tokenName(record) : record.Name) : shorten(id, 8);

@@ -8,7 +8,7 @@ import {
 import { SERVERS, type ServiceRow } from "../health";
 import { type Member, isServer, statusWord } from "../members";
 import { paths } from "../paths";
-import { type Right, access, may } from "../permissions";
+import { type Permission, access, may } from "../permissions";
 import { datacenter, go, isElsewhere } from "../router";
 import { Button, Command, Confirm, Dialog, Notice, toast } from "../ui";
 
@@ -24,7 +24,7 @@ export function InstanceActions(target: Instance): JSX.Element | null {
   const [asked, setAsked] = useState<Instance | null>(null);
   const { node, service } = target;
   if (service.ID === SERVERS) return null;
-  const onService: Right = ["service:write", service.Service];
+  const onService: Permission = ["service:write", service.Service];
   // The catalog also lets those remove an instance who may write its node. An agent does not.
   const byNode = !hasLiveAgent(target) && may("node:write", node);
   return (
@@ -50,7 +50,7 @@ export function NodeActions({ member, ...target }: Target & { member?: Member })
   );
 }
 
-function MaintenanceButton({ target, permission }: { target: Target; permission: Right }): JSX.Element {
+function MaintenanceButton({ target, permission }: { target: Target; permission: Permission }): JSX.Element {
   const [asked, setAsked] = useState<Target | null>(null);
   const on = hasMaintenance(target);
   return (
@@ -82,7 +82,7 @@ async function stillThere(target: Target): Promise<Target> {
   return now;
 }
 
-/** For what this page cannot do itself. */
+/** For what the web UI cannot do itself. */
 function Instruction({ title, onClose, children }: { title: string; onClose: () => void; children: ComponentChildren }): JSX.Element {
   return (
     <Dialog title={title} onClose={onClose}>
@@ -117,7 +117,7 @@ function RunOnNode({ target, ...rest }: RunThereProps & { target: Target }): JSX
   return (
     <RunThere
       {...rest} who={`the agent of ${node}${isElsewhere ? ` in ${datacenter}` : ""}`} where={`the machine of ${node}`}
-      why={agentOf(target) === "failed" ? "It has failed, so this has to wait until it is back." : "This page is served by another agent, so it gives you the command."}
+      why={agentOf(target) === "failed" ? "It has failed, so this has to wait until it is back." : "This web UI is served by another agent, so it gives you the command."}
       permission={service ? `service:write on ${service.Service}` : `node:write on ${node}`}
     />
   );
@@ -209,7 +209,7 @@ function ForceLeaveDialog({ member, onClose }: { member: Member; onClose: () => 
     return (
       <RunThere
         title={title} onClose={onClose} command={forceLeaveCommand(node, prune)} permission="operator:write"
-        who={`an agent in ${datacenter}`} why="This page is served from another datacenter, so it gives you the command." where="the machine of any live agent there"
+        who={`an agent in ${datacenter}`} why="This web UI is served from another datacenter, so it gives you the command." where="the machine of any live agent there"
       >
         {body}
       </RunThere>

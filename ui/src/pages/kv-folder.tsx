@@ -286,7 +286,7 @@ function Parent({ dc, prefix }: { dc: string; prefix: string }): JSX.Element | n
         if (status !== 404) break;
       }
       if (!stopped) setParent(path);
-    })().catch(() => undefined); // the page says already that the agent is gone
+    })().catch(() => undefined); // a banner says already that the agent is gone
     return () => {
       stopped = true;
     };

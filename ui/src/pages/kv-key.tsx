@@ -33,7 +33,7 @@ export interface Followed {
 /** Follows one key; one that no path can name is followed in a list of keys around it. */
 function useKey(key: string): Followed {
   const plain = isAddressable(key);
-  const live = useLive<RawEntry[]>(keyUrl(plain ? key : addressablePart(key)), { query: plain ? {} : { recurse: "" }, right: ["key:read", key] });
+  const live = useLive<RawEntry[]>(keyUrl(plain ? key : addressablePart(key)), { query: plain ? {} : { recurse: "" }, permission: ["key:read", key] });
   const entry = live.data.value?.find(({ Key }) => Key === key);
   const loaded = live.at.value > 0;
   return { entry, loaded, missing: loaded && !entry, error: live.error.value };

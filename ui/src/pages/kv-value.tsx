@@ -78,7 +78,7 @@ function JsonView({ text }: { text: string }): JSX.Element {
   );
 }
 
-/** Drawn on a canvas: the policy of the page lets no image address through, and needs none. */
+/** Drawn on a canvas: the content security policy lets no image address through, and needs none. */
 function ImageView({ bytes }: { bytes: Uint8Array }): JSX.Element {
   const canvas = useRef<HTMLCanvasElement>(null);
   const [size, setSize] = useState("");

@@ -48,7 +48,7 @@ interface Facts {
 
 const LOOPBACK = /^(127\.|\[::1\])/;
 
-/** Of a cluster that this page reaches and that has a leader: else a banner says what is wrong. */
+/** Of a cluster that the web UI reaches and that has a leader: else a banner says what is wrong. */
 function verdict(facts: Facts): Verdict | null {
   if (unreachableSince.value !== null || noLeader.value) return null;
   const { servers, members, counts, docker, expected, unknown } = facts;

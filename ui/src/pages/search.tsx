@@ -8,7 +8,7 @@ import { formatNumber, plural } from "../format";
 import { Icon, type IconName } from "../icons";
 import { useLive } from "../live";
 import { paths } from "../paths";
-import { type Right, access } from "../permissions";
+import { type Permission, access } from "../permissions";
 import { location_ } from "../router";
 import { useSessions } from "../sessions";
 import { compareText } from "../table";
@@ -73,10 +73,10 @@ export function SearchPage({ dc }: { dc: string }): JSX.Element {
 }
 
 /** A list as hits. It is read when it is first `wanted`, and not again for another text. */
-function useHits<T>(path: string, wanted: boolean, convert: (data: T) => Hit[], right?: Right): Hit[] {
+function useHits<T>(path: string, wanted: boolean, convert: (data: T) => Hit[], permission?: Permission): Hit[] {
   const [begun, setBegun] = useState(false);
   if (wanted && !begun) setBegun(true);
-  const data = useLive<T>(wanted || begun ? path : null, { every: REFRESH_MS, right }).data.value;
+  const data = useLive<T>(wanted || begun ? path : null, { every: REFRESH_MS, permission }).data.value;
   return useMemo(() => (data ? convert(data) : []), [data]);
 }
 
