@@ -151,10 +151,13 @@ def from_files(paths: Sequence[str], config_format: str = "") -> Sources:
 
 
 def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: str) -> list[tuple[str, str, str]]:
-    """Name, text and format of every given file, and of every file in a given directory."""
+    """Name, text and format of every given file, and of every file in a given directory.
+
+    One that is named twice counts at its last place only: the image's entry point adds a directory to the user's files.
+    """
     if config_format not in ("", "hcl", "json"):
         raise ConfigError(f"{prefix}-config-format must be either 'hcl' or 'json{chr(39) if prefix else ''}")
-    found: list[tuple[str, str, str]] = []
+    found: dict[str, tuple[str, str, str]] = {}
     for path in paths:
         try:
             in_folder = Path(path).is_dir()
@@ -165,8 +168,8 @@ def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: s
         for name in names:
             kind = config_format or _format(name, in_folder)
             if kind:
-                found.append((name, _read(name, kind), kind))
-                sources.files.append(name)
+                found.pop(real := os.path.realpath(name), None)
+                found[real] = (name, _read(name, kind), kind)
             elif in_folder:
                 sources.warnings.append(
                     f"skipping file {name}, extension must be .hcl or .json, or config format must be set"
@@ -175,7 +178,8 @@ def _files(paths: Sequence[str], config_format: str, sources: Sources, prefix: s
                 raise ConfigError(
                     f"file {name} has unknown extension; must be .hcl or .json, or config format must be set"
                 )
-    return found
+    sources.files += (name for name, _, _ in found.values())
+    return list(found.values())
 
 
 def _read(name: str, kind: str) -> str:

@@ -101,6 +101,14 @@ def test_json_as_hcl_may_end_with_commas() -> None:
 # What stands twice
 
 
+def test_a_file_that_is_named_twice_counts_once_at_its_last_place(folder: Path) -> None:
+    for name in "ab":
+        (folder / f"{name}.hcl").write_text(f'node_name = "{name}"\nretry_join = ["{name}"]')
+    sources = from_files([str(folder), "./conf/a.hcl"])
+    assert sources.tree == {"node_name": "a", "retry_join": ["b", "a"]}
+    assert sources.files == [f"{folder}/b.hcl", "./conf/a.hcl"]
+
+
 @pytest.mark.parametrize(
     ("text", "tree"),
     [
