@@ -60,8 +60,13 @@ from pyconsul_cli.own_process import restore_environment
 restore_environment()
 raise SystemExit({{1}}(sys.argv[1:]))
 """
+ENTRY_POINT = """\
+#!/usr/bin/dumb-init /usr/libexec/pyconsul-entry-point
+# No shell comes in between, which would drop variables with a dot or a dash. The rest is for `sh docker-entrypoint.sh`.
+exec /usr/libexec/pyconsul-entry-point "$0" "$@"
+"""
 SCRIPTS = {
-    "usr/local/bin/docker-entrypoint.sh": '#!/usr/bin/dumb-init /bin/sh\nexec /usr/libexec/pyconsul-entry-point "$@"\n',
+    "usr/local/bin/docker-entrypoint.sh": ENTRY_POINT,
     "usr/libexec/pyconsul-entry-point": SCRIPT.format("entry_point", "main"),
     "usr/local/bin/docker-healthcheck": SCRIPT.format("health", "main"),
     "usr/sbin/su-exec": SCRIPT.format("users", "su_exec"),

@@ -16,6 +16,7 @@ PACKAGES = {
     "bash": ("bin/bash",),
     "busybox": ("bin/busybox",),
     "ca-certificates": WHOLE,
+    "coreutils": tuple(f"usr/bin/{name}" for name in ("comm", "install", "nice", "nohup", "printenv", "split")),
     "curl": WHOLE,
     "dumb-init": WHOLE,
     "findutils": ("usr/bin/find",),
@@ -34,7 +35,8 @@ PACKAGES = {
 }
 """Which files are taken of each. The libraries that they need are pinned with them, and taken whole.
 
-Debian's BusyBox lacks options that Alpine's has: ``nc -z``, ``wget -T``, ``netstat -p``, ``find -delete``.
+Debian's BusyBox lacks options that Alpine's has: ``nc -z``, ``wget -T``, ``netstat -p``, ``find -delete``. It also
+lacks whole commands, such as ``nohup``.
 """
 UNUSED = (
     *(f"usr/share/{name}/*" for name in ("bash-completion", "bug", "doc", "gcc", "gdb", "info", "lintian", "locale")),

@@ -127,6 +127,7 @@ def test_without_a_command_it_is_not_reachable_on_the_hosts_network(engine: Engi
         ("", "100"),
         ("--read-only --user 12345 --cap-drop ALL", "12345"),
         ("--cap-drop ALL", "0"),
+        ("--cap-drop CHOWN", "100"),
         ("-v config:/consul/config:ro -e CONSUL_UID=77 -e CONSUL_GID=78", "77"),
     ],
 )
@@ -209,21 +210,37 @@ def test_the_health_check_fails_without_a_leader_and_passes_without_an_agent(eng
     wait_for("it passes", lambda: idle.health() == "Not checked: no agent runs in this container")
 
 
+@pytest.mark.soak
+def test_servers_of_a_swarm_service_find_each_other_by_its_name(image: Path, tmp_path: Path) -> None:
+    """Swarm resolves it to healthy containers only, and no server is ready alone."""
+    with engine_with(image, tmp_path, package.fetched_engine(*package.NEWEST)) as swarm:
+        swarm.docker("swarm", "init", f"--advertise-addr={swarm.host.address}")
+        swarm.docker("network", "create", "--driver=overlay", "servers")
+        service = "--no-resolve-image --name=consul --network=servers --replicas=2 --endpoint-mode=dnsrr"
+        servers = "agent -server -bootstrap-expect=2 -retry-join=consul -retry-interval=1s"
+        swarm.docker(*f"service create {service} -e CONSUL_BIND_INTERFACE=eth0 pyconsul {servers}".split())
+        first, second = swarm.docker("ps", "--quiet").split()
+        assert swarm.docker("exec", first, "consul", "ready", "-wait=50s") == "Ready"
+        swarm.docker("exec", second, "sh", "-c", "kill -STOP $(pidof consul)")
+        wait_for("it passes without a leader", lambda: "Swarm" in swarm.docker("exec", first, "docker-healthcheck"))
+
+
 def test_other_programs_run_as_they_are(engine: Engine) -> None:
     script = """
         printf '#!/usr/bin/dumb-init /bin/sh\\necho below init' >/tmp/own; chmod +x /tmp/own; /tmp/own
         id -u; su-exec consul sh -c 'echo $(id -u):$(id -g) $HOME'; /sbin/su-exec 5:consul id -g
         dumb-init -- su-exec consul:consul grep SigIgn /proc/self/status
-        CONSUL_DISABLE_PERM_MGMT= docker-entrypoint.sh -v | grep -c '^Consul v1.16.1'
+        CONSUL_DISABLE_PERM_MGMT= sh /usr/local/bin/docker-entrypoint.sh -v | grep -c '^Consul v1.16.1'
         { iptables -V; openssl version; setcap cap_net_raw+p /tmp/own; } >/dev/null
         find /etc /usr -xtype l
         for name in $(ls /var/lib/dpkg/status.d); do test -s /usr/share/doc/$name/copyright; done
-        which $(busybox --list) >/dev/null
+        which $(busybox --list) >/dev/null; nohup install -D /tmp/own /tmp/a/b; printenv HOME >/dev/null
         /usr/lib/pyconsul/bin/python -IS -c 'import ssl; print(len(ssl.create_default_context().get_ca_certs()) > 100)'
     """
     printed = run(engine, f"pyconsul sh -ec {shlex.quote(script)}").splitlines()
     assert printed == ["below init", "0", "100:1000 /home/consul", "1000", f"SigIgn:\t{0:016}", "1", "True"]
     assert engine.try_docker("run", "--rm", "--network=none", "pyconsul", "nonsense").returncode == 127
+    assert "a.b-c=1" in run(engine, "-e a.b-c=1 pyconsul env").split()
 
 
 def test_the_steps_in_the_message_take_over_a_volume_of_consul(engine: Engine) -> None:

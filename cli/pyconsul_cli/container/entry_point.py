@@ -30,8 +30,9 @@ PROGRAMS = ("consul", "pyconsul")
 
 
 def main(words: Sequence[str]) -> int:
+    """The first word is the path of the script, whose interpreter this is."""
     try:
-        command = _prepare(words, os.environ)
+        command = _prepare(words[1:], os.environ)
     except CommandError as error:
         _say(str(error))
         return 1
@@ -83,7 +84,7 @@ def complete(words: Sequence[str], config_dir: str, environ: Mapping[str, str]) 
     folders = [environ.get("CONSUL_DATA_DIR") or DATA_DIR, config_dir]
     first, *flags = words
     if first != "agent":
-        implied = first.startswith("-") or first in COMMANDS or first in GROUPS
+        implied = first[:1] in ("", "-") or first in COMMANDS or first in GROUPS
         command = ["consul", *words] if implied else list(words)
         return Completed(command, configured_data_dir(command[2:]) if _is_agent(command) else "", folders)
     added = [] if _names_folder(flags, config_dir) else [f"-config-dir={config_dir}"]
@@ -250,8 +251,12 @@ def write_local_config(text: str, folder: str, *, elsewhere: str) -> list[str]:
 
 
 def _write_secret(path: str, text: str, owner: User | None = None) -> None:
-    """Root follows no link in a folder of the agent's user."""
+    """Root follows no link in a folder of the agent's user, and leaves no file there that the agent cannot read."""
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
-        file.write(os.fsencode(f"{text}\n"))
         if owner:
-            os.fchown(file.fileno(), owner.uid, owner.gid)
+            try:
+                os.fchown(file.fileno(), owner.uid, owner.gid)
+            except OSError:
+                os.unlink(path)
+                raise
+        file.write(os.fsencode(f"{text}\n"))

@@ -16,6 +16,7 @@ from pyconsul.config.build import read
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul_cli import main as cli
+from pyconsul_cli.container import surroundings
 
 READY = "/v1/status/ready"
 ENTRY_POINT = "/usr/libexec/pyconsul-entry-point"
@@ -29,7 +30,7 @@ class NothingToAsk(Exception):
 
 def main(_words: Sequence[str]) -> int:
     running = dict(command_lines())
-    if any(ENTRY_POINT in words for words in running.values()):
+    if any(words[0] == PYTHON and ENTRY_POINT in words for words in running.values()):
         print("Not ready: the container is starting")
         return 1
     try:
@@ -37,7 +38,11 @@ def main(_words: Sequence[str]) -> int:
     except NothingToAsk as reason:
         print(f"Not checked: {reason}")
         return 0
-    return cli.main(["ready"], environ=environ)
+    code = cli.main(["ready"], environ=environ)
+    if code and surroundings.is_swarm_task():
+        print("Not checked: Docker Swarm would hide the container from the other agents, and then end it")
+        return 0
+    return code
 
 
 def _configuration(running: Mapping[Path, Sequence[str]]) -> RuntimeConfig:
@@ -70,8 +75,6 @@ def agent_flags(words: Sequence[str]) -> list[str] | None:
 
 def client_settings(config: RuntimeConfig) -> dict[str, str]:
     """The variables with which a command reaches that agent. Raises NothingToAsk."""
-    if any(name.startswith("tasks.") for name in config.join.retry):
-        raise NothingToAsk("in Docker Swarm, the name in retry_join has the addresses of healthy containers only")
     if READY.startswith(config.http.block_endpoints):
         raise NothingToAsk(f"http_config.block_endpoints blocks {READY}")
     if config.addresses.http:

@@ -7,6 +7,10 @@ import re
 from pathlib import Path
 
 _ANONYMOUS_VOLUME = re.compile(r"/[0-9a-f]{64}/_data$")
+_CONTAINER_ID = re.compile(rb"/containers/([0-9a-f]{12})[0-9a-f]{52}/resolv\.conf ")
+_TASK_NAME = re.compile(r"name = \S+\.[0-9a-z]{25}\.")
+"""``SERVICE.SLOT.TASK.NETWORK``, as ``nslookup`` prints it."""
+_DOCKER_DNS = "127.0.0.11"
 _CAP_SETGID, _CAP_SETUID = 6, 7
 
 
@@ -29,6 +33,27 @@ def is_on_chosen_volume(path: str, proc: Path = Path("/proc")) -> bool:
     real = Path(os.path.realpath(path))
     mount = next((str(each) for each in (real, *real.parents) if str(each) in sources), "/")
     return mount != "/" and not _ANONYMOUS_VOLUME.search(sources[mount])
+
+
+def is_swarm_task(proc: Path = Path("/proc"), resolvers: Path = Path("/etc/resolv.conf")) -> bool:
+    """Docker's DNS knows every container by its ID, but a task of Swarm only while it is healthy, and by a task's name.
+
+    False for a task that is on no overlay network, which has no such DNS.
+    """
+    container = _CONTAINER_ID.search((proc / "self/mountinfo").read_bytes())
+    if container is None or _DOCKER_DNS.encode() not in resolvers.read_bytes().split():
+        return False
+    address = re.search(r"^Name:.*\nAddress: (\S+)", _nslookup(container[1].decode()), re.MULTILINE)
+    return address is None or _TASK_NAME.search(_nslookup(address[1])) is not None
+
+
+def _nslookup(name: str) -> str:
+    """Unlike the C library, it does not answer from /etc/hosts."""
+    import subprocess
+
+    return subprocess.run(
+        ["busybox", "nslookup", name, _DOCKER_DNS], capture_output=True, text=True, check=False
+    ).stdout
 
 
 def may_change_user(proc: Path = Path("/proc")) -> bool:

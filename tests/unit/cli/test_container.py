@@ -43,6 +43,7 @@ def test_the_command_is_completed(given: str, environ: dict[str, str], runs: str
 
 def test_every_command_may_be_the_first_word() -> None:
     assert {completed(name).command[0] for name in COMMANDS} == {"consul"}
+    assert entry_point.complete([""], "/config", {}).command == ["consul", ""]
 
 
 def test_a_folder_that_only_a_flag_names_keeps_its_owner() -> None:
@@ -143,6 +144,29 @@ def test_a_network_with_named_sockets_is_shared(tmp_path: Path, socket: str, own
     assert not surroundings.has_own_network(tmp_path, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("resolver", "name", "is_task"),
+    [
+        ("127.0.0.11", "project-consul-1.project_default", False),
+        ("127.0.0.11", f"consul.2.{'t' * 25}.overlay", True),
+        ("127.0.0.11", "", True),
+        ("127.0.0.111", "", False),
+    ],
+)
+def test_a_task_of_swarm_is_known_by_dockers_dns(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, resolver: str, name: str, is_task: bool
+) -> None:
+    answers = {
+        "a1" * 6: f"Name:\t{'a1' * 6}\nAddress: 10.0.1.3\n",
+        "10.0.1.3": f"3.1.0.10.in-addr.arpa\tname = {name}\n",
+    }
+    monkeypatch.setattr(surroundings, "_nslookup", lambda asked: answers[asked] if name else "Address:\t127.0.0.11:53")
+    (tmp_path / "self").mkdir()
+    (tmp_path / "self/mountinfo").write_text(f"2 1 8:1 /containers/{'a1' * 32}/resolv.conf /etc/resolv.conf rw\n")
+    (tmp_path / "resolv.conf").write_text(f"nameserver {resolver}\n")
+    assert surroundings.is_swarm_task(tmp_path, tmp_path / "resolv.conf") is is_task
+
+
 def test_an_anonymous_volume_is_nobodys_choice(tmp_path: Path) -> None:
     mounts = {"/": "/", "/anonymous": f"/volumes/{'a1' * 32}/_data", "/named\\040one": "/volumes/consul/_data"}
     (tmp_path / "self").mkdir()
@@ -180,9 +204,7 @@ def test_the_health_check_asks_where_the_agent_listens(flags: list[str], address
     assert health.client_settings(read(["-dev", *flags]))["CONSUL_HTTP_ADDR"] == address
 
 
-@pytest.mark.parametrize(
-    "flag", ["-http-port=-1", "-retry-join=tasks.consul", '-hcl=http_config { block_endpoints = ["/v1/status"] }']
-)
+@pytest.mark.parametrize("flag", ["-http-port=-1", '-hcl=http_config { block_endpoints = ["/v1/status"] }'])
 def test_the_health_check_leaves_alone_what_it_cannot_judge(flag: str) -> None:
     with pytest.raises(health.NothingToAsk):
         health.client_settings(read(["-dev", flag]))
