@@ -119,7 +119,7 @@ def test_it_is_the_whole_program(host: BareHost, tmp_path: Path) -> None:
 
 
 def test_it_has_all_that_its_modules_import(host: BareHost) -> None:
-    """Many do so late."""
+    """Many do so late. boto3 also needs data for each service, most of which is left out."""
     found = set()
     for source in (*(ROOT / "pyconsul").rglob("*.py"), *(ROOT / "cli").rglob("*.py")):
         for node in ast.walk(ast.parse(source.read_text())):
@@ -131,7 +131,9 @@ def test_it_has_all_that_its_modules_import(host: BareHost) -> None:
     assert host.run("pyconsul", "version").returncode == 0
     [folder] = unpacked(host)
     python = f"/{folder.relative_to(host.root)}/bin/python"
-    done = host.run(python, "-I", "-S", "-c", "".join(f"import {name}\n" for name in sorted(found)))
+    assert {"boto3", "yaml"} <= found
+    models = "for name in ('ec2', 'ecs'): boto3.client(name, 'a', aws_access_key_id='a', aws_secret_access_key='a')"
+    done = host.run(python, "-I", "-S", "-c", "".join(f"import {name}\n" for name in sorted(found)) + models)
     assert done.returncode == 0, done.stderr
 
 
