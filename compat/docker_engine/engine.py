@@ -160,9 +160,12 @@ def remove_cgroups() -> None:
     root = Path("/sys/fs/cgroup")
     for parent in {found.resolve() for found in [*root.glob(f"{CGROUP}*"), *root.glob(f"*/{CGROUP}*")]}:
         run = parent.name.removeprefix(CGROUP)
-        if run == str(os.getpid()) or not Path("/proc", run).exists():
-            for folder in [*parent.glob("*/"), parent]:
-                folder.rmdir()
+        is_own = run == str(os.getpid())
+        if is_own or not Path("/proc", run).exists():
+            # Another worker may be removing those of a killed run too, and its containers may not have ended.
+            with contextlib.nullcontext() if is_own else contextlib.suppress(OSError):
+                for folder in [*parent.glob("*/"), parent]:
+                    folder.rmdir()
 
 
 def with_cluster_store(host: Host) -> dict[str, object]:

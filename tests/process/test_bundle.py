@@ -257,7 +257,8 @@ def test_children_inherit_what_the_caller_has_set(installed: BareHost, consul: A
     sh -c '{show}' >/tmp/direct
     consul lock -http-addr={consul.http_url} job '{show}' >/tmp/child
     """
-    assert installed.run("sh", "-ec", steps).returncode == 0
+    # A test run in the background ignores SIGINT, which `lock` handles, as Consul's does.
+    subprocess.run(["env", "--default-signal", *installed.command("sh", "-ec", steps)], check=True)
     assert "7" in (installed.root / "tmp/direct").read_text().split()
     assert (installed.root / "tmp/child").read_text() == (installed.root / "tmp/direct").read_text()
 
