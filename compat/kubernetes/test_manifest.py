@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from compat.docker_engine.conftest import image
 from compat.kubernetes.api_server import ApiServer
 from compat.kubernetes.node import Node, one_node
 from pyconsul.testing.processes import wait_for
 from tests.support.paths import ROOT
+
+yaml = pytest.importorskip("yaml", reason="PyYAML is not installed (extra compat-test)")
 
 __all__ = ["image"]
 
