@@ -40,6 +40,7 @@ DONE: Schema = {"type": "boolean", "description": "false: a condition did not ho
 PARAMETERS: dict[str, tuple[Schema, str]] = {
     "acquire": (TEXT, "Take the lock of the key for this session"),
     "address": (TEXT, "host:port of the peer's RPC"),
+    "after": (TEXT, "With page-size: only what sorts after this key; the X-Consul-Next-After of the previous page"),
     "cached": (FLAG, "From the cache of the asked agent"),
     "cas": (NUMBER, "Only if the ModifyIndex is this one; 0: only if there is nothing"),
     "compile-dc": (TEXT, "The datacenter from which requests come"),
@@ -80,6 +81,10 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "node": (TEXT, "Regular expression for names of nodes"),
     "node-meta": (TEXT, "key:value that the node must have; may be given several times"),
     "note": (TEXT, "The output of the check"),
+    "page-size": (
+        NUMBER,
+        "With recurse or keys: so many at most. If more follow, X-Consul-Next-After is set",
+    ),
     "passing": (FLAG, "Only instances all of whose checks pass"),
     "pem": (FLAG, "The certificates alone, as PEM"),
     "policy": (TEXT, "Only those with the policy of this ID"),

@@ -9,12 +9,14 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
+from operator import attrgetter
 from typing import Generic, TypeVar
 
 V = TypeVar("V")
 Names = tuple[bytes, ...]
 
 BLOCK_MAX = 1024
+_newest_of = attrgetter("newest")
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
@@ -114,7 +116,7 @@ class Slice(Generic[V]):
 
     def newest(self) -> int:
         """The largest index of a value; 0 if there is none."""
-        return max((block.newest for block in self.blocks), default=0)
+        return max(map(_newest_of, self.blocks), default=0)
 
     def has_prefix(self, prefix: bytes) -> bool:
         """Whether any name starts with ``prefix``."""
@@ -189,6 +191,28 @@ class SortedMap(Generic[V]):
 
     def get(self, name: bytes) -> V | None:
         return self._blocks[bisect_right(self._bounds, name) - 1].rows.get(name)
+
+    def seek(self, name: bytes) -> tuple[Names, int]:
+        """The names of a block, and the position in them of the first name from ``name`` on; their end if none is."""
+        number = bisect_right(self._bounds, name) - 1
+        names = self._blocks[number].names
+        at = bisect_left(names, name)
+        if at == len(names) and number + 1 < len(self._blocks):
+            return self._blocks[number + 1].names, 0
+        return names, at
+
+    def first_from(self, name: bytes) -> bytes | None:
+        """The first name that does not sort before ``name``."""
+        names, at = self.seek(name)
+        return names[at] if at < len(names) else None
+
+    def copy(self) -> SortedMap[V]:
+        """A map with the same contents. The two share their blocks until one of them changes."""
+        other = SortedMap(self._index_of)
+        other._blocks, other._bounds, other._size = self._blocks.copy(), self._bounds.copy(), self._size
+        for block in self._blocks:
+            block.shared = True
+        return other
 
     # Changes of one name
 
@@ -279,6 +303,18 @@ class SortedMap(Generic[V]):
                 found.append(self._block(block.rows, block.names[begin:end]))
         return Slice(found)
 
+    def newest_under(self, prefix: bytes) -> int:
+        """The largest index of a value under ``prefix``; 0 if there is none. Unlike ``under``, it copies nothing."""
+        numbers, limit = self._numbers(prefix), prefix_end(prefix)
+        newest: int = max(map(_newest_of, self._blocks[numbers[0] + 1 : numbers[-1]]), default=0)
+        for number in {numbers[0], numbers[-1]}:
+            if self._blocks[number].newest > newest:
+                for _, block, begin, end in _spans(self._blocks, range(number, number + 1), prefix, limit):
+                    values = map(block.rows.__getitem__, block.names[begin:end])
+                    found = block.newest if end - begin == len(block) else max(map(self._index_of, values))
+                    newest = max(newest, found)
+        return newest
+
     def remove_under(self, prefix: bytes) -> Slice[V]:
         """Removes all names that start with ``prefix``, and returns them."""
         removed, bounds = [], []
@@ -341,7 +377,11 @@ class SortedMap(Generic[V]):
 
     def _parts(self, prefix: bytes) -> Iterator[tuple[int, Block[V], int, int]]:
         """The spans of the names with this prefix, as ``_spans`` yields them."""
+        return _spans(self._blocks, self._numbers(prefix), prefix, prefix_end(prefix))
+
+    def _numbers(self, prefix: bytes) -> range:
+        """The blocks that may have names with this prefix; at least one."""
         bounds, limit = self._bounds, prefix_end(prefix)
         first = bisect_right(bounds, prefix) - 1
         following = len(bounds) if limit is None else bisect_left(bounds, limit, 1)
-        return _spans(self._blocks, range(first, following), prefix, limit)
+        return range(first, following)

@@ -67,7 +67,7 @@ class Tombstones:
         """The largest index of the tombstones under a prefix, or ``above`` if that is larger."""
         if self.newest <= above:
             return above
-        return max(above, self._index_of.under(prefix).newest())
+        return max(above, self._index_of.newest_under(prefix))
 
     def index_at(self, count: int) -> int:
         """The index of the ``count``-th oldest tombstone; 0 if there are fewer."""

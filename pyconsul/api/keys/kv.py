@@ -2,47 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Iterator
 from functools import partial
-from itertools import chain, islice
 
 from pyconsul.acl.authorizer import Authorizer
-from pyconsul.api.acl_filter import AclFilter, FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
-from pyconsul.api.body_format import BodyFormat, Forms
+from pyconsul.api.body_format import BodyFormat
 from pyconsul.api.call import Call
-from pyconsul.api.context import CachedBody
 from pyconsul.api.endpoint import BYTES, KeyWrite, Read, Route
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import argument
 from pyconsul.api.keys.audit import BY_KEY, audit_header
+from pyconsul.api.keys.kv_lists import ENTRY_FORMS, KeyNamesQuery, PrefixQuery, encode_list
+from pyconsul.api.keys.kv_pages import PageQuery, is_paged
 from pyconsul.api.limits import SEE_LIMIT
-from pyconsul.api.query import NO_QUERY, Query
+from pyconsul.api.query import NO_QUERY
 from pyconsul.api.schemas import DONE, TEXTS, list_of, ref
-from pyconsul.api.state_query import SharedQuery, read_head, run_query
-from pyconsul.codec.field_table import reply_converter
+from pyconsul.api.state_query import SharedQuery, StateQuery, read_head, run_query
 from pyconsul.codec.numbers import parse_uint
-from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.model.kv import KV_ENTRY, KVEntry, serialize_entry
-from pyconsul.net.http.response import FALSE, RAW_HEAD, TRUE, Answer, Deferred, Response, StreamedResponse
-from pyconsul.net.http.streaming import in_parts
+from pyconsul.net.http.response import FALSE, RAW_HEAD, TRUE, Answer, Deferred, Response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import Command, KVCas, KVDelete, KVDeleteCas, KVDeleteTree, KVLock, KVSet, KVUnlock
-from pyconsul.state.kv import truncate_keys
 from pyconsul.state.store import Store
 
 MISSING_KEY = "Missing key name"
 TOO_LARGE = f"Request body{{}} too large, max size: {{}} bytes. {SEE_LIMIT}kv_max_value_size."
-
-UNSTREAMED_ENTRIES_MAX = 4096
-UNSTREAMED_BYTES_MAX = 1_048_576
-NAME_LISTS_PER_CHUNK = 16
-"""A response is encoded at once from up to this many lists of 1,024 names. Longer ones are streamed with backpressure:
-only one chunk is buffered.
-"""
-
-ENTRY_FORMS = Forms(serialize_entry, reply_converter(KV_ENTRY))
 
 
 class KeyQuery(SharedQuery):
@@ -70,11 +54,9 @@ class KeyQuery(SharedQuery):
             return store.kv.index, Response(404)
         if self.raw:
             return entry.modify_index, Response(200, entry.value, RAW_HEAD)
-        return entry.modify_index, Response(200, _encode((entry,), body_format), body_format.head, body_format.is_json)
-
-
-def _encode(entries: Iterable[KVEntry], body_format: BodyFormat) -> bytes:
-    return body_format.encode(list(map(body_format.form(ENTRY_FORMS), entries)))
+        return entry.modify_index, Response(
+            200, encode_list((entry,), body_format), body_format.head, body_format.is_json
+        )
 
 
 def _plain(call: Call, meta: ReadMeta) -> Response:
@@ -112,99 +94,6 @@ class DeferredRead(Deferred):
 
     def _respond_now(self, meta: ReadMeta | PyconsulError) -> None:
         self.resolve(error_response(meta) if isinstance(meta, PyconsulError) else _plain(self._call, meta))
-
-
-class PrefixQuery(SharedQuery):
-    """A read of all entries under a prefix, filtered by ACLs.
-
-    Responses are cached by parameters and permissions.
-    """
-
-    __slots__ = ("_cache", "_cache_key", "_call", "prefix")
-
-    def __init__(self, call: Call) -> None:
-        self._cache = call.api.cache
-        self._call = call
-        self._cache_key = call.cache_key
-        self.prefix = call.argument
-
-    def index(self, store: Store) -> int:
-        found = self._cache.find((self._cache_key, None), _version(store))
-        return found.index if found is not None else store.kv.index_of_prefix(self.prefix)
-
-    def watch(self, store: Store, wake: Wake) -> WatchHandle:
-        return store.watches.prefix(self.prefix, wake)
-
-    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
-        return authorizer.allows("key_prefix:read", self.prefix)
-
-    def evaluate(self, store: Store) -> tuple[int, Response]:
-        acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
-        key, body_format = (self._cache_key, store.viewer), self._call.body_format
-        found = self._cache.find(key, _version(store))
-        if found is None:
-            index, body = self.encoded(store, acl_filter)
-            if not isinstance(body, bytes):
-                return index, StreamedResponse(pieces=body, head=body_format.head, is_json=body_format.is_json)
-            found = CachedBody(index, body, acl_filter is not None and acl_filter.filtered_by_acls)
-            self._cache.put(key, _version(store), found, len(body) + len(repr(self._cache_key)))
-        elif acl_filter is not None:
-            acl_filter.filtered_by_acls |= found.filtered_by_acls
-        if not found.body:
-            return found.index, Response(404)
-        return found.index, Response(200, found.body, body_format.head, body_format.is_json)
-
-    def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
-        """The index and the encoded list: as a stream if it is large, b"" if there are no entries."""
-        index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
-        if acl_filter is not None:
-            found = acl_filter.keys(self.prefix, found)
-        if len(found) > UNSTREAMED_ENTRIES_MAX:
-            return index, _stream_entries(found, self._call.body_format)
-        entries = found.values()
-        if sum(map(_size, entries)) > UNSTREAMED_BYTES_MAX:
-            return index, _stream_entries(entries, self._call.body_format)
-        return index, _encode(entries, self._call.body_format) if entries else b""
-
-
-def _version(store: Store) -> tuple[object, int, int]:
-    """The cache version for lists: it changes with any key, and when a tombstone is removed."""
-    return store.epoch, store.kv.index, store.kv.tombstones.oldest
-
-
-def _size(entry: KVEntry) -> int:
-    return len(entry.value)
-
-
-async def _stream_entries(entries: Iterable[KVEntry], body_format: BodyFormat) -> AsyncGenerator[bytes, None]:
-    for part in in_parts(entries, _size):
-        yield _encode(part, body_format)
-
-
-class KeyNamesQuery(PrefixQuery):
-    """A read of the key names under a prefix, each cut after the separator."""
-
-    __slots__ = ()
-
-    def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, bytes | AsyncGenerator[bytes, None]]:
-        index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
-        if acl_filter is not None:
-            found = acl_filter.keys(self.prefix, found)
-        cut = truncate_keys(found.lists(), self.prefix, _separator(self._call.query))
-        names = list(chain.from_iterable(islice(cut, NAME_LISTS_PER_CHUNK)))
-        if len(found.blocks) > NAME_LISTS_PER_CHUNK:
-            return index, self._stream(names, cut)
-        return index, self._encode(names) if names or not self.prefix else b""
-
-    def _encode(self, names: list[bytes]) -> bytes:
-        return self._call.body_format.encode(list(map(to_text, names)))
-
-    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
-        """A chunk is empty if all of its names collapse into one that was already sent."""
-        yield self._encode(names)
-        while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
-            names = list(chain.from_iterable(lists))
-            yield self._encode(names) if names else b""
 
 
 def _one_or_list(call: Call) -> None:
@@ -247,8 +136,10 @@ def get(call: Call) -> Answer:
         if meta is not None:
             return _plain(call, meta)
         return DeferredRead(call)
-    state_query: KeyQuery | PrefixQuery
-    if "keys" in query:
+    state_query: StateQuery
+    if is_paged(query):
+        state_query = PageQuery(call)
+    elif "keys" in query:
         state_query = KeyNamesQuery(call)
     elif "recurse" in query:
         state_query = PrefixQuery(call)
@@ -343,10 +234,6 @@ def value_of(call: Call) -> bytes:
     return call.body
 
 
-def _separator(query: Query) -> bytes:
-    return query.raw("separator" if "separator" in query else "seperator")
-
-
 def parse_number(text: str) -> int:
     """The number in ``flags`` or ``cas``. An invalid one gives 500, as in Consul."""
     try:
@@ -362,7 +249,7 @@ ROUTES = (
             get,
             "Reads a key, the keys with a prefix, or their names",
             "key:read",
-            "recurse keys separator seperator raw index wait",
+            "recurse keys separator seperator page-size after raw index wait",
             {"oneOf": [list_of(ref("Entry")), TEXTS]},
             guard=_may_read,
             check=_one_or_list,

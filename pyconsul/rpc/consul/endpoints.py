@@ -16,6 +16,7 @@ from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.json import encode, raw_items
+from pyconsul.codec.percent import unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import JSON_HEAD, Deferred, Response, StreamedResponse
@@ -50,7 +51,7 @@ ENDPOINTS = {
 }
 
 _META_HEADER = re.compile(
-    rb"X-Consul-(Index|Knownleader|Lastcontact|Results-Filtered-By-Acls): (\w+)\r\n", re.IGNORECASE
+    rb"X-Consul-(Index|Knownleader|Lastcontact|Results-Filtered-By-Acls|Next-After): (\S+)\r\n", re.IGNORECASE
 )
 _NOTHING_TO_DELETE = re.compile(r"Cannot find (.+) to delete")
 """The text of a 404 over HTTP. Over RPC, Consul's agents expect another."""
@@ -172,11 +173,12 @@ def error_of(response: Response) -> str:
 
 
 def query_meta(head: bytes) -> dict[str, Any]:
-    """Consul's ``QueryMeta``, from the headers of a response."""
+    """Consul's ``QueryMeta``, from the headers of a response. A page of keys may add ``NextAfter``."""
     found = {name.lower(): value for name, value in _META_HEADER.findall(head)}
     return {
         "Index": int(found.get(b"index", 0)),
         "KnownLeader": found.get(b"knownleader", b"true") == b"true",
         "LastContact": int(found.get(b"lastcontact", 0)) * _MS,
         "ResultsFilteredByACLs": b"results-filtered-by-acls" in found,
+        **({"NextAfter": unescape(found[b"next-after"])} if b"next-after" in found else {}),
     }

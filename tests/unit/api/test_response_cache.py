@@ -21,7 +21,7 @@ from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.app import App
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.context import Api, CachedBody
-from pyconsul.api.keys.kv import KeyNamesQuery, PrefixQuery
+from pyconsul.api.keys.kv_lists import KeyNamesQuery, PrefixQuery
 from pyconsul.api.query import Query
 from pyconsul.codec import json as wire
 from pyconsul.errors import ApplyError
@@ -278,7 +278,7 @@ async def test_a_long_list_is_made_step_by_step(
 ) -> None:
     """However many keys there are, and whatever part of them is shown."""
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
-    monkeypatch.setattr("pyconsul.api.keys.kv.UNSTREAMED_ENTRIES_MAX", 64)
+    monkeypatch.setattr("pyconsul.api.keys.kv_lists.UNSTREAMED_ENTRIES_MAX", 64)
     monkeypatch.setattr("pyconsul.net.http.streaming.PART_ROWS", 64)
     looked: set[Block[Any]] = set()
     names = vars(Block)["names"].fget

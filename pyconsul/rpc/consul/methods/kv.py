@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from base64 import b64encode
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from itertools import chain
+from operator import itemgetter
 from typing import Any
 
 from pyconsul.api.agent.events import event_of, serialize_event
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
+from pyconsul.api.keys.kv_pages import next_head, parse_page_size
 from pyconsul.api.keys.sessions import NEW_SESSION, session_of
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
@@ -38,7 +41,7 @@ from pyconsul.rpc.consul.methods.mappings import (
     text,
 )
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.rpc.wire.calls import as_wire_string
+from pyconsul.rpc.wire.calls import as_bytes, as_wire_string
 from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, TxnOp
 from pyconsul.state.txn import is_read
 
@@ -46,6 +49,7 @@ from pyconsul.state.txn import is_read
 
 _KEY = "/v1/kv/{key}"
 _SEPARATORS = text("seperator", "Seperator")._replace(decode=None), text("separator", "Seperator")
+_PAGE = number("page-size", "PageSize", parse_page_size), text("after", "After")
 _VALUE = FieldMap((), getter("DirEnt.Value", Argument.data), lambda call: {"DirEnt.Value": value_of(call)}, "body")
 _PUT = f"PUT {_KEY}", checked(check_put), number("flags", "DirEnt.Flags", parse_number), _VALUE
 _DELETE = f"DELETE {_KEY}", checked(check_delete)
@@ -56,6 +60,22 @@ def _apply(operation: str, endpoint: str, *mappings: FieldMap, condition: FieldM
     """Consul's servers report success only for a write with a condition."""
     mappings = (*mappings, fixed("Op", operation), path("DirEnt.Key"), *([condition] if condition else []))
     return RpcBinding("KVS.Apply", endpoint, *mappings, respond=render.true_or_false if condition else render.true)
+
+
+def _paged(respond: render.Respond, name_of: Callable[[Any], str]) -> render.Respond:
+    """Cuts the page out of a reply: Consul's servers and older ones ignore ``_PAGE``, and send the whole list."""
+
+    def respond_with_page(call: Call, rows: Any, reply: Fields) -> Response:
+        if "page-size" not in call.query or not rows:
+            return respond(call, rows, reply)
+        begin = bisect_right(rows, call.query.raw("after"), key=lambda row: as_bytes(name_of(row)))
+        end = begin + parse_page_size(call.query.get("page-size"))
+        response = respond(call, rows[begin:end], reply)
+        if last := name_of(rows[end - 1]) if end < len(rows) else reply.get("NextAfter"):
+            response.head += next_head(as_bytes(last))
+        return response
+
+    return respond_with_page
 
 
 def _key_names(call: Call, names: Any, reply: Fields) -> Response:
@@ -185,11 +205,13 @@ _EVENT = FieldMap(("node", "service", "tag"), encode=_encode_event, serves=lambd
 """The method has a handler of its own."""
 
 ROWS: Rows = (
-    RpcBinding("KVS.ListKeys", f"GET {_KEY}", having("keys"), path("Prefix"), *_SEPARATORS, no_effect("raw"),
-               field="Keys", may_miss=True, respond=_key_names),
-    RpcBinding("KVS.List", f"GET {_KEY}", having("recurse"), path("Key"), no_effect("raw", "separator", "seperator"),
-               field="Entries", may_miss=True, respond=_entries),
-    RpcBinding("KVS.Get", f"GET {_KEY}", path("Key"), in_response("raw"), no_effect("separator", "seperator"),
+    RpcBinding("KVS.ListKeys", f"GET {_KEY}", having("keys"), path("Prefix"), *_SEPARATORS, *_PAGE, no_effect("raw"),
+               field="Keys", may_miss=True, respond=_paged(_key_names, str)),
+    RpcBinding("KVS.List", f"GET {_KEY}", having("recurse"), path("Key"), *_PAGE,
+               no_effect("raw", "separator", "seperator"),
+               field="Entries", may_miss=True, respond=_paged(_entries, itemgetter("Key"))),
+    RpcBinding("KVS.Get", f"GET {_KEY}", path("Key"), in_response("raw"),
+               no_effect("separator", "seperator", "page-size", "after"),
                field="Entries", may_miss=True, respond=_entry),
     _apply("cas", *_PUT, condition=_CAS),
     _apply("lock", *_PUT, condition=having(text("acquire", "DirEnt.Session"))),

@@ -21,7 +21,7 @@ import pytest
 from pyconsul.api.app import App
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
-from pyconsul.api.keys.kv import NAME_LISTS_PER_CHUNK, UNSTREAMED_ENTRIES_MAX
+from pyconsul.api.keys.kv_lists import NAME_LISTS_PER_CHUNK, UNSTREAMED_ENTRIES_MAX
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.json import encode, pretty
 from pyconsul.model.kv import encode_entries

@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.api.body_format import JSON, Forms
 from pyconsul.api.catalog.as_json import CHECK_FORMS, HEALTH_FORMS, INSTANCE_FORMS, NODE_FORMS, SERVICE_FORMS
-from pyconsul.api.keys.kv import ENTRY_FORMS
+from pyconsul.api.keys.kv_lists import ENTRY_FORMS
 from pyconsul.codec.field_table import json_to_msgpack
 from pyconsul.model import catalog
 from pyconsul.model.catalog import Check, Health, Instance, Node, Service

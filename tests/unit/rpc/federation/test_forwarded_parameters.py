@@ -114,6 +114,7 @@ _PAIRS = ("source=db&destination=web", "source=default/db&destination=default/we
 EXAMPLES: dict[str, tuple[str, ...]] = {
     "acquire": ("acquire=SESSION", "acquire=", "acquire=SESSION&release=SESSION"),
     "address": ("address=127.0.0.1:1", "address=a&id=b"),
+    "after": ("keys&page-size=1&after=docker/a", "recurse&page-size=1&after=%ff", "after=z", "keys&after=z"),
     "at": ("recurse&at=12", "at=x"),
     "authmethod": ("authmethod=other", "authmethod=m"),
     "before": ("recurse&before=25",),
@@ -142,6 +143,7 @@ EXAMPLES: dict[str, tuple[str, ...]] = {
     "near": ("near=n2", "near=n3"),
     "node": ("node=n.*", "node=("),
     "node-meta": ("node-meta=rack:n2", "node-meta=rack:n2&node-meta=other"),
+    "page-size": ("recurse&page-size=1", "keys&separator=/&page-size=2", "keys&page-size=0", "page-size=x"),
     "passing": ("passing", "passing=false", "passing=x"),
     "peer": ("peer=other",),
     "pem": ("pem=true", "pem=false", "pem=x"),

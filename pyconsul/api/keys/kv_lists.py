@@ -1,0 +1,139 @@
+"""Reads of all entries or key names under a prefix. HTTP reference, "Keys"."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Iterator
+from itertools import chain, islice
+
+from pyconsul.acl.authorizer import Authorizer
+from pyconsul.api.acl_filter import AclFilter, FilteredStore
+from pyconsul.api.blocking import Wake, WatchHandle
+from pyconsul.api.body_format import BodyFormat, Forms
+from pyconsul.api.call import Call
+from pyconsul.api.context import CachedBody
+from pyconsul.api.query import Query
+from pyconsul.api.state_query import SharedQuery
+from pyconsul.codec.field_table import reply_converter
+from pyconsul.codec.utf8 import to_text
+from pyconsul.model.kv import KV_ENTRY, KVEntry, serialize_entry
+from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.streaming import in_parts
+from pyconsul.state.kv import truncate_keys
+from pyconsul.state.store import Store
+
+UNSTREAMED_ENTRIES_MAX = 4096
+UNSTREAMED_BYTES_MAX = 1_048_576
+NAME_LISTS_PER_CHUNK = 16
+"""A response is encoded at once from up to this many lists of 1,024 names. Longer ones are streamed with backpressure:
+only one chunk is buffered.
+"""
+
+Body = bytes | AsyncGenerator[bytes, None]
+
+ENTRY_FORMS = Forms(serialize_entry, reply_converter(KV_ENTRY))
+
+
+def encode_list(entries: Iterable[KVEntry], body_format: BodyFormat) -> bytes:
+    return body_format.encode(list(map(body_format.form(ENTRY_FORMS), entries)))
+
+
+def separator_of(query: Query) -> bytes:
+    return query.raw("separator" if "separator" in query else "seperator")
+
+
+class PrefixQuery(SharedQuery):
+    """A read of all entries under a prefix, filtered by ACLs.
+
+    Responses are cached by parameters and permissions.
+    """
+
+    __slots__ = ("_cache", "_cache_key", "_call", "prefix")
+
+    def __init__(self, call: Call) -> None:
+        self._cache = call.api.cache
+        self._call = call
+        self._cache_key = call.cache_key
+        self.prefix = call.argument
+
+    def index(self, store: Store) -> int:
+        found = self._cache.find((self._cache_key, None), _version(store))
+        return found.index if found is not None else store.kv.index_of_prefix(self.prefix)
+
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
+        return store.watches.prefix(self.prefix, wake)
+
+    def is_unfiltered_for(self, authorizer: Authorizer) -> bool:
+        return authorizer.allows("key_prefix:read", self.prefix)
+
+    def evaluate(self, store: Store) -> tuple[int, Response]:
+        acl_filter = store.acl_filter if isinstance(store, FilteredStore) else None
+        key, body_format = (self._cache_key, store.viewer), self._call.body_format
+        found = self._cache.find(key, _version(store))
+        if found is None:
+            index, body = self.encoded(store, acl_filter)
+            if not isinstance(body, bytes):
+                return index, StreamedResponse(pieces=body, head=body_format.head, is_json=body_format.is_json)
+            found = CachedBody(index, body, acl_filter is not None and acl_filter.filtered_by_acls)
+            self._cache.put(key, _version(store), found, len(body) + len(repr(self._cache_key)))
+        elif acl_filter is not None:
+            acl_filter.filtered_by_acls |= found.filtered_by_acls
+        if not found.body:
+            return found.index, Response(404)
+        return found.index, Response(200, found.body, body_format.head, body_format.is_json)
+
+    def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, Body]:
+        """The index and the body, as ``entries_body`` makes it."""
+        index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
+        if acl_filter is not None:
+            found = acl_filter.keys(self.prefix, found)
+        return index, entries_body(found, len(found), self._call.body_format)
+
+
+def entries_body(entries: Iterable[KVEntry], count: int, body_format: BodyFormat) -> Body:
+    """The encoded list: as a stream if it is large, b"" if there are no entries."""
+    if count > UNSTREAMED_ENTRIES_MAX:
+        return _stream_entries(entries, body_format)
+    entries = list(entries)
+    if sum(map(_size, entries)) > UNSTREAMED_BYTES_MAX:
+        return _stream_entries(entries, body_format)
+    return encode_list(entries, body_format) if entries else b""
+
+
+def _version(store: Store) -> tuple[object, int, int]:
+    """The cache version for lists: it changes with any key, and when a tombstone is removed."""
+    return store.epoch, store.kv.index, store.kv.tombstones.oldest
+
+
+def _size(entry: KVEntry) -> int:
+    return len(entry.value)
+
+
+async def _stream_entries(entries: Iterable[KVEntry], body_format: BodyFormat) -> AsyncGenerator[bytes, None]:
+    for part in in_parts(entries, _size):
+        yield encode_list(part, body_format)
+
+
+class KeyNamesQuery(PrefixQuery):
+    """A read of the key names under a prefix, each cut after the separator."""
+
+    __slots__ = ()
+
+    def encoded(self, store: Store, acl_filter: AclFilter | None) -> tuple[int, Body]:
+        index, found = store.kv.index_of_prefix(self.prefix), store.kv.under(self.prefix)
+        if acl_filter is not None:
+            found = acl_filter.keys(self.prefix, found)
+        cut = truncate_keys(found.lists(), self.prefix, separator_of(self._call.query))
+        names = list(chain.from_iterable(islice(cut, NAME_LISTS_PER_CHUNK)))
+        if len(found.blocks) > NAME_LISTS_PER_CHUNK:
+            return index, self._stream(names, cut)
+        return index, self._encode(names) if names or not self.prefix else b""
+
+    def _encode(self, names: list[bytes]) -> bytes:
+        return self._call.body_format.encode(list(map(to_text, names)))
+
+    async def _stream(self, names: list[bytes], more: Iterator[list[bytes]]) -> AsyncGenerator[bytes, None]:
+        """A chunk is empty if all of its names collapse into one that was already sent."""
+        yield self._encode(names)
+        while lists := list(islice(more, NAME_LISTS_PER_CHUNK)):
+            names = list(chain.from_iterable(lists))
+            yield self._encode(names) if names else b""

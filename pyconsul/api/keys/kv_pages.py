@@ -1,0 +1,120 @@
+"""Reads of one page of the entries or key names under a prefix. HTTP reference, "Pages of keys".
+
+Pages are neither cached nor shared between blocking queries: each costs little.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Coroutine, Iterable
+from itertools import chain
+from typing import Any
+from urllib.parse import quote_from_bytes
+
+from pyconsul.api.acl_filter import filtered_head
+from pyconsul.api.blocking import Wake, WatchHandle
+from pyconsul.api.call import Call
+from pyconsul.api.keys.kv_lists import UNSTREAMED_BYTES_MAX, UNSTREAMED_ENTRIES_MAX, Body, entries_body, separator_of
+from pyconsul.api.query import Query
+from pyconsul.api.state_query import read_head
+from pyconsul.codec.numbers import parse_uint
+from pyconsul.codec.quote import quote
+from pyconsul.codec.utf8 import to_text
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.model.kv import KVEntry
+from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.streaming import in_parts
+from pyconsul.server.backend import ReadMeta
+from pyconsul.state.kv_pages import Page, Range, has_key_outside
+from pyconsul.state.sorted_map import SortedMap
+from pyconsul.state.store import Store
+
+STEPS_AT_ONCE = 128
+"""A search with more steps, each of which may have to sort a block, starts again on a copy, in time slices."""
+STEPS_PER_SLICE = 4
+
+
+def is_paged(query: Query) -> bool:
+    return "page-size" in query and ("keys" in query or "recurse" in query)
+
+
+def parse_page_size(text: str) -> int:
+    """Raises CallerError."""
+    try:
+        size = parse_uint(text)
+    except DecodeError:
+        size = 0
+    if not size:
+        raise CallerError(f"Invalid page-size {quote(text)}: give a number from 1 up, or omit it for the whole list")
+    return size
+
+
+def next_head(last: bytes) -> bytes:
+    """The header of a page that ends with this name, if more follow."""
+    return b"X-Consul-Next-After: %b\r\n" % quote_from_bytes(last).encode()
+
+
+class PageQuery:
+    """A ``StateQuery``. Its index, its watch and the header about ACLs are those of the whole list."""
+
+    __slots__ = ("_call", "_size")
+
+    def __init__(self, call: Call) -> None:
+        self._call = call
+        self._size = parse_page_size(call.query.get("page-size"))
+
+    def index(self, store: Store) -> int:
+        """The delete of a shorter prefix leaves no tombstone under this one, so older ones must not count then."""
+        prefix = self._call.argument
+        first = store.kv._rows.first_from(prefix)
+        return store.kv.index_of_prefix(prefix) if first is not None and first.startswith(prefix) else store.kv.index
+
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
+        return store.watches.prefix(self._call.argument, wake)
+
+    def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
+        call, rows = self._call, store.kv._rows
+        prefix, query, head = call.argument, call.query, read_head(self.index(store), meta)
+        ranges: list[Range] = [(prefix, None)]
+        if not call.access.allows("key_prefix:read", prefix):
+            ranges = call.access.authorizer.readable(prefix)
+            head += filtered_head(call.access, has_key_outside(rows, prefix, ranges))
+        page = Page(prefix, separator_of(query) if "keys" in query else b"", query.raw("after"), self._size, ranges)
+        for step, count in enumerate(page.steps(rows)):
+            if step == STEPS_AT_ONCE or count > UNSTREAMED_ENTRIES_MAX:
+                return self._respond_in_slices(page, rows.copy(), head)
+        return self._response(page, rows, head)
+
+    async def _respond_in_slices(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:
+        for step, _ in enumerate(page.steps(rows)):
+            if step % STEPS_PER_SLICE == 0:
+                await self._call.api.time_slices.next()
+        return self._response(page, rows, head)
+
+    def _response(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:
+        call, body_format = self._call, self._call.body_format
+        names, count = chain.from_iterable(page.parts), sum(map(len, page.parts))
+        if "keys" in call.query:
+            body = self._names_body(names, count) if count or not call.argument else b""
+        else:
+            body = entries_body(filter(None, map(rows.get, names)), count, body_format)
+        if page.more:
+            head += next_head(page.parts[-1][-1])
+        if not isinstance(body, bytes):
+            return StreamedResponse(pieces=body, head=body_format.head + head, is_json=body_format.is_json)
+        return Response(200, body, body_format.head + head, body_format.is_json) if body else Response(404, b"", head)
+
+    def _names_body(self, names: Iterable[bytes], count: int) -> Body:
+        if count <= UNSTREAMED_ENTRIES_MAX:
+            names = list(names)
+            if sum(map(len, names)) <= UNSTREAMED_BYTES_MAX:
+                return self._encode(names)
+        return self._stream(names)
+
+    async def _stream(self, names: Iterable[bytes]) -> AsyncGenerator[bytes, None]:
+        for part in in_parts(names, len):
+            yield self._encode(part)
+
+    def _encode(self, names: list[bytes]) -> bytes:
+        """Over RPC the names keep their bytes, because the forwarding server compares them with ``after``."""
+        body_format = self._call.body_format
+        return body_format.encode(list(map(to_text, names)) if body_format.is_json else names)
