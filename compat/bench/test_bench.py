@@ -57,6 +57,16 @@ def test_writes_with_and_without_the_history_are_shown() -> None:
 
 
 @pytest.mark.slow
+def test_the_time_of_pages_is_shown() -> None:
+    command = [sys.executable, "-m", "compat.bench.pages", "--keys=500,1000", "--requests=1"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
+    assert ended.returncode == 0, ended.stderr
+    title, *rows = ended.stdout.splitlines()
+    assert title.split() == ["500", "1000"]
+    assert len(rows) == 9 and all(float(wall) > 0 for row in rows for wall in row.split()[2::2])
+
+
+@pytest.mark.slow
 @pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="Chromium is not installed")
 def test_the_cost_of_the_web_ui_is_shown() -> None:
     pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
