@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Any
 
 import pyconsul
-from pyconsul.client import acl, kv, locks, requests, services, txn
+from pyconsul.client import acl, kv, locks, requests, services, streams, txn
 from pyconsul.client.client import AsyncClient
 from pyconsul.client.http import errors
 from pyconsul.client.sessions import AsyncSession
@@ -30,7 +30,17 @@ SECTIONS: tuple[tuple[str, type[Any], str], ...] = (
     ("consul_cluster, pyconsul.testing.cluster()", TestCluster, "consul_cluster."),
     ("consul_cluster.leader, .followers, .servers", TestedServer, "server."),
 )
-RECORDS = (kv.Entry, kv.Change, kv.FormerChange, kv.UndoPlan, services.Instance, acl.Token, Asked)
+RECORDS = (
+    kv.Entry,
+    kv.Change,
+    kv.FormerChange,
+    kv.UndoPlan,
+    services.Instance,
+    streams.StreamEvent,
+    streams.InstanceChange,
+    acl.Token,
+    Asked,
+)
 OPERATIONS = (txn.put, txn.cas, txn.delete, txn.check)
 ERRORS = (
     errors.ClientError,

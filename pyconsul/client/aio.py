@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 
 import aiohttp
+from aiohttp.http import HttpProcessingError
 from yarl import URL
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import RequestError, SettingsError
+from pyconsul.client.http.http1 import READ_SIZE
 from pyconsul.client.http.redirects import require_followable
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.http.tls import context
 from pyconsul.client.http.urls import encode_query, escape_host, escape_path
 from pyconsul.client.remedies import with_remedy
-from pyconsul.client.transport import Call, Transport, now
+from pyconsul.client.transport import Call, Query, Transport, now
 
 CONNECT_S = 10.0
 """The connect timeout: a firewall may drop packets silently."""
@@ -29,6 +32,8 @@ class LoopTransport:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._session: aiohttp.ClientSession | None = None
+        self._others: dict[str, LoopTransport] = {}
+        """For streams from other agents, by address."""
 
     def _open(self) -> aiohttp.ClientSession:
         if self._session is None:
@@ -50,33 +55,36 @@ class LoopTransport:
             self._session._retry_connection = False
         return self._session
 
-    async def request(self, call: Call) -> Answer:
+    def _url(self, call: Call) -> str:
         settings = self._settings
         authority = "localhost" if settings.socket_path else escape_host(settings.authority)
         query = f"?{encode_query(call.query)}" if call.query else ""
-        url = f"{settings.scheme}://{authority}{settings.prefix}{escape_path(call.path)}{query}"
-        timeout = aiohttp.ClientTimeout(total=call.timeout_s, sock_connect=CONNECT_S)
-        try:
-            async with self._open().request(
-                call.method, URL(url, encoded=True), data=call.body, timeout=timeout,
-                server_hostname=settings.tls_server_name or None,
-            ) as response:  # fmt: skip
-                headers = {name.lower(): value for name, value in response.headers.items()}
-                return Answer(response.status, headers, await response.read())
-        except aiohttp.ServerTimeoutError as error:
-            raise RequestError(f'{call.method.title()} "{url}": dial tcp: i/o timeout') from error
-        except TimeoutError as error:
-            raise RequestError(
-                f'{call.method.title()} "{url}": no answer in {call.timeout_s:g} s', sent=True
-            ) from error
-        except aiohttp.ClientConnectorError as error:
-            reason = "connect: connection refused" if isinstance(error.os_error, ConnectionRefusedError) else error
-            failure = RequestError(f'{call.method.title()} "{url}": {reason}', refused=True)
-            raise with_remedy(failure, settings) from error
-        except (aiohttp.ClientError, OSError) as error:
-            raise RequestError(f'{call.method.title()} "{url}": {error}', sent=True) from error
-        except ValueError as error:  # such as a port out of range
-            raise SettingsError(f"{url}: {error}") from error
+        return f"{settings.scheme}://{authority}{settings.prefix}{escape_path(call.path)}{query}"
+
+    async def _send(self, call: Call, url: str, total_s: float | None, headers: Query = ()) -> aiohttp.ClientResponse:
+        return await self._open().request(
+            call.method, URL(url, encoded=True), data=call.body, headers=headers,
+            timeout=aiohttp.ClientTimeout(total=total_s, sock_connect=CONNECT_S),
+            server_hostname=self._settings.tls_server_name or None,
+        )  # fmt: skip
+
+    async def request(self, call: Call) -> Answer:
+        url = self._url(call)
+        with _client_errors(call.method, url, call.timeout_s, self._settings):
+            async with await self._send(call, url, call.timeout_s) as response:
+                return _answer(response, await response.read())
+
+    async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> LoopStream:
+        if address:
+            if address not in self._others:
+                self._others[address] = LoopTransport(self._settings.at(address))
+            return await self._others[address].open(call, headers, "", silence_s)
+        url = self._url(call)
+        with _client_errors(call.method, url, call.timeout_s, self._settings):
+            async with asyncio.timeout(call.timeout_s):
+                response = await self._send(call, url, None, [*headers, ("Accept-Encoding", "identity")])
+                head = _answer(response, b"" if response.status == 200 else await response.read())
+        return LoopStream(url, head, response, silence_s, self._settings)
 
     async def pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -85,9 +93,57 @@ class LoopTransport:
         return TaskHelper(work(self))
 
     async def close(self) -> None:
+        while self._others:
+            await self._others.popitem()[1].close()
         if self._session is not None:
             await self._session.close()
             self._session = None
+
+
+class LoopStream:
+    """aiohttp stops reading from the socket while its buffer is full, so a slow consumer holds the agent back."""
+
+    def __init__(
+        self, url: str, head: Answer, response: aiohttp.ClientResponse, silence_s: float, settings: Settings
+    ) -> None:
+        self.url = url
+        self.head = head
+        self._response = response
+        self._silence_s = silence_s
+        self._settings = settings
+
+    async def read(self) -> bytes | None:
+        with _client_errors(self._response.method, self.url, self._silence_s, self._settings):
+            async with asyncio.timeout(self._silence_s):
+                return await self._response.content.read(READ_SIZE) or None
+
+    def close(self) -> None:
+        self._response.close()
+
+    abort = close
+
+
+def _answer(response: aiohttp.ClientResponse, body: bytes) -> Answer:
+    return Answer(response.status, {name.lower(): value for name, value in response.headers.items()}, body)
+
+
+@contextmanager
+def _client_errors(method: str, url: str, timeout_s: float, settings: Settings) -> Iterator[None]:
+    """Turns aiohttp's errors into the client's."""
+    request = f'{method.title()} "{url}"'
+    try:
+        yield
+    except aiohttp.ServerTimeoutError as error:
+        raise RequestError(f"{request}: dial tcp: i/o timeout") from error
+    except TimeoutError as error:
+        raise RequestError(f"{request}: no answer in {timeout_s:g} s", sent=True) from error
+    except aiohttp.ClientConnectorError as error:
+        reason = "connect: connection refused" if isinstance(error.os_error, ConnectionRefusedError) else error
+        raise with_remedy(RequestError(f"{request}: {reason}", refused=True), settings) from error
+    except (aiohttp.ClientError, HttpProcessingError, OSError) as error:
+        raise RequestError(f"{request}: {error}", sent=True) from error
+    except ValueError as error:  # such as a port out of range
+        raise SettingsError(f"{url}: {error}") from error
 
 
 async def _before_redirect(_session: object, _context: object, redirect: aiohttp.TraceRequestRedirectParams) -> None:

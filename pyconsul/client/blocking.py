@@ -7,7 +7,7 @@ arguments, which run in the calling thread.
 from __future__ import annotations
 
 import functools
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from pyconsul.client.acl import AsyncAcl
@@ -47,20 +47,26 @@ class Iterates(Generic[P, T]):
     def __init__(self, operation: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> None:
         self._operation = operation
 
-    def __get__(self, instance: Any, owner: type) -> Callable[P, Iterator[T]]:
+    def __get__(self, instance: Any, owner: type) -> Callable[P, Generator[T, None, None]]:
         if instance is None:
             return self  # type: ignore[return-value]
 
         @functools.wraps(self._operation)
-        def call(*args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-            found = self._operation(instance._twin, *args, **kwargs)
-            while True:
-                try:
-                    yield run(found.__anext__())
-                except StopAsyncIteration:
-                    return
+        def call(*args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+            return _iterate(self._operation(instance._twin, *args, **kwargs))
 
         return call
+
+
+def _iterate(found: AsyncIterator[T]) -> Generator[T, None, None]:
+    try:
+        while True:
+            yield run(found.__anext__())
+    except StopAsyncIteration:
+        return
+    finally:
+        if isinstance(found, AsyncGenerator):
+            run(found.aclose())
 
 
 class Kv:
@@ -205,6 +211,7 @@ class Client:
 
     close = Blocks(AsyncClient.close)
     transaction = Blocks(AsyncClient.transaction)
+    follow = Iterates(AsyncClient.follow)
     fire = Blocks(AsyncClient.fire)
     events = Iterates(AsyncClient.events)
     nodes = Blocks(AsyncClient.nodes)

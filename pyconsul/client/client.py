@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from base64 import b64decode
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from typing import Any
 
 from pyconsul.client.acl import AsyncAcl
@@ -17,6 +17,7 @@ from pyconsul.client.locks import AsyncLock, AsyncSemaphore
 from pyconsul.client.requests import Requests, encode
 from pyconsul.client.services import AsyncServices
 from pyconsul.client.sessions import TTL_S, AsyncSession
+from pyconsul.client.streams import StreamEvent, Streams, event_of
 from pyconsul.client.transport import Query, Transport
 from pyconsul.client.txn import Operation, transact
 
@@ -33,6 +34,10 @@ def settings_of(
     files = {"ca-file": ca_file, "client-cert": client_cert, "client-key": client_key or client_cert}
     flags = {"http-addr": address, "token": token, **{flag: str(name) for flag, name in files.items()}}
     return resolve(os.environ, flags)
+
+
+def _several(names: str | Sequence[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
 
 
 class AsyncClient:
@@ -65,6 +70,7 @@ class AsyncClient:
             transport = LoopTransport(settings_of(address, token, ca_file, client_cert, client_key))
         self._transport = transport
         self._requests = Requests(self._transport, datacenter, timeout_s, retry_s, LOGGER.warning)
+        self._streams = Streams(self._requests)
         self.kv = AsyncKv(self._requests)
         self.services = AsyncServices(self._requests)
         self.acl = AsyncAcl(self._requests)
@@ -76,6 +82,8 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
+        """Closes the connections, and ends the loops over ``follow``, also those of other threads or tasks."""
+        self._streams.close()
         await self._transport.close()
 
     def lock(
@@ -99,6 +107,25 @@ class AsyncClient:
     async def transaction(self, operations: Sequence[Operation]) -> None:
         """Applies all operations atomically, or none. Raises TransactionError."""
         await transact(self._requests, operations)
+
+    def follow(
+        self, kv: str | Sequence[str] = (), services: str | Sequence[str] = (), *, index: int = 0, stale: bool = False,
+        addresses: str | Sequence[str] = (),
+    ) -> AsyncGenerator[StreamEvent, None]:  # fmt: skip
+        """Yields the keys with the prefixes ``kv`` and the instances of ``services``, then every change, in order and
+        once. With ``index``, it yields only the changes after that index, or else a reset.
+
+        Once connected, it reconnects and resumes through outages of any length, and the logger ``pyconsul`` warns.
+        ``addresses``: further agents of the datacenter to change to, with the same token and TLS settings. ``stale``:
+        also follows a server that has no leader. Raises PermissionDenied, also when the token is revoked later, and
+        StatusError 404 if the agents are Consul or an older pyconsul.
+        """
+        query = [*(("kv", each) for each in _several(kv)), *(("service", each) for each in _several(services))]
+        if not query:
+            raise ValueError('name what to follow: kv="app/", services="web", or kv="" for all keys')
+        for address in _several(addresses):
+            Settings(address)  # a wrong one fails now, not in an outage
+        return self._streams.follow([*query, *([("stale", "")] if stale else [])], index, event_of, _several(addresses))
 
     async def fire(self, event: str, payload: Value = b"") -> None:
         """Sends a user event to all agents."""

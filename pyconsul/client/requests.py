@@ -55,7 +55,7 @@ class Requests:
         self._query = (("dc", datacenter),) if datacenter else ()
         self._datacenter = datacenter
         self._timeout_s = timeout_s
-        self._retry_s = retry_s
+        self.retry_s = retry_s
         self._warn = tell
 
     def beside(self, transport: Transport, timeout_s: float) -> Requests:
@@ -68,6 +68,11 @@ class Requests:
             for warning in dict.fromkeys(warnings):
                 self._warn(warning)
 
+    def call(self, method: str, path: str, query: Query, body: bytes | None = None, wait_s: float = 0.0) -> Call:
+        """The request with the client's datacenter and timeout."""
+        timeout_s = self._timeout_s + (wait_s + wait_s / 16 + WAIT_SLACK_S if wait_s else 0.0)
+        return Call(method, path, [*query, *self._query], body, timeout_s)
+
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
         refused: int = 0, wait_s: float = 0.0, retry_s: float | None = None, again: bool = False,
@@ -78,10 +83,9 @@ class Requests:
         """
         again = again or method == "GET"
         require_clean(path)
-        timeout_s = self._timeout_s + (wait_s + wait_s / 16 + WAIT_SLACK_S if wait_s else 0.0)
-        call = Call(method, path, [*query, *self._query], body, timeout_s)
+        call = self.call(method, path, query, body, wait_s)
         began = self.transport.now()
-        deadline = began + (self._retry_s if retry_s is None else retry_s)
+        deadline = began + (self.retry_s if retry_s is None else retry_s)
         pause_s, warned = PAUSE_FIRST_S, False
         while True:
             error: ClientError
@@ -92,7 +96,7 @@ class Requests:
                 error = status_error(answer)
             except RequestError as failure:
                 error = failure
-            if not _is_retryable(again, error) or self.transport.now() + pause_s > deadline:
+            if not is_retryable(again, error) or self.transport.now() + pause_s > deadline:
                 raise error
             if self._warn is not None and not warned and self.transport.now() + pause_s > began + TOLD_AFTER_S:
                 warned = True
@@ -140,7 +144,7 @@ def objects(answer: Answer) -> Sequence[dict[str, Any]]:
     return [] if answer.status == MISSING else answer.json_objects()
 
 
-def _is_retryable(again: bool, error: ClientError) -> bool:
+def is_retryable(again: bool, error: ClientError) -> bool:
     if isinstance(error, RequestError):
         return again or not error.sent
     if isinstance(error, StatusError):

@@ -75,10 +75,10 @@ def _health_request(name: str, tag: str, passing: bool) -> tuple[str, list[tuple
 
 
 def _instances(rows: Sequence[dict[str, Any]]) -> list[Instance]:
-    return [_instance(row["Service"], row["Node"], row["Checks"]) for row in rows]
+    return [instance_of(row["Service"], row["Node"], row["Checks"]) for row in rows]
 
 
-def _instance(service: dict[str, Any], node: dict[str, Any], checks: Sequence[dict[str, Any]]) -> Instance:
+def instance_of(service: dict[str, Any], node: dict[str, Any], checks: Sequence[dict[str, Any]]) -> Instance:
     worst = max((check["Status"] for check in checks), key=("passing", "warning", "critical").index, default="passing")
     return Instance(
         service["ID"], service["Service"], service["Address"] or node["Address"], service.get("Port", 0), node["Node"],

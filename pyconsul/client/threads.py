@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import threading
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from typing import TypeVar
 
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import RequestError
 from pyconsul.client.remedies import with_remedy
-from pyconsul.client.transport import Call, Transport, now
+from pyconsul.client.transport import Call, Query, Transport, now
 
 T = TypeVar("T")
 
@@ -71,6 +71,18 @@ class ThreadTransport:
             self._busy.discard(client)
             self._idle.append(client)
 
+    async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> ThreadStream:
+        own = self._connect()
+        client = Client(own.settings.at(address) if address else own.settings, own.query, own.read_query)
+        client.timeout_s = call.timeout_s
+        try:
+            return ThreadStream(client, call, *client.open(call.method, call.path, call.query, headers, silence_s))
+        except BaseException as error:
+            client.close()
+            if isinstance(error, RequestError):
+                with_remedy(error, client.settings)
+            raise
+
     async def pause(self, seconds: float) -> None:
         if self._stopped.wait(seconds):
             raise Stopped
@@ -92,6 +104,23 @@ def _close_all(clients: list[Client]) -> None:
     with suppress(IndexError):
         while True:
             clients.pop().close()
+
+
+class ThreadStream:
+    def __init__(self, client: Client, call: Call, head: Answer, chunks: Iterator[bytes]) -> None:
+        self.url = client.url(call.path, call.query)
+        self.head = head
+        self._client = client
+        self._chunks = chunks
+
+    async def read(self) -> bytes | None:
+        return next(self._chunks, None)
+
+    def abort(self) -> None:
+        self._client.abort()
+
+    def close(self) -> None:
+        self._client.close()
 
 
 class ThreadHelper:

@@ -1,4 +1,4 @@
-"""The interface between the operations and IO: requests, sleeps and background tasks.
+"""The interface between the operations and IO: requests, streams, sleeps and background tasks.
 
 An event loop runs the operations as ordinary coroutines (``aio``). In the blocking client, no method of the transport
 ever suspends, so an operation completes in the calling thread (``threads``).
@@ -31,6 +31,21 @@ class Call(NamedTuple):
     timeout_s: float
 
 
+class Stream(Protocol):
+    """A response whose body is read as it arrives. ``head`` has the body only if the status is not 200."""
+
+    url: str
+    head: Answer
+
+    async def read(self) -> bytes | None:
+        """The next chunk; None at the end. Raises RequestError."""
+
+    def abort(self) -> None:
+        """Ends a read in progress. For another task or thread."""
+
+    def close(self) -> None: ...
+
+
 class Helper(Protocol):
     """A background task or thread."""
 
@@ -44,6 +59,12 @@ class Transport(Protocol):
 
     async def request(self, call: Call) -> Answer:
         """Raises RequestError when there is no response; any status is returned."""
+
+    async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> Stream:
+        """Like ``request``, but the call's timeout is for the head, and ``silence_s`` for each read after it.
+
+        ``address``: of another agent, or empty.
+        """
 
     async def pause(self, seconds: float) -> None: ...
 

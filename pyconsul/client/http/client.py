@@ -175,17 +175,35 @@ class Client:
 
         Raises RequestError, StatusError; the latter before the first chunk.
         """
-        query = self._whole_query(method, query)
         try:
-            connection, status, headers = self._start(method, self._target(path, query), None)
-            if status != 200:
-                raise StatusError(status, b"".join(connection.body(method, status, headers)))
+            head, chunks = self.open(method, path, query, silence_s=self.timeout_s)
+            head.expect_ok()
             yield b""
-            yield from connection.body(method, status, headers)
-        except Failure as failure:
-            raise request_error(method, self.url(path, query), failure) from failure
+            yield from chunks
         finally:
             self.close()
+
+    def open(
+        self, method: str, path: str, query: Query = (), headers: Query = (), silence_s: float | None = None
+    ) -> tuple[Answer, Iterator[bytes]]:
+        """The response, with a body only if its status is not 200, and the chunks of its body otherwise. Both raise
+        RequestError. ``silence_s``: the socket timeout after the head.
+        """
+        query = self._whole_query(method, query)
+
+        def chunks() -> Iterator[bytes]:
+            try:
+                yield from connection.body(method, status, received)
+            except Failure as failure:
+                raise request_error(method, self.url(path, query), failure) from failure
+
+        try:
+            connection, status, received = self._start(method, self._target(path, query), None, headers)
+        except Failure as failure:
+            raise request_error(method, self.url(path, query), failure) from failure
+        connection.set_timeout(silence_s)
+        body = chunks()
+        return Answer(status, received, b"" if status == 200 else b"".join(body)), body
 
     def _target(self, path: str, query: Query) -> str:
         escaped = self.settings.prefix + escape_path(path)
@@ -194,8 +212,10 @@ class Client:
     def _whole_query(self, method: str, query: Query) -> Query:
         return [*query, *self.query, *(self.read_query if method == "GET" else ())]
 
-    def _start(self, method: str, target: str, body: Body | None) -> tuple[Connection, int, dict[str, str]]:
-        head = self._head(method, target, body)
+    def _start(
+        self, method: str, target: str, body: Body | None, headers: Query = ()
+    ) -> tuple[Connection, int, dict[str, str]]:
+        head = self._head(method, target, body, headers)
         reused = self._connection
         if reused is not None and reused.idle() and not self._aborted:
             reused.set_timeout(self.timeout_s)
@@ -218,10 +238,11 @@ class Client:
         status, headers = connection.head()
         return connection, status, headers
 
-    def _head(self, method: str, target: str, body: Body | None) -> bytes:
+    def _head(self, method: str, target: str, body: Body | None, headers: Query) -> bytes:
         settings = self.settings
         host = "localhost" if settings.socket_path else escape_host(settings.authority)
         lines = [f"{method} {target} HTTP/1.1", f"Host: {host}", "User-Agent: pyconsul"]
+        lines += [f"{name}: {value}" for name, value in headers]
         if settings.token:
             lines.append(f"X-Consul-Token: {settings.token}")
         if settings.auth:

@@ -54,6 +54,15 @@ class Settings:
         self.socket_path = ""
         self._set_address(address)
 
+    def at(self, address: str) -> Settings:
+        """The same credentials for another agent. HTTPS stays HTTPS. Raises SettingsError."""
+        from copy import copy
+
+        other = copy(self)
+        other.socket_path = ""
+        other._set_address(address)
+        return other
+
     def _set_address(self, address: str) -> None:
         scheme, separator, rest = address.partition("://")
         if not separator:

@@ -15,7 +15,7 @@ from pyconsul.client.kv import AsyncKv
 from pyconsul.client.locks import LOCK_FLAGS, AsyncLock
 from pyconsul.client.requests import PermissionDenied, Requests
 from pyconsul.client.threads import run
-from pyconsul.client.transport import Call, Helper, Transport
+from pyconsul.client.transport import Call, Helper, Query, Stream, Transport
 
 TRUE = Answer(200, {"x-consul-index": "5"}, b"true")
 NO_LEADER = Answer(500, {}, b"No cluster leader")
@@ -44,6 +44,9 @@ class Script:
         if isinstance(answer, RequestError):
             raise answer
         return answer
+
+    async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> Stream:
+        raise NotImplementedError
 
     async def pause(self, seconds: float) -> None:
         self.time += seconds

@@ -1,0 +1,199 @@
+"""Follows ``/v1/stream``: its events as records, across reconnects and from one agent to the next."""
+
+from __future__ import annotations
+
+import json
+import math
+import random
+from collections.abc import AsyncGenerator, Callable, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import AnswerError, RequestError, StatusError
+from pyconsul.client.kv import Change, entry_of
+from pyconsul.client.remedies import with_notes
+from pyconsul.client.requests import MISSING, PAUSE_FIRST_S, PAUSE_MAX_S, Requests, is_retryable, status_error
+from pyconsul.client.services import Instance, instance_of
+from pyconsul.client.sse import Message, Parser
+from pyconsul.client.transport import Call, Query, Stream
+
+T = TypeVar("T")
+Decode = Callable[[str, dict[str, Any]], T]
+"""Takes the type of an event and its data."""
+
+SILENCE_S = 25.0
+"""Agents send a heartbeat every 10 s. A connection that is silent for this long counts as lost."""
+EVENT_STREAM = "text/event-stream"
+KINDS = (b"snapshot", b"end-of-snapshot", b"change", b"reset")
+NO_STREAM = (
+    b"this agent or its server, Consul or an older pyconsul, has no /v1/stream. Upgrade it, or use a watch, which "
+    b"may skip values"
+)
+
+
+class InstanceChange(NamedTuple):
+    """``node`` and ``id`` identify an instance. ``instance`` is None when it was deregistered."""
+
+    service: str
+    node: str
+    id: str
+    instance: Instance | None
+
+
+class StreamEvent(NamedTuple):
+    """An event of ``follow``. ``kind``: ``snapshot`` (a part of the current state), ``end-of-snapshot``, ``change``
+    (one write or transaction), or ``reset`` (discard all you have, for this ``reason``; a snapshot follows).
+
+    ``index``: where a later ``follow`` can continue; 0 until a snapshot is complete. Apply ``keys`` and
+    ``instances`` in their order.
+    """
+
+    kind: str
+    index: int  # type: ignore[assignment]  # hides the method of tuples
+    keys: list[Change]
+    instances: list[InstanceChange]
+    reason: str = ""
+
+
+def event_of(kind: str, data: dict[str, Any]) -> StreamEvent:
+    event = StreamEvent(kind, index_of(kind, data), [], [], data.get("Reason", ""))
+    for change in data.get("Changes") or ():
+        put = change["Op"] == "put"
+        if not put and change["Op"] != "delete":
+            continue
+        if pair := change.get("KV"):
+            event.keys.append(Change(pair["Key"], entry_of(pair) if put else None))
+        elif row := change.get("Instance"):
+            service, node = row["Service"], row["Node"]
+            instance = instance_of(service, node, row["Checks"]) if put else None
+            event.instances.append(InstanceChange(service["Service"], node["Node"], service["ID"], instance))
+    return event
+
+
+def index_of(kind: str, data: dict[str, Any]) -> int:
+    """The index after which a stream can continue once this event is applied; 0 within a snapshot."""
+    return int(data["Index"]) if kind in ("change", "end-of-snapshot") else 0
+
+
+def decoded(message: Message, decode: Decode[T]) -> T | None:
+    """None for heartbeats and unknown events. Raises StatusError for ``end``, and AnswerError."""
+    if message.id is not None and not message.id.isdigit():
+        raise AnswerError(f"the id of an event is not an index: {message.id[:40]!r}")
+    if message.data is None or message.event not in (*KINDS, b"end"):
+        return None
+    kind = message.event.decode()
+    try:
+        data = json.loads(message.data)
+        if kind == "end":
+            raise status_error(Answer(int(data["Status"]), {}, data["Error"].encode()))
+        return decode(kind, data)
+    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError) as error:
+        raise AnswerError(f"the stream has a malformed {kind} event: {error!r}") from error
+
+
+class Streams:
+    """The streams of one client."""
+
+    def __init__(self, requests: Requests) -> None:
+        self._requests = requests
+        self._open: set[Stream] = set()
+        self._closings = 0
+
+    def close(self) -> None:
+        """Ends the iterators that exist now. Also for another thread or a signal handler."""
+        self._closings += 1
+        for stream in list(self._open):
+            stream.abort()
+
+    def follow(
+        self, query: Query, index: int, decode: Decode[T], addresses: Sequence[str] = ()
+    ) -> AsyncGenerator[T, None]:
+        """``addresses``: of further agents, beside the transport's own."""
+        closings = self._closings
+        call = self._requests.call("GET", "/v1/stream", query)
+        return self._events(call, str(index) if index else "", decode, addresses, lambda: self._closings != closings)
+
+    async def _events(
+        self, call: Call, last_id: str, decode: Decode[T], addresses: Sequence[str], closed: Callable[[], bool]
+    ) -> AsyncGenerator[T, None]:
+        retry = _Retry(self._requests, ["", *addresses])
+        while not closed():
+            try:
+                headers = [("Accept", EVENT_STREAM), *([("Last-Event-ID", last_id)] if last_id else [])]
+                stream = await self._requests.transport.open(call, headers, retry.address, SILENCE_S)
+                self._open.add(stream)
+                try:
+                    _require_events(stream.head)
+                    retry.connected(stream.url)
+                    parser = Parser()
+                    while not closed() and (chunk := await stream.read()) is not None:
+                        for message in parser.feed(chunk):
+                            if closed():
+                                return
+                            event = decoded(message, decode)
+                            last_id = last_id if message.id is None else message.id.decode()
+                            if event is not None:
+                                yield event
+                    raise RequestError(f'Get "{stream.url}": the agent ended the stream', sent=True)
+                finally:
+                    self._open.discard(stream)
+                    stream.close()
+            except (RequestError, StatusError) as error:
+                if not closed():
+                    await retry.failed(error)
+
+
+def _require_events(head: Answer) -> None:
+    if head.status != 200:
+        raise StatusError(MISSING, NO_STREAM) if head.status == MISSING else status_error(head)
+    if not head.headers.get("content-type", "").lower().startswith(EVENT_STREAM):
+        raise AnswerError("the answer is not a stream of events: is this an agent's HTTP address?")
+
+
+class _Retry:
+    """Where and when to connect again: to each address in turn, at once in the first round, then with backoff."""
+
+    def __init__(self, requests: Requests, addresses: Sequence[str]) -> None:
+        self._requests = requests
+        self._addresses = list(dict.fromkeys(addresses))
+        self._now = requests.transport.now
+        self._deadline = self._now() + requests.retry_s
+        """For the first connection. After that, there is none."""
+        self._connected_at = math.inf
+        self._failures = 0
+        self._pause_s = PAUSE_FIRST_S
+        self._without_stream: set[str] = set()
+        self._logged: set[tuple[str, int]] = set()
+        """The failures of this outage, by address and kind."""
+
+    @property
+    def address(self) -> str:
+        return self._addresses[0]
+
+    def connected(self, url: str) -> None:
+        if self._logged:
+            self._requests.warn([f"Connected to {url}"])
+        self._logged.clear()
+        self._without_stream.clear()
+        self._connected_at, self._deadline = self._now(), math.inf
+
+    async def failed(self, error: RequestError | StatusError) -> None:
+        """Returns when it is time for the next attempt. Raises the error if there is to be none."""
+        if self._now() - self._connected_at >= PAUSE_MAX_S:  # streams that end at once do not reset the backoff
+            self._failures, self._pause_s = 0, PAUSE_FIRST_S
+        self._connected_at = math.inf
+        self._failures += 1
+        address, count = self.address, len(self._addresses)
+        kind = error.code if isinstance(error, StatusError) else error.refused
+        if kind == MISSING:  # during an upgrade, another agent may have the endpoint
+            self._without_stream.add(address)
+        mendable = len(self._without_stream) < count if kind == MISSING else is_retryable(True, error)
+        if not mendable or (self._failures >= count and self._now() >= self._deadline):
+            raise error
+        if (address, kind) not in self._logged:
+            self._logged.add((address, kind))
+            self._requests.warn([f"{with_notes(error)}. Trying again"])
+        self._addresses.append(self._addresses.pop(0))
+        if self._failures > count:
+            await self._requests.transport.pause(self._pause_s * random.uniform(0.5, 1.0))
+            self._pause_s = min(PAUSE_MAX_S, 2 * self._pause_s)
