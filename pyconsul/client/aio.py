@@ -12,7 +12,7 @@ from yarl import URL
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import RequestError, SettingsError
-from pyconsul.client.http.http1 import READ_SIZE
+from pyconsul.client.http.http1 import HEAD_SIZE_MAX, READ_SIZE
 from pyconsul.client.http.redirects import require_followable
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.http.tls import context
@@ -50,7 +50,9 @@ class LoopTransport:
                 headers["Authorization"] = settings.authorization
             hooks = aiohttp.TraceConfig()
             hooks.on_request_redirect.append(_before_redirect)
-            self._session = aiohttp.ClientSession(connector=connector, headers=headers, trace_configs=[hooks])
+            self._session = aiohttp.ClientSession(
+                connector=connector, headers=headers, trace_configs=[hooks], max_field_size=HEAD_SIZE_MAX
+            )
             # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
             self._session._retry_connection = False
         return self._session

@@ -85,6 +85,8 @@ class Kv:
     delete_all = Blocks(AsyncKv.delete_all)
     list = Blocks(AsyncKv.list)
     keys = Blocks(AsyncKv.keys)
+    iter_entries = Iterates(AsyncKv.iter_entries)
+    iter_keys = Iterates(AsyncKv.iter_keys)
     history = Blocks(AsyncKv.history)
     plan_undo = Blocks(AsyncKv.plan_undo)
     undo = Blocks(AsyncKv.undo)

@@ -7,11 +7,13 @@ from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
 from pyconsul.client.http.client import Answer
-from pyconsul.client.http.errors import StatusError
+from pyconsul.client.http.errors import AnswerError, StatusError
 from pyconsul.client.requests import MISSING, Requests, objects, status_error
 from pyconsul.client.transport import Query
 
 Value = bytes | str
+
+PAGE_SIZE = 1000
 
 CANNOT_ERASE = (
     b"this agent, Consul or an older pyconsul, cannot delete and forget in one step. Nothing was deleted. Delete "
@@ -206,11 +208,47 @@ class AsyncKv:
 
     async def keys(self, prefix: str = "", separator: str = "", *, stale: bool = False) -> Names:
         """Keys without their values. With a separator, keys that continue after it are listed once, up to it."""
-        query = [("keys", ""), *_query(stale)]
-        if separator:
-            query.append(("separator", separator))
-        response = await self._requests.read(f"/v1/kv/{prefix}", query)
-        return [] if response.status == 404 else response.json_strings()
+        return _names(await self._requests.read(f"/v1/kv/{prefix}", _keys_query(separator, stale)))
+
+    async def iter_entries(
+        self, prefix: str = "", *, after: str = "", page_size: int = PAGE_SIZE, stale: bool = False
+    ) -> AsyncIterator[Entry]:
+        """Yields the entries of ``list`` that sort after the key ``after``, reading ``page_size`` at a time.
+
+        ``list`` is one consistent read; this is one for each page. A key that exists all the time comes exactly once;
+        one that is created or deleted meanwhile, at most once. Consul and older servers send all as one page.
+        """
+        async for response, passed in self._pages(prefix, [("recurse", ""), *_query(stale)], after, page_size):
+            for entry in _entries(response):
+                if _may_follow(entry.key, passed):
+                    yield entry
+
+    async def iter_keys(
+        self, prefix: str = "", separator: str = "", *, after: str = "", page_size: int = PAGE_SIZE, stale: bool = False
+    ) -> AsyncIterator[str]:
+        """Yields the names of ``keys``, in pages as ``iter_entries`` does."""
+        async for response, passed in self._pages(prefix, _keys_query(separator, stale), after, page_size):
+            for name in _names(response):
+                if _may_follow(name, passed):
+                    yield name
+
+    async def _pages(self, prefix: str, query: Query, after: str, size: int) -> AsyncIterator[tuple[Answer, bytes]]:
+        """Yields each response with its ``after``: one of Consul or an older server also has the keys up to that."""
+        from urllib.parse import unquote_to_bytes
+
+        if size < 1:
+            raise ValueError(f"page_size must be at least 1, not {size}")
+        passed = after.encode("utf-8", "surrogateescape")
+        while True:
+            page = ("page-size", str(size)), ("after", passed.decode("utf-8", "surrogateescape"))
+            response = await self._requests.read(f"/v1/kv/{prefix}", (*query, *page))
+            following = unquote_to_bytes(response.headers.get("x-consul-next-after", ""))
+            if following and following <= passed:
+                raise AnswerError(f"the page after {passed!r} ends with {following!r}: does a proxy ignore the query?")
+            yield response, passed
+            if not following:
+                return
+            passed = following
 
     async def watch(self, prefix: str = "") -> AsyncIterator[Change]:
         """Yields every existing key, then each change, forever.
@@ -237,6 +275,21 @@ def _path(key: str) -> str:
 
 def _query(stale: bool) -> tuple[tuple[str, str], ...]:
     return (("stale", ""),) if stale else ()
+
+
+def _keys_query(separator: str, stale: bool) -> Query:
+    return [("keys", ""), *_query(stale), *([("separator", separator)] if separator else [])]
+
+
+def _names(response: Answer) -> Names:
+    return [] if response.status == MISSING else response.json_strings()
+
+
+def _may_follow(name: str, key: bytes) -> bool:
+    """Whether the name may sort after the key. In JSON, U+FFFD stands for any byte that is not UTF-8."""
+    known, unknown, _ = name.partition("\ufffd")
+    begin = known.encode()
+    return begin > key or (bool(unknown) and key.startswith(begin))
 
 
 def _is_true(response: Answer) -> bool:
