@@ -46,6 +46,12 @@ class Page:
                 start = None if self.more else self._following(names[-1])
                 yield self._size - room
 
+    def take(self) -> Iterator[bytes]:
+        """Consumes the names. Each batch is released once it is passed: freeing a million at once would take long."""
+        self.parts.reverse()
+        while self.parts:
+            yield from self.parts.pop()
+
     def _names(self, keys: Names, at: int, end: int, count: int) -> Names:
         """Up to ``count`` names for ``keys[at:end]``."""
         if not self._separator:

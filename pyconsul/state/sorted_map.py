@@ -16,6 +16,7 @@ V = TypeVar("V")
 Names = tuple[bytes, ...]
 
 BLOCK_MAX = 1024
+GROUP_BLOCKS = 32
 _newest_of = attrgetter("newest")
 
 
@@ -157,13 +158,17 @@ class SortedMap(Generic[V]):
     """``index_of`` returns the Raft index of a value. ``put`` must be called with increasing indexes.
 
     Block i has the names from ``_bounds[i]`` up to ``_bounds[i + 1]``. There is always one block.
+
+    ``_newest_of_group`` caches the largest index in each run of ``GROUP_BLOCKS`` blocks, by the run's number. A change
+    of a block drops its entry; adding or removing a block drops all.
     """
 
-    __slots__ = ("_blocks", "_bounds", "_index_of", "_size")
+    __slots__ = ("_blocks", "_bounds", "_index_of", "_newest_of_group", "_size")
 
     def __init__(self, index_of: Callable[[V], int], rows: Iterable[tuple[bytes, V]] = ()) -> None:
         """``rows`` need not be sorted; of duplicate names the last wins."""
         self._index_of = index_of
+        self._newest_of_group: dict[int, int] = {}
         found = dict(rows)
         names = sorted(found)
         half = BLOCK_MAX // 2
@@ -224,7 +229,7 @@ class SortedMap(Generic[V]):
         """Like ``put``, for a name that exists."""
         number = bisect_right(self._bounds, name) - 1
         block = self._blocks[number]
-        if block.shared:
+        if block.shared or self._newest_of_group:
             block = self._writable(number)
         block.rows[name] = value
         block.newest = self._index_of(value)
@@ -253,6 +258,7 @@ class SortedMap(Generic[V]):
         if size < BLOCK_MAX:
             return block
         following = self._split_off(block, len(rows) // 2, len(rows))
+        self._newest_of_group.clear()
         self._blocks.insert(number + 1, following)
         self._bounds.insert(number + 1, following.names[0])
         return following if name in following.rows else block
@@ -270,7 +276,9 @@ class SortedMap(Generic[V]):
             block.newest = self._newest(block.rows)
 
     def _writable(self, number: int) -> Block[V]:
-        """The block, copied first if it is shared."""
+        """The block, for changing it: copied first if it is shared."""
+        if self._newest_of_group:
+            self._newest_of_group.pop(number // GROUP_BLOCKS, None)
         block = self._blocks[number]
         if block.shared:
             block = self._blocks[number] = Block(block.rows.copy(), block.newest, block.names)
@@ -288,6 +296,7 @@ class SortedMap(Generic[V]):
 
     def _drop(self, begin: int, end: int) -> None:
         del self._blocks[begin:end], self._bounds[begin:end]
+        self._newest_of_group.clear()
         self._ensure_first_block()
 
     # Whole prefixes
@@ -306,7 +315,7 @@ class SortedMap(Generic[V]):
     def newest_under(self, prefix: bytes) -> int:
         """The largest index of a value under ``prefix``; 0 if there is none. Unlike ``under``, it copies nothing."""
         numbers, limit = self._numbers(prefix), prefix_end(prefix)
-        newest: int = max(map(_newest_of, self._blocks[numbers[0] + 1 : numbers[-1]]), default=0)
+        newest = self._newest_in(numbers[0] + 1, numbers[-1])
         for number in {numbers[0], numbers[-1]}:
             if self._blocks[number].newest > newest:
                 for _, block, begin, end in _spans(self._blocks, range(number, number + 1), prefix, limit):
@@ -314,6 +323,15 @@ class SortedMap(Generic[V]):
                     found = block.newest if end - begin == len(block) else max(map(self._index_of, values))
                     newest = max(newest, found)
         return newest
+
+    def _newest_in(self, begin: int, end: int) -> int:
+        """The largest index in these blocks; 0 if there are none."""
+        blocks, cache, size = self._blocks, self._newest_of_group, GROUP_BLOCKS
+        groups = range(-(-begin // size), end // size)
+        for group in set(groups).difference(cache):
+            cache[group] = max(map(_newest_of, blocks[group * size : (group + 1) * size]))
+        others = blocks[begin : groups.start * size] + blocks[groups.stop * size : end] if groups else blocks[begin:end]
+        return max(chain(map(cache.__getitem__, groups), map(_newest_of, others)), default=0)
 
     def remove_under(self, prefix: bytes) -> Slice[V]:
         """Removes all names that start with ``prefix``, and returns them."""
@@ -336,6 +354,7 @@ class SortedMap(Generic[V]):
         """Undoes ``remove_under``. All names must be as they were directly after it."""
         if not removed.blocks:
             return
+        self._newest_of_group.clear()
         first, *others = removed.blocks
         gap = bisect_right(self._bounds, first.names[0])
         if gap < len(self._bounds) and self._bounds[gap] <= removed.blocks[-1].names[-1]:

@@ -6,7 +6,6 @@ Pages are neither cached nor shared between blocking queries: each costs little.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Coroutine, Iterable
-from itertools import chain
 from typing import Any
 from urllib.parse import quote_from_bytes
 
@@ -92,13 +91,13 @@ class PageQuery:
 
     def _response(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:
         call, body_format = self._call, self._call.body_format
-        names, count = chain.from_iterable(page.parts), sum(map(len, page.parts))
+        if page.more:
+            head += next_head(page.parts[-1][-1])
+        count, names = sum(map(len, page.parts)), page.take()
         if "keys" in call.query:
             body = self._names_body(names, count) if count or not call.argument else b""
         else:
             body = entries_body(filter(None, map(rows.get, names)), count, body_format)
-        if page.more:
-            head += next_head(page.parts[-1][-1])
         if not isinstance(body, bytes):
             return StreamedResponse(pieces=body, head=body_format.head + head, is_json=body_format.is_json)
         return Response(200, body, body_format.head + head, body_format.is_json) if body else Response(404, b"", head)

@@ -35,6 +35,7 @@ def name_of(key: bytes, prefix: bytes, separator: bytes) -> bytes:
 @pytest.mark.parametrize("seed", range(8))
 def test_a_page_is_a_slice_of_the_sorted_list(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 4)
+    monkeypatch.setattr(sorted_map, "GROUP_BLOCKS", 2)
     chance, rows, model = random.Random(seed), SortedMap[KVEntry](attrgetter("modify_index")), dict[bytes, int]()
     for index in range(1, 200):
         prefix, separator, after, size = (
@@ -58,6 +59,6 @@ def test_a_page_is_a_slice_of_the_sorted_list(seed: int, monkeypatch: pytest.Mon
         page, searched = Page(prefix, separator, after, size, ranges), rows.copy()
         changed(chance, rows, model, index)
         counts = list(page.steps(searched))
-        assert [name for part in page.parts for name in part] == names[:size]
+        assert list(page.take()) == names[:size]
         assert page.more == (len(names) > size)
         assert max(counts, default=0) == len(names[:size])

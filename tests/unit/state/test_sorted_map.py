@@ -28,7 +28,7 @@ steps = st.lists(
 
 @pytest.fixture(autouse=True, scope="module")
 def _small_blocks() -> Iterator[None]:
-    with mock.patch.object(sorted_map, "BLOCK_MAX", 4):
+    with mock.patch.multiple(sorted_map, BLOCK_MAX=4, GROUP_BLOCKS=2):
         yield
 
 
@@ -74,6 +74,7 @@ def test_it_is_a_sorted_dict(commands: list[tuple[str, bytes]]) -> None:
         assert len(rows) == len(model) and rows.get(name) == model.get(name)
         for prefix in (b"", b"a", b"b", b"\xff", name):
             check(rows.under(prefix), under(model, prefix))
+            assert rows.newest_under(prefix) == max(under(model, prefix).values(), default=0)
     for view, expected in views:
         check(view, expected)
         assert list(view) == list(expected.values())
