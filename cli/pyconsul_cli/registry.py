@@ -71,6 +71,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "keyring": ("keyring", "List and change the keys of gossip encryption"),
     "kv delete": ("kv_delete", "Delete a key, or all keys below a prefix"),
     "kv export": ("kv_transfer", "Print a tree of keys as JSON"),
+    "kv follow": ("kv_follow", "Print the changes of keys as they happen"),
     "kv get": ("kv_get", "Print the value of a key, or many"),
     "kv history": ("kv_history", "Show who changed a key, when, and what it was"),
     "kv import": ("kv_transfer", "Write the keys of an export"),
