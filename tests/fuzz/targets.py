@@ -18,6 +18,8 @@ from pyconsul.acl.policy_lint import lint_policy
 from pyconsul.acl.rules import parse_document, rules_in
 from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.api.query import Query
+from pyconsul.client.sse import Parser
+from pyconsul.client.streams import decoded, event_of
 from pyconsul.codec import json
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.filters import Filters
@@ -375,6 +377,15 @@ def health_stream(data: bytes, turn: Turn) -> None:
     asyncio.run(read())
 
 
+def event_stream(data: bytes, turn: Turn) -> None:
+    """What an agent streams to the client library."""
+    parser = Parser()
+    for begin in range(0, len(data), PIECE):
+        for message in parser.feed(data[begin : begin + PIECE]):
+            decoded(message, event_of)
+        turn()
+
+
 def user_event(data: bytes, turn: Turn) -> None:
     """The payload of an event, for an agent with some services."""
     EventBuffer().receive(EVENT_PREFIX + "deploy", data, 1, "host-1", SERVICES)
@@ -397,6 +408,7 @@ TARGETS: dict[str, Target] = {
     "dns-question": dns_question,
     "dns-answer": dns_answer,
     "health-stream": health_stream,
+    "event-stream": event_stream,
     "user-event": user_event,
     "rpc": rpc,
     "consul-calls": _of_consul(MULTIPLEXED_CALLS),
