@@ -281,6 +281,7 @@ class ServerAgent(MemberAgent):
         super()._make_http(config)
         self.http.api.forward_dc = DatacenterForwarder(self.wan_router)
         self.http.api.remote_datacenters = self.remote_datacenters
+        self.http.api.subscribe = self._port.http.publisher.subscribe
 
     def datacenters(self) -> list[str]:
         return [self.datacenter] if self.wan is None else nearest_datacenters(self.wan, self.datacenter)

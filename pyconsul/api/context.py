@@ -114,8 +114,8 @@ class Api:
         """Forwards a call to a remote datacenter; None without WAN federation."""
         self.remote_datacenters: RemoteDatacenters | None = None
         """Queries remote datacenters, for failover, the keyring and usage."""
-        self.subscribe: Callable[[Any], Any] | None = None
-        """``Publisher.subscribe``; None except for forwarded requests."""
+        self.subscribe: Callable[..., Any] | None = None
+        """``Publisher.subscribe``; None in a client agent."""
         self.ui_handler: Callable[[Request, bytes], Response] | None = None
         self.ui_path = b"/ui/"
 

@@ -6,7 +6,7 @@ reference, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, Union, cast
@@ -15,7 +15,7 @@ from pyconsul.acl.rules import UNNAMED
 from pyconsul.api.blocking import in_task, respond_after
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON, BodyFormat
-from pyconsul.api.call import AccessRules, Call, Guard
+from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.guards import ResourceName, guard_for
@@ -88,6 +88,13 @@ class Endpoint(AccessRules):
 
     consistency = False
     """The read options are parsed: consistency mode, ``index`` and ``wait``."""
+
+    media_type = "application/json"
+    """Of a successful response."""
+
+    own_parameters: Mapping[str, tuple[Schema, str]] = EMPTY_MAP
+    headers: Mapping[str, tuple[Schema, str]] = EMPTY_MAP
+    """For the OpenAPI description: parameters that mean something else than in ``schemas.PARAMETERS``, and headers."""
 
     metric_labels = ("", "")
     """The method and the path, as labels of metrics."""

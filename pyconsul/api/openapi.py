@@ -81,8 +81,10 @@ def _operation(group: str, method: str, route: Route, endpoint: Endpoint) -> dic
             }
         )
     for name in endpoint.parameters:
-        schema, text = PARAMETERS[name]
+        schema, text = endpoint.own_parameters.get(name) or PARAMETERS[name]
         parameters.append({"name": name, "in": "query", "description": text, "schema": schema})
+    for name, (schema, text) in endpoint.headers.items():
+        parameters.append({"name": name, "in": "header", "description": text, "schema": schema})
     path = route.path.decode().removeprefix("/v1").lstrip("/")
     words = (
         path + (f"by/{route.argument}" if route.argument in IN_OPERATION_ID else "") + route.ending.decode().lstrip("/")
@@ -105,7 +107,7 @@ def _responses(endpoint: Endpoint) -> dict[str, Any]:
     """The possible responses of an endpoint. Error messages are plain text."""
     responses: dict[str, Any] = {"200": {"description": "Done"}}
     if endpoint.response_schema is not None:
-        responses["200"]["content"] = {"application/json": {"schema": endpoint.response_schema}}
+        responses["200"]["content"] = {endpoint.media_type: {"schema": endpoint.response_schema}}
     if endpoint.text:
         responses["200"]["content"]["text/plain"] = {"schema": {}}
     for status, text in endpoint.statuses.items():

@@ -1,6 +1,6 @@
 """Delivers the change feed to subscribers, in time slices (docs/design/change-feed.md).
 
-A subscription has a position in its topic's buffer, and no queue, task or timer of its own. Whatever concerns it puts
+A subscription has a position in the feed, and no queue, task or timer of its own. Whatever concerns it puts
 it into the publisher's queue. When its turn comes, its token is checked, and it gets what it lacks in one write.
 """
 
@@ -8,19 +8,22 @@ from __future__ import annotations
 
 import asyncio
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterator
 from functools import partial
+from typing import Any, cast
 
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import UNCHECKED
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.event_encoder import Encoded, EventEncoder
-from pyconsul.api.subscriber import ResetError, Subscriber
+from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL
-from pyconsul.state.feed import ChangeFeed, Event, Source, Topic
+from pyconsul.state.feed import Event, Feed, ItemTopic, Topic
+from pyconsul.state.store import Store
 from pyconsul.state.watch import Handle
 from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import TimeSlices
@@ -71,12 +74,12 @@ class _Group:
 class _Audience(_Group):
     """The subscriptions of one topic."""
 
-    __slots__ = ("feed", "topic")
+    __slots__ = ("feed",)
 
-    def __init__(self, clock: Clock, feed: ChangeFeed, source: Source) -> None:
+    def __init__(self, clock: Clock, feed: Feed[Any], topic: Topic) -> None:
         super().__init__(clock)
         self.feed = feed
-        self.topic = feed.follow(source, self.wake)
+        topic.listeners.append(self.wake)
 
 
 class Publisher:
@@ -101,9 +104,9 @@ class Publisher:
     def __len__(self) -> int:
         return len(self._all.members)
 
-    def subscribe(self, subscriber: Subscriber) -> Subscription:
-        """Nothing is written or ended before it returns."""
-        subscription = Subscription(self, subscriber)
+    def subscribe(self, subscriber: Subscriber, kind: type[Subscription] | None = None) -> Subscription:
+        """Nothing is written or ended before it returns. The default ``kind`` is ``ItemSubscription``."""
+        subscription = (kind or ItemSubscription)(self, subscriber)
         if not self._all.members:
             self._watch_acls()
             self.api.metrics.watchers.add(self._report)
@@ -142,18 +145,14 @@ class Publisher:
         else:
             self.encoder.drop_unfinished()
 
-    def join(self, subscription: Subscription, source: Source) -> Topic:
-        feed = self.api.consensus.store.watches.feed
-        topic = feed.topics[source.kind].get(source.name)
-        audience = None if topic is None else self._audiences.get(topic)
+    def join(self, subscription: Subscription, feed: Feed[Any], topic: Topic) -> None:
+        audience = self._audiences.get(topic)
         if audience is None:
-            audience = _Audience(self.api.clock, feed, source)
-            self._audiences[audience.topic] = audience
+            audience = self._audiences[topic] = _Audience(self.api.clock, feed, topic)
         audience.members[subscription] = None
-        return audience.topic
 
-    def leave(self, subscription: Subscription, topic: Topic | None) -> None:
-        if topic is not None:
+    def leave(self, subscription: Subscription, topics: tuple[Topic, ...]) -> None:
+        for topic in topics:
             audience = self._audiences[topic]
             del audience.members[subscription]
             if not audience.members:
@@ -183,19 +182,18 @@ class Publisher:
         self._tick = asyncio.get_running_loop().call_later(TICK_SECONDS, self._on_tick) if self._due else None
 
 
-class Subscription:
+class Subscription(ABC):
     """One subscriber's place in the feed. Its stream calls ``drained``, and ``cancel`` when the subscriber is gone."""
 
     __slots__ = (
-        "_access", "_acl_changes", "_ended", "_fetched", "_opening", "_position", "_publisher", "_queued", "_scope",
-        "_stalled", "_subscriber", "_topic", "_waiting",
+        "_access", "_acl_changes", "_ended", "_fetched", "_opening", "_publisher", "_queued", "_scope", "_stalled",
+        "_subscriber", "_topics", "_waiting",
     )  # fmt: skip
 
     def __init__(self, publisher: Publisher, subscriber: Subscriber) -> None:
         self._publisher = publisher
         self._subscriber = subscriber
-        self._topic: Topic | None = None
-        self._position = 0
+        self._topics: tuple[Topic, ...] = ()
         self._opening: Iterator[bytes] | None = None
         """The steps that remain before events are delivered; each yields what to write."""
         self._access = UNCHECKED
@@ -217,7 +215,7 @@ class Subscription:
     def cancel(self) -> None:
         if not self._ended:
             self._ended, self._opening = True, None
-            self._publisher.leave(self, self._topic)
+            self._publisher.leave(self, self._topics)
 
     def serve(self) -> None:
         """Does one step, and queues the subscription again if there is more to do."""
@@ -225,13 +223,12 @@ class Subscription:
         if self._ended or self._waiting:
             return
         try:
-            topic = self._topic
-            if topic is None:
+            if not self._topics:
                 self._begin()
-            elif topic.closed:
+            elif self._topics[0].closed:
                 raise ResetError(STATE_REPLACED)
-            elif self._is_authorized(topic):
-                self._deliver(topic)
+            elif self._is_authorized():
+                self._deliver()
         except Exception as error:
             self._end(error)
 
@@ -247,7 +244,7 @@ class Subscription:
     # The token
 
     def _begin(self) -> None:
-        """Authorizes the subscriber and joins its topic, unless it has to wait for the state or the token."""
+        """Authorizes the subscriber and joins its topics, unless it has to wait for the state or the token."""
         publisher, subject = self._publisher, self._subscriber.subject
         api = publisher.api
         if api.consensus.read_now(ReadMode.STALE) is None:
@@ -259,9 +256,11 @@ class Subscription:
             self._accept(api.resolve_token(self._subscriber.secret))
             subject.authorize(self._access)
         self._scope = subject.scope(self._access)
-        self._topic = publisher.join(self, subject.source(api.consensus.store))
-        self._opening = self._open(self._topic)
-        self._deliver(self._topic)
+        feed, self._topics = self._open_topics(api.consensus.store)
+        for topic in self._topics:
+            publisher.join(self, feed, topic)
+        self._opening = self._open()
+        self._deliver()
 
     def _has_token(self, prepare: Callable[[], AsyncStep | None]) -> bool:
         """Whether the token can be resolved now. If not, the subscription is woken when it can."""
@@ -277,7 +276,7 @@ class Subscription:
             if not isinstance(result, PyconsulError):
                 self.wake()
             elif not self._ended:
-                self._end(result if self._topic is None else ResetError(PERMISSIONS_CHANGED))
+                self._end(ResetError(PERMISSIONS_CHANGED) if self._topics else result)
 
         self._waiting = True
         step(done)
@@ -291,7 +290,7 @@ class Subscription:
         if due < math.inf:
             publisher.wake_at(self, due)
 
-    def _is_authorized(self, topic: Topic) -> bool:
+    def _is_authorized(self) -> bool:
         """False while the token is being fetched. Raises ResetError if its permissions are not what they were."""
         publisher, before = self._publisher, self._access
         if before is UNCHECKED:
@@ -310,7 +309,7 @@ class Subscription:
         except CallerError as error:
             raise ResetError(PERMISSIONS_CHANGED) from error
         # Permissions may have changed and changed back. An index from that time must not get these permissions' view.
-        is_behind = self._opening is not None or self._position != topic.head
+        is_behind = self._opening is not None or self._is_behind()
         if not _has_same_permissions(before, access) or (is_behind and access.index != before.index):
             raise ResetError(PERMISSIONS_CHANGED)
         self._accept(access)
@@ -318,21 +317,61 @@ class Subscription:
 
     # Delivery
 
-    def _deliver(self, topic: Topic) -> None:
+    def _deliver(self) -> None:
         stream = self._subscriber.stream
-        if self._opening is None and self._position < topic.first:
-            raise ResetError(TOO_SLOW)
         if stream.unsent_bytes:
             self._stalled = True
             return
-        data = self._next_events(topic) if self._opening is None else next(self._opening)
+        data = self._next_events() if self._opening is None else next(self._opening)
         if data:
             stream.write(data)
-        if self._opening is not None or self._position != topic.head:
+        if self._opening is not None or self._is_behind():
             self.wake()
 
-    def _next_events(self, topic: Topic) -> bytes:
-        publisher, parts, size = self._publisher, [], 0
+    def _encode(self, event: Event, of_snapshot: bool) -> Encoded | None:
+        encoder = self._publisher.encoder
+        return encoder.encode(event, self._subscriber, self._access, self._scope, of_snapshot=of_snapshot)
+
+    def _floor(self) -> int:
+        """An index below this may stand for another state or other permissions, so none is given out or taken back."""
+        return max(self._publisher.api.consensus.store.first_index, self._access.index or 0)
+
+    @abstractmethod
+    def _open_topics(self, store: Store) -> tuple[Feed[Any], tuple[Topic, ...]]:
+        """At least one topic, and the feed that has them."""
+
+    @abstractmethod
+    def _open(self) -> Iterator[bytes]:
+        """The steps of ``_opening``, which ends itself."""
+
+    @abstractmethod
+    def _next_events(self) -> bytes: ...
+
+    @abstractmethod
+    def _is_behind(self) -> bool: ...
+
+
+class ItemSubscription(Subscription):
+    """Follows the items of one topic, for a client agent's view. Its subject is an ``ItemSubject``."""
+
+    __slots__ = ("_position", "_topic")
+
+    def _open_topics(self, store: Store) -> tuple[Feed[Any], tuple[Topic, ...]]:
+        feed = store.watches.feed
+        self._topic: ItemTopic = feed.open(cast(ItemSubject, self._subscriber.subject).source(store))
+        self._position = 0
+        return feed, (self._topic,)
+
+    def _is_behind(self) -> bool:
+        return self._position != self._topic.head
+
+    def _deliver(self) -> None:
+        if self._opening is None and self._position < self._topic.first:
+            raise ResetError(TOO_SLOW)
+        super()._deliver()
+
+    def _next_events(self) -> bytes:
+        publisher, topic, parts, size = self._publisher, self._topic, [], 0
         end = min(topic.head, self._position + EVENTS_PER_STEP)
         while self._position < end and size < WRITE_BYTES:
             encoded = publisher.encoder.encode(topic.event(self._position), self._subscriber, self._access, self._scope)
@@ -345,13 +384,12 @@ class Subscription:
         publisher.delivered.total += len(parts)
         return b"".join(parts)  # of one part, it is that part
 
-    def _open(self, topic: Topic) -> Iterator[bytes]:
-        """Resumes from the subscriber's index if that is exact, else sends a snapshot. Ends ``_opening`` itself."""
-        publisher, wire, index = self._publisher, self._subscriber.format, self._subscriber.index
+    def _open(self) -> Iterator[bytes]:
+        """Resumes from the subscriber's index if that is exact, else sends a snapshot."""
+        publisher, topic, wire, index = self._publisher, self._topic, self._subscriber.format, self._subscriber.index
         while not topic.load():
             yield b""
-        # An index below this may stand for another state or other permissions, so none is given out or taken back.
-        floor = max(publisher.api.consensus.store.first_index, self._access.index or 0)
+        floor = self._floor()
         position = topic.position_of(index, floor) if index > 1 and self._has_logged_permissions() else None
         if position is not None and self._scope is not True:
             missed = [topic.event(each) for each in range(position, topic.head)]
@@ -390,13 +428,8 @@ class Subscription:
 
     def _parts(self) -> list[Event]:
         """The snapshot of the topic."""
-        assert self._topic is not None
         self._publisher.snapshots.total += not self._topic.has_snapshot
         return self._topic.snapshot()
-
-    def _encode(self, event: Event, of_snapshot: bool) -> Encoded | None:
-        encoder = self._publisher.encoder
-        return encoder.encode(event, self._subscriber, self._access, self._scope, of_snapshot=of_snapshot)
 
 
 def _has_same_permissions(one: ResolvedToken, other: ResolvedToken) -> bool:

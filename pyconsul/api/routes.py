@@ -22,9 +22,11 @@ from pyconsul.api.cluster import docker_damages, keyring, operator, peerings, sn
 from pyconsul.api.endpoint import Route
 from pyconsul.api.keys import history, kv, sessions, txn, ui_sessions
 from pyconsul.api.mesh import config_entries, connect_ca, discovery_chain, gateways, intentions, topology
+from pyconsul.api.stream import handler as stream
 
 GROUPS: dict[str, tuple[Route, ...]] = {
     "Keys": (*kv.ROUTES, *history.ROUTES, *docker_damages.ROUTES),
+    "Streaming changes": stream.ROUTES,
     "Transactions": txn.ROUTES,
     "Sessions": (*sessions.ROUTES, *ui_sessions.ROUTES),
     "Events": events.ROUTES,

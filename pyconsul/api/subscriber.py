@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Hashable
 from typing import Any, Protocol
 
@@ -21,8 +22,6 @@ class ResetError(PyconsulError):
 class Subject(Protocol):
     """What a subscriber follows."""
 
-    def source(self, store: Store) -> Source: ...
-
     def authorize(self, access: ResolvedToken) -> None:
         """Raises CallerError if the token may not subscribe."""
 
@@ -31,6 +30,12 @@ class Subject(Protocol):
 
     def visible(self, acl_filter: AclFilter, item: Any) -> Any:
         """The item itself if the token may read all of it, a copy with the readable parts, or None."""
+
+
+class ItemSubject(Subject, Protocol):
+    """The items of one topic."""
+
+    def source(self, store: Store) -> Source: ...
 
 
 class WireFormat(Hashable, Protocol):
@@ -63,6 +68,37 @@ class Stream(Protocol):
     def unsent_bytes(self) -> int: ...
 
     def write(self, data: bytes) -> None: ...
+
+
+class BufferedStream:
+    """A ``Stream`` for the body of an HTTP response. ``ending``: why it has ended, if it has."""
+
+    __slots__ = ("_changed", "_unsent", "ending")
+
+    def __init__(self) -> None:
+        self.ending: Exception | None = None
+        self._unsent: list[bytes] = []
+        self._changed = asyncio.Event()
+
+    @property
+    def unsent_bytes(self) -> int:
+        return sum(map(len, self._unsent))
+
+    def write(self, data: bytes) -> None:
+        self._unsent.append(data)
+        self._changed.set()
+
+    def end(self, error: Exception) -> None:
+        self.ending = error
+        self._changed.set()
+
+    async def read(self) -> bytes:
+        """Waits for what is written next; b"" at the end."""
+        while not self.unsent_bytes and self.ending is None:
+            self._changed.clear()
+            await self._changed.wait()
+        unsent, self._unsent = self._unsent, []
+        return b"".join(unsent)
 
 
 class Subscriber(msgspec.Struct, frozen=True):

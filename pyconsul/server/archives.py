@@ -76,7 +76,7 @@ class Archives:
         """A point-in-time snapshot. Raises PyconsulError if there is no leader, and OSError if a disk is full."""
         read = await self._consensus.read(mode)
         store = self._consensus.store
-        contents, index = store.freeze(), store.applied_index + store.shift
+        contents, index = store.freeze(), store.state_index
         peers, configuration_index = await self._consensus.raft_configuration(stale=True)
         servers = [{"Suffrage": 0 if each.voter else 1, "ID": each.id, "Address": each.address} for each in peers]
         meta = Meta(

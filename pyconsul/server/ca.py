@@ -171,7 +171,7 @@ class CertificateAuthority:
         await self._consensus.write(BARRIER)
         await self._consensus.read(ReadMode.DEFAULT)  # until a follower has applied the barrier
         store = self._consensus.store
-        return msgspec.structs.replace(signed, index=store.applied_index + store.shift)
+        return msgspec.structs.replace(signed, index=store.state_index)
 
     async def sign_intermediate(self, request: str) -> str:
         """Raises CallerError (500)."""

@@ -240,7 +240,7 @@ class ConsensusServer:
             self.duties.observe(effects)
             for effect in effects:
                 if isinstance(effect, StateReplaced):
-                    self._logger.info("restored snapshot", extra=pairs(index=store.applied_index + store.shift))
+                    self._logger.info("restored snapshot", extra=pairs(index=store.state_index))
                     self._tasks.start(self.snapshots.dismantle(effect.before))
                 elif isinstance(effect, RestoreAborted):
                     self._tasks.start(self.snapshots.dismantle(effect.store))

@@ -14,10 +14,11 @@ from typing import TypeVar
 
 import msgspec
 
-from pyconsul.model.catalog import Check, Coordinate, Node, Service
+from pyconsul.model.catalog import Check, Coordinate, Health, Node, Service
 from pyconsul.state.changed_rows import ChangedRows
-from pyconsul.state.feed import CONNECT, SERVICE
+from pyconsul.state.feed import CONNECT, ITEM_BYTES, SERVICE
 from pyconsul.state.journal import Journal
+from pyconsul.state.recent_changes import Record
 from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
@@ -63,6 +64,18 @@ def is_same(old: Row, new: Row) -> bool:
     return old.node.lower() == new.node.lower() and old == msgspec.structs.replace(
         new, node=old.node, create_index=old.create_index, modify_index=old.modify_index
     )
+
+
+def size_of(instance: Health) -> int:
+    """About how many bytes it takes in the change feed."""
+    node, service, checks = instance
+    texts = [*(service.tags or ()), *(service.meta or {}).values(), *(node.meta or {}).values()]
+    return ITEM_BYTES + sum(map(len, texts)) + sum(ITEM_BYTES // 2 + len(c.output) + len(c.notes) for c in checks)
+
+
+def spelling_of(instance: Health) -> tuple[str, str, str]:
+    """The names that identify an instance, as they were registered."""
+    return instance.node.node, instance.service.id, instance.service.service
 
 
 class Catalog:
@@ -163,6 +176,13 @@ class Catalog:
         """The instances whose service address is this one."""
         return self.service_table.find("address", _canonical_address(address))
 
+    def health(self, key: tuple[str, str], name: str, *, connect: bool = False) -> Health | None:
+        """The instance with its node and checks, if it provides this service. ``key`` and ``name``: in lower case."""
+        service, node = self.service_table.get(key), self.node_table.get(key[0])
+        if service is None or node is None or name != (connect_name(service) if connect else service.service.lower()):
+            return None
+        return Health(node, service, self.checks_of_instance(*key))
+
     # Checks
 
     def checks(self) -> list[Check]:
@@ -261,6 +281,7 @@ class Catalog:
         self.node_changed(node, index)
         for service in self.services_of_node(node):
             self._remember_instance(service, index)
+            self.note_instance(service, index)
         for check in self.checks_of_node(node):
             self._remember_check(check, index)
 
@@ -277,6 +298,18 @@ class Catalog:
         self._remember_check(check, index)
         self.row_changed(CHECKS, index, check.node)
         self._watches.touch("checks", check.service_name.lower())
+
+    def note_instance(self, service: Service, index: int) -> None:
+        """Notes it for the recent changes. Call it also before a write that may respell its names."""
+        name, key = service.service.lower(), self.service_table.key_of(service)
+        before = Health(self.node_table.get(key[0]) or Node("", service.node, "", ""), service, [])
+
+        def read() -> Record:
+            now = self.health(key, name)
+            is_gone = now is None or spelling_of(now) != spelling_of(before)
+            return index, name, before if is_gone else None, now, size_of(now or before)
+
+        self._watches.touch_instance((name, key), read)
 
     def _remember_instance(self, service: Service, index: int) -> None:
         node = self.node(service.node) or service
@@ -296,6 +329,7 @@ class Catalog:
         self._index_table.set(_SERVICE + name, index)
         self._watches.touch("service", name)
         self._watches.touch_item(SERVICE, name, key)
+        self.note_instance(service, index)
         connect = connect_name(service)
         if connect is not None:
             self._index_table.set(_CONNECT + connect, index)

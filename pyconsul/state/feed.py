@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable
-from itertools import count, islice
-from typing import Any, Protocol
+from itertools import count, islice, takewhile
+from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
 
-SERVICE, CONNECT, KEY = "service", "connect", "key"
-"""The kinds of topics."""
+SERVICE, CONNECT = "service", "connect"
+"""The kinds of topics with items."""
 
 BUFFER_BYTES_MAX = 16 * 1024 * 1024
-"""For the past events of all topics together, by ``Source.size``."""
+"""For the past events of all topics of a feed together, by ``Event.size``."""
 
 ITEM_BYTES = 1024
 """The least ``Source.size``: the objects and encodings of a small item."""
@@ -32,10 +32,8 @@ class Source(Protocol):
     """Reads the items of one topic from the store."""
 
     @property
-    def kind(self) -> str: ...
-
-    @property
-    def name(self) -> Hashable: ...
+    def name(self) -> tuple[str, str]:
+        """The kind of the topic, and its name in lower case."""
 
     def keys(self) -> list[Any]:
         """The keys of all items, in a new list."""
@@ -69,44 +67,76 @@ class Event(msgspec.Struct, eq=False, gc=False):
 
 
 class Topic:
-    """The current items of a topic, and its latest events. A *position* counts the events since it was opened.
+    """The latest events of a topic. A *position* counts the events since it was opened.
 
     - ``listeners``: called after each event, and when the topic is closed. They must not raise or use the feed.
     - ``closed``: the state was replaced, so no event follows.
     - ``first``, ``head``: the positions of the oldest buffered event, and of the next one to come.
+    - ``first_index``: the topic's index at the position ``first``.
     """
 
-    __slots__ = (
-        "_events", "_first_index", "_items", "_snapshot", "_unloaded", "closed", "first", "head", "listeners", "source",
-    )  # fmt: skip
+    __slots__ = ("_events", "closed", "first", "first_index", "head", "listeners", "name")
 
-    def __init__(self, source: Source) -> None:
-        self.source = source
+    def __init__(self, name: Hashable, index: int) -> None:
+        self.name = name
         self.listeners: list[Callable[[], None]] = []
         self.closed = False
         self.first = self.head = 0
+        self.first_index = index
+        self._events: deque[Event] = deque()
+
+    @property
+    def index(self) -> int:
+        return self._events[-1].index if self._events else self.first_index
+
+    def event(self, position: int) -> Event:
+        return self._events[position - self.first]
+
+    def after(self, index: int) -> list[Event]:
+        """The buffered events with a larger index, newest first."""
+        return list(takewhile(lambda event: event.index > index, reversed(self._events)))
+
+    # For the feed
+
+    def append(self, event: Event) -> None:
+        self._events.append(event)
+        self.head += 1
+
+    def evict(self) -> int:
+        """Drops the oldest event. Returns its size."""
+        event = self._events.popleft()
+        self.first += 1
+        self.first_index = event.index
+        return event.size
+
+    def release(self) -> int:
+        """Closes the topic and frees its events. Returns their size."""
+        size = sum(event.size for event in self._events)
+        self.closed = True
+        self._events.clear()
+        return size
+
+
+class ItemTopic(Topic):
+    """A topic that also has its current items."""
+
+    __slots__ = ("_items", "_snapshot", "_unloaded", "source")
+
+    def __init__(self, source: Source) -> None:
+        super().__init__(source.name, source.index())
+        self.source = source
         self._items: dict[Hashable, Change] = {}
         self._unloaded = source.keys()
-        self._events: deque[Event] = deque()
-        self._first_index = source.index()
-        """The topic's index at the position ``first``."""
         self._snapshot: list[Event] | None = None
 
     def load(self) -> bool:
         """Reads some more items. True once all are read: only then has the topic events and a snapshot."""
         if self._unloaded:
-            self._first_index = self.source.index()
+            self.first_index = self.source.index()
             for key in self._unloaded[-BATCH_ITEMS:]:
-                self._update(key, self._first_index)
+                self._update(key, self.first_index)
             del self._unloaded[-BATCH_ITEMS:]
         return not self._unloaded
-
-    @property
-    def index(self) -> int:
-        return self._events[-1].index if self._events else self._first_index
-
-    def event(self, position: int) -> Event:
-        return self._events[position - self.first]
 
     def position_of(self, index: int, floor: int) -> int | None:
         """The position of a reader who was given ``index``, if indexes below ``floor`` were given as ``floor``.
@@ -118,7 +148,7 @@ class Topic:
             if event.index <= index:
                 return position if max(event.index, floor) == index else None
             position -= 1
-        return position if max(self._first_index, floor) == index else None
+        return position if max(self.first_index, floor) == index else None
 
     @property
     def has_snapshot(self) -> bool:
@@ -133,25 +163,15 @@ class Topic:
 
     # For the feed
 
-    def publish(self, keys: dict[Hashable, None]) -> Event | None:
-        """Reads these items again. Returns the new event, if there is one."""
+    def read_again(self, keys: dict[Hashable, None]) -> Event | None:
+        """Reads these items again. Returns the event to append, if there is one."""
         index = self.source.index()
         changes = [change for key in keys if (change := self._update(key, index)) is not None]
         if not changes or self._unloaded:
             return None
-        size = sum(self.source.size(change.old if change.new is None else change.new) for change in changes)
-        event = Event(index, changes, size)
-        self._events.append(event)
-        self.head += 1
         self._snapshot = None
-        return event
-
-    def evict(self) -> int:
-        """Drops the oldest event. Returns its size."""
-        event = self._events.popleft()
-        self.first += 1
-        self._first_index = event.index
-        return event.size
+        size = sum(self.source.size(change.old if change.new is None else change.new) for change in changes)
+        return Event(index, changes, size)
 
     def _update(self, key: Hashable, index: int) -> Change | None:
         last, new = self._items.get(key), self.source.read(key)
@@ -166,48 +186,77 @@ class Topic:
         return change
 
     def release(self) -> int:
-        """Closes the topic and frees its items and events. Returns the size of these events."""
-        size = sum(event.size for event in self._events)
-        self.closed = True
-        self._events.clear()
         self._items.clear()
         self._snapshot = None
-        return size
+        return super().release()
 
 
-class ChangeFeed:
-    """The followed topics of a store. ``topics``: by kind and name."""
+T = TypeVar("T", bound=Topic)
+
+
+class Feed(Generic[T]):
+    """Followed topics by name, with one bounded buffer for their events."""
 
     def __init__(self) -> None:
-        self.topics: dict[str, dict[Any, Topic]] = {SERVICE: {}, CONNECT: {}, KEY: {}}
-        self._touched: dict[Topic, dict[Hashable, None]] = {}
-        self._buffered: deque[Topic] = deque()
+        self.topics: dict[Hashable, T] = {}
+        self._buffered: deque[T] = deque()
         """The topic of each buffered event, oldest first. Closed topics are skipped."""
         self._bytes = 0
 
-    def follow(self, source: Source, listener: Callable[[], None]) -> Topic:
-        """Adds a listener to the source's topic, and opens the topic if it is the first."""
-        topics = self.topics[source.kind]
-        topic = topics.get(source.name)
-        if topic is None:
-            topic = topics[source.name] = Topic(source)
-        topic.listeners.append(listener)
-        return topic
-
-    def unfollow(self, topic: Topic, listener: Callable[[], None]) -> None:
+    def unfollow(self, topic: T, listener: Callable[[], None]) -> None:
         """Removes a listener, and closes the topic after the last."""
         topic.listeners.remove(listener)
         if not topic.listeners and not topic.closed:
-            del self.topics[topic.source.kind][topic.source.name]
-            self._bytes -= topic.release()
-            if not self._bytes:
-                self._buffered.clear()
+            self._release(topic)
+
+    def close(self) -> None:
+        """Closes all topics, because the whole state was replaced."""
+        for topic in list(self.topics.values()):
+            self._release(topic)
+            for listener in topic.listeners:
+                listener()
+
+    def _release(self, topic: T) -> None:
+        del self.topics[topic.name]
+        self._bytes -= topic.release()
+        if not self._bytes:
+            self._buffered.clear()
+
+    def _evict(self) -> None:
+        """Call it before the events of a log entry are added, so that an entry of any size fits."""
+        buffered = self._buffered
+        while self._bytes > BUFFER_BYTES_MAX or len(buffered) > BUFFER_BYTES_MAX // ITEM_BYTES:
+            topic = buffered.popleft()
+            if not topic.closed:
+                self._bytes -= topic.evict()
+
+    def _add(self, topic: T, event: Event) -> None:
+        topic.append(event)
+        self._buffered.append(topic)
+        self._bytes += event.size
+        for listener in topic.listeners:
+            listener()
+
+
+class ChangeFeed(Feed[ItemTopic]):
+    """The topics whose items are followed."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._touched: dict[ItemTopic, dict[Hashable, None]] = {}
+
+    def open(self, source: Source) -> ItemTopic:
+        """The source's topic. The caller must add a listener."""
+        topic = self.topics.get(source.name)
+        if topic is None:
+            topic = self.topics[source.name] = ItemTopic(source)
+        return topic
 
     # For ``Watches``
 
-    def touch(self, kind: str, name: Hashable, key: Hashable) -> bool:
+    def touch(self, kind: str, name: str, key: Hashable) -> bool:
         """Marks an item that may have changed. Returns whether its topic is followed."""
-        topic = self.topics[kind].get(name)
+        topic = self.topics.get((kind, name))
         if topic is not None:
             self._touched.setdefault(topic, {})[key] = None
         return topic is not None
@@ -220,30 +269,8 @@ class ChangeFeed:
         if not self._touched:
             return
         touched, self._touched = self._touched, {}
-        self._evict()  # first, so that an entry of any size fits
+        self._evict()
         for topic, keys in touched.items():
-            event = topic.publish(keys)
+            event = topic.read_again(keys)
             if event is not None:
-                self._buffered.append(topic)
-                self._bytes += event.size
-                for listener in topic.listeners:
-                    listener()
-
-    def _evict(self) -> None:
-        buffered = self._buffered
-        while self._bytes > BUFFER_BYTES_MAX or len(buffered) > BUFFER_BYTES_MAX // ITEM_BYTES:
-            topic = buffered.popleft()
-            if not topic.closed:
-                self._bytes -= topic.evict()
-
-    def close(self) -> None:
-        """Closes all topics, because the whole state was replaced."""
-        closed = [topic for topics in self.topics.values() for topic in topics.values()]
-        for topics in self.topics.values():
-            topics.clear()
-        self._buffered.clear()
-        self._bytes = 0
-        for topic in closed:
-            topic.release()
-            for listener in topic.listeners:
-                listener()
+                self._add(topic, event)

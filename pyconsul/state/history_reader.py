@@ -111,7 +111,7 @@ class HistoryReader:
 
     def __init__(self, store: Store, key: bytes, recurse: bool, allowed: Sequence[Range] = ((b"", None),)) -> None:
         history = store.history
-        self.index = store.applied_index + store.shift
+        self.index = store.state_index
         self.since, self.since_at = history.since, history.since_at
         self._key = key
         self._recurse = recurse

@@ -147,7 +147,7 @@ class KVTable:
         if old.session:
             self._unhold(old)
         self._add_tombstone(index, key)
-        self._watches.touch_key(key)
+        self._watches.touch_key(index, key, None)
         return True
 
     def delete_cas(self, index: int, key: bytes, cas_index: int) -> bool:
@@ -174,7 +174,7 @@ class KVTable:
         self._removed.append(removed)
         if prefix:
             self._add_tombstone(index, prefix)
-        self._watches.touch_slice(removed)
+        self._watches.touch_tree(index, prefix, removed)
         return len(removed)
 
     def tidy(self) -> int:
@@ -218,7 +218,7 @@ class KVTable:
             self._history.notes.append((None, entry))
         if entry.session:
             self._hold(entry)
-        self._watches.touch_key(key)
+        self._watches.touch_key(entry.modify_index, key, entry)
         return entry
 
     def _replace(self, old: KVEntry, new: KVEntry) -> KVEntry:
@@ -236,7 +236,7 @@ class KVTable:
                 self._unhold(old)
             if new.session:
                 self._hold(new)
-        self._watches.touch_key(key)
+        self._watches.touch_key(new.modify_index, key, new)
         return new
 
     def _touch(self, index: int) -> None:

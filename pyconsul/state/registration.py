@@ -158,6 +158,8 @@ class Registration:
         if catalog.node(service.node) is None:
             raise ApplyError(MISSING_NODE)
         create_index = index if old is None else old.create_index
+        if old is not None:
+            catalog.note_instance(old, index)
         catalog.service_table.put(msgspec.structs.replace(service, create_index=create_index, modify_index=index))
         catalog.instance_changed(service, index)
         if old is not None and old.service != service.service:

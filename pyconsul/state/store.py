@@ -122,6 +122,11 @@ class Store:
         }
         """What snapshots hold, in their order."""
 
+    @property
+    def state_index(self) -> int:
+        """The last applied log entry's index, as records and clients see it."""
+        return self.applied_index + self.shift
+
     def use_format(self, number: int) -> None:
         """Switches the log and the state to this data format."""
         self.format = number
@@ -184,7 +189,7 @@ class Store:
         self.shift = self.index_table.get(SHIFT)
         self.use_format(contents.format)
         self.epoch = object()
-        self.first_index = self.applied_index + self.shift
+        self.first_index = self.state_index
         self.effects.clear()
         self.watches.fire_all()
 
@@ -208,7 +213,7 @@ class PendingRestore:
         store.applied_index = before.applied_index
         store.shift = max(before.shift, index + 1 - before.applied_index)
         store.index_table.set(SHIFT, store.shift)
-        store.first_index = store.applied_index + store.shift
+        store.first_index = store.state_index
         store.use_format(before.format)
         store.kv.stored_index = key_index
         store.effects.append(StateReplaced(before))

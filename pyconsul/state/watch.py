@@ -1,8 +1,7 @@
 """Watches: one-shot callbacks for a change of a key, a prefix or another topic. They drive blocking queries.
 
 Tables call ``touch…`` while a log entry is applied. ``fire`` runs the callbacks after the whole entry, so that no
-reader sees half of a transaction. Without watches, a write costs one check of an empty dict per kind of watch.
-The same calls drive the change feed (feed.py).
+reader sees half of a transaction. The same calls drive the change feed (feed.py, recent_changes.py).
 """
 
 from __future__ import annotations
@@ -10,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
-from pyconsul.state.feed import KEY, ChangeFeed
+from pyconsul.model.kv import KVEntry
+from pyconsul.state.feed import ChangeFeed
+from pyconsul.state.recent_changes import RecentChanges, Record
 from pyconsul.state.sorted_map import Slice
 
 Wake = Callable[[], None]
@@ -129,7 +130,7 @@ class Watches:
         self._touched_absent: dict[str, Callable[[str], bool]] = {}
         self.pending = False
         self.feed = ChangeFeed()
-        self._followed_keys = self.feed.topics[KEY]
+        self.recent = RecentChanges()
 
     # Registration
 
@@ -179,23 +180,25 @@ class Watches:
 
     # For the tables
 
-    def touch_key(self, key: bytes) -> None:
+    def touch_key(self, index: int, key: bytes, entry: KVEntry | None) -> None:
+        """``entry``: None if the key was deleted."""
         if self._keys or self._prefixes:
             self._touched_keys.append(key)
-            self.pending = True
-        if self._followed_keys:
-            self.touch_item(KEY, key, key)
+        self.recent.note_key(index, key, entry)
+        self.pending = True
 
-    def touch_slice(self, keys: Slice[Any]) -> None:
-        """All these keys changed."""
+    def touch_tree(self, index: int, prefix: bytes, deleted: Slice[KVEntry]) -> None:
+        """All keys with the prefix were deleted."""
         if self._keys or self._prefixes:
-            self._touched_slices.append(keys)
-            self.pending = True
-        for key in self._followed_keys:
-            if key in keys:
-                self.touch_item(KEY, key, key)
+            self._touched_slices.append(deleted)
+        self.recent.note_tree(index, prefix, deleted)
+        self.pending = True
 
-    def touch_item(self, kind: str, name: Hashable, key: Hashable) -> None:
+    def touch_instance(self, identity: Hashable, read: Callable[[], Record]) -> None:
+        self.recent.note_instance(identity, read)
+        self.pending = True
+
+    def touch_item(self, kind: str, name: str, key: Hashable) -> None:
         """An item in a topic of the change feed may have changed."""
         if self.feed.touch(kind, name, key):
             self.pending = True
@@ -220,11 +223,13 @@ class Watches:
         self._touched_topics.clear()
         self._touched_absent.clear()
         self.feed.discard()
+        self.recent.discard()
         self.pending = False
 
     def fire(self) -> None:
         """Wakes all watches that are affected by the changes since the last call, each once."""
         self.feed.publish()
+        self.recent.publish()
         fired: list[Handle] = []
         for key in self._touched_keys:
             self._take_key(key, fired)
@@ -245,6 +250,7 @@ class Watches:
         """Wakes all watches, because the whole state was replaced."""
         self.discard()
         self.feed.close()
+        self.recent.close()
         fired: list[Handle] = []
         self._keys.take_all(fired)
         self._prefixes.take_all(fired)

@@ -8,6 +8,7 @@ from typing import Any
 from pyconsul.api import blocking
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
+from pyconsul.api.publisher import Publisher
 from pyconsul.codec import json
 from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request
@@ -28,6 +29,7 @@ class LocalApi:
     def __init__(self, settings: Settings | None = None) -> None:
         self.backend = LocalBackend()
         self.api = Api(self.backend, config_of(settings), EventBuffer(), SystemClock(), seeded_random(1))
+        self.api.subscribe = Publisher(self.api).subscribe
         self.app = App(self.api)
         if settings is not None:
             apply_settings(self.app, settings)

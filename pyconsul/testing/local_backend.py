@@ -21,6 +21,7 @@ from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.limits import HttpSettings
+from pyconsul.api.publisher import Publisher
 from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ApplyError, CallerError, NoLeaderError, PyconsulError
 from pyconsul.formats import FORMAT
@@ -428,6 +429,7 @@ async def local_server(
     """An HTTP server over a local backend, not listening yet; ``close`` ends it."""
     backend = backend or LocalBackend()
     api = Api(backend, config_of(settings), EventBuffer(), SystemClock(), system_random())
+    api.subscribe = Publisher(api).subscribe
     if backend.management_secret is not None:
         allowed = api.config.acl.policy_in_force == "allow"
         known = await tokens_of(backend, backend.management_secret, default=allowed)

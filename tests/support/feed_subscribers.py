@@ -50,7 +50,7 @@ class FeedServer:
             resolver=None if resolver is None else resolver(self, local),
         )  # fmt: skip
         self.endpoints, self.time_slices = Endpoints(http, "dc1"), TimeSlices(self.clock)
-        self.publisher = self.endpoints.publisher
+        self.publisher, self.app = self.endpoints.publisher, http._app
 
     def count(self, metric: Metric) -> int:
         return int(self.metrics.count(metric).total)

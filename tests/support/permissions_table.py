@@ -99,6 +99,7 @@ TABLE: dict[str, Asked] = {
     "DELETE /v1/erase/{key}": Asked("/v1/erase/docker/?recurse"),
     "GET /v1/undo/{key}": Asked("/v1/undo/docker/?recurse", shows="docker/a"),
     "PUT /v1/undo/{key}": Asked("/v1/undo/docker/?recurse&to=0"),
+    "GET /v1/stream": Asked("/v1/stream?kv=docker/", endless=True),
     "PUT /v1/txn": Asked("/v1/txn", [{"KV": {"Verb": "delete", "Key": "docker/a"}}]),
     "PUT /v1/session/create": Asked("/v1/session/create", {"Node": "n1", "NodeChecks": [], "Checks": []}),
     "PUT /v1/session/destroy/{id}": Asked("/v1/session/destroy/SESSION"),

@@ -7,8 +7,8 @@ one, and a number is the index at which the preceding ones take effect.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Hashable
+from functools import partial
 
 import msgpack
 import msgspec
@@ -20,7 +20,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.queries import CatalogQuery, has_tags
 from pyconsul.api.catalog.subjects import HealthSubject
-from pyconsul.api.subscriber import ResetError, Subscriber
+from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec import json
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.catalog import Health
@@ -94,9 +94,6 @@ class StreamQuery:
         self.index, self.watch, self._head = plain.index, plain.watch, plain.head
         self._call = call
         self._subject = _TaggedSubject(call.argument, connect, tags=() if connect else tuple(call.query.all("tag")))
-        self._unsent: list[bytes] = []
-        self._ending: Exception | None = None
-        self._changed = asyncio.Event()
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         if store.viewer is not None:  # lets the ACL filter note for the headers whether it removes anything
@@ -107,42 +104,25 @@ class StreamQuery:
         return StreamedResponse(200, head=JSON_HEAD + head, pieces=self._pieces())
 
     async def _pieces(self) -> AsyncGenerator[bytes, None]:
-        call, began = self._call, False
+        call, stream, began = self._call, BufferedStream(), False
         assert call.api.subscribe is not None
-        subscription = call.api.subscribe(Subscriber(self._subject, ROWS, call.token, 0, self, self._end))
-        due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), self._expire)
+        subscription = call.api.subscribe(Subscriber(self._subject, ROWS, call.token, 0, stream, stream.end))
+        expire = partial(stream.end, ResetError("the wait time is over"))
+        due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), expire)
         try:
-            while self._ending is None:
-                await self._changed.wait()
-                self._changed.clear()
-                if self._unsent:
-                    piece, self._unsent, began = b"".join(self._unsent), [], True
-                    yield piece
-                    subscription.drained()
+            while stream.ending is None and (piece := await stream.read()):
+                began = True
+                yield piece
+                subscription.drained()
         finally:
             subscription.cancel()
-            call.api.timeouts.cancel(due, self._expire)
-        if not isinstance(self._ending, ResetError | CallerError):
-            raise self._ending
+            call.api.timeouts.cancel(due, expire)
+        ending = stream.ending
+        assert ending is not None
+        if not isinstance(ending, ResetError | CallerError):
+            raise ending
         if not began:  # otherwise the next request learns the cause
-            raise self._ending if isinstance(self._ending, CallerError) else CallerError(str(self._ending), 500)
-
-    # For the publisher
-
-    @property
-    def unsent_bytes(self) -> int:
-        return sum(map(len, self._unsent))
-
-    def write(self, data: bytes) -> None:
-        self._unsent.append(data)
-        self._changed.set()
-
-    def _end(self, error: Exception) -> None:
-        self._ending = error
-        self._changed.set()
-
-    def _expire(self) -> None:
-        self._end(ResetError("the wait time is over"))
+            raise ending if isinstance(ending, CallerError) else CallerError(str(ending), 500)
 
 
 async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:

@@ -16,7 +16,7 @@ from pyconsul.state.topics import ServiceHealth
 
 
 class HealthSubject(msgspec.Struct, frozen=True):
-    """A ``Subject``: the instances of a service. ``of_peer``: those of a cluster peer, of which there are none."""
+    """An ``ItemSubject``: the instances of a service. ``of_peer``: those of a cluster peer, of which there are none."""
 
     name: bytes
     connect: bool = False
@@ -33,7 +33,12 @@ class HealthSubject(msgspec.Struct, frozen=True):
         return False if self.of_peer else access.authorizer.catalog_scope()
 
     def visible(self, acl_filter: AclFilter, item: Health) -> Health | None:
-        if self.of_peer or acl_filter.service(item.service) is None or acl_filter.node(item.node) is None:
-            return None
-        checks = acl_filter.rows(item.checks)
-        return item if len(checks) == len(item.checks) else item._replace(checks=checks)
+        return None if self.of_peer else visible_instance(acl_filter, item)
+
+
+def visible_instance(acl_filter: AclFilter, instance: Health) -> Health | None:
+    """The instance itself if the token may read all of it, a copy with the readable checks, or None."""
+    if acl_filter.service(instance.service) is None or acl_filter.node(instance.node) is None:
+        return None
+    checks = acl_filter.rows(instance.checks)
+    return instance if len(checks) == len(instance.checks) else instance._replace(checks=checks)

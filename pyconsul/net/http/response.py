@@ -12,6 +12,7 @@ from pyconsul.codec import json
 JSON_HEAD = b"Content-Type: application/json\r\n"
 TEXT_HEAD = b"Content-Type: text/plain; charset=utf-8\r\n"
 HTML_HEAD = b"Content-Type: text/html; charset=utf-8\r\n"
+EVENT_STREAM_HEAD = b"Content-Type: text/event-stream\r\n"
 RAW_HEAD = b"Content-Type: text/plain\r\nX-Content-Type-Options: nosniff\r\nContent-Security-Policy: sandbox\r\n"
 
 

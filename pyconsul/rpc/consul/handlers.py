@@ -9,6 +9,7 @@ from pyconsul.api.agent.events import check_size
 from pyconsul.api.blocking import response_of
 from pyconsul.api.context import Api
 from pyconsul.api.mesh.connect_ca import check_enabled
+from pyconsul.api.stream.handler import StreamRead
 from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.user_event import EVENT_PREFIX
@@ -82,7 +83,7 @@ async def local_keyring(api: Api, argument: Argument) -> Any:
 async def whole_request(api: Api, argument: Argument) -> Any:
     """A request to an endpoint for which Consul has no method, from a server of another datacenter."""
     endpoint = ENDPOINTS.get(argument.text("Endpoint"))
-    if endpoint is None or endpoint.agent_local:
+    if endpoint is None or endpoint.agent_local or isinstance(endpoint, StreamRead):
         raise CallerError("this server is too old for it", 501)
     query = argument.texts("Query")
     answer = endpoint.invoke(

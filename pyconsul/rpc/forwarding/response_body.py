@@ -35,6 +35,11 @@ class ResponseBody(AsyncGenerator[bytes, None]):
         self.end()
         raise kind if value is None else value
 
+    def hurry(self) -> None:
+        """Makes the server end an endless body."""
+        if not self._finished:
+            send_end(self._client, self._number, True)
+
     def end(self) -> None:
         if not self._finished:
             self._finished = True

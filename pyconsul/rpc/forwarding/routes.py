@@ -15,7 +15,7 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.query import Query
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.request import READ_METHODS, Request
-from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.response import EVENT_STREAM_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
 from pyconsul.rpc.forwarding.request_settings import SETTINGS_HEADER, RequestSettings
@@ -48,7 +48,8 @@ class ForwardedResponse(Deferred):
         elif body is None:
             self.resolve(Response(result.status, result.body, result.head, result.is_json))
         else:
-            streamed = StreamedResponse(result.status, head=result.head, pieces=body, size=result.size)
+            hurry = body.hurry if result.head.startswith(EVENT_STREAM_HEAD) else None
+            streamed = StreamedResponse(result.status, head=result.head, pieces=body, size=result.size, hurry=hurry)
             # The response to HEAD needs the length.
             self.follow(streamed if self._sends_body else in_task(buffered(streamed)))
 

@@ -107,7 +107,7 @@ def test_cancel_of_one_that_fires_in_the_same_round(driver: Any) -> None:
 
     watches.key(b"k", first)
     later = watches.key(b"k", lambda: fired.append("b"))
-    watches.touch_key(b"k")
+    watches.touch_key(1, b"k", None)
     watches.fire()
     assert fired == ["a"], "a cancelled callback is not called"
 

@@ -240,12 +240,12 @@ async def test_streams_share_connections_which_close_after_the_last(
     federation: Federation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(grpc_client, "STREAMS_MAX", 4)
-    topics = federation.far.backend.consensus.store.watches.feed.topics[SERVICE]
+    topics = federation.far.backend.consensus.store.watches.feed.topics
     streams = [federation.wan_router.stream("dc2", SUBSCRIBE, asked("public")) for _ in range(10)]
     await asyncio.gather(*map(anext, streams))
     assert federation.came.count(b"PRI * HTTP/2.0") == 3
     async with asyncio.timeout(30):
-        assert list(topics) == ["public"]
+        assert list(topics) == [(SERVICE, "public")]
         for stream in streams:
             await stream.aclose()
         while topics:

@@ -1,0 +1,70 @@
+"""The stream's wire format: Server-Sent Events, each with one line of JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+
+from pyconsul.api.catalog.as_json import serialize_health
+from pyconsul.codec import json
+from pyconsul.codec.utf8 import to_text
+from pyconsul.model.catalog import Health
+from pyconsul.model.kv import KVEntry, serialize_entry
+from pyconsul.state.catalog import spelling_of
+
+Item = KVEntry | Health | bytes
+"""Bytes are the name of a deleted key."""
+
+HEARTBEAT = b": heartbeat\n\n"
+
+_CHANGES = b'event: %b\nid: %d\ndata: {"Index":%d,"Changes":[%b]}\n\n'
+
+
+def heartbeat_at(index: int) -> bytes:
+    """An ID without data is no event, but is what a client resumes from."""
+    return b": heartbeat\nid: %d\n\n" % index
+
+
+def reset(reason: str) -> bytes:
+    return b"event: reset\nid: 0\ndata: %b\n\n" % json.encode({"Reason": reason})
+
+
+def end(status: int, error: str) -> bytes:
+    return b"event: end\ndata: %b\n\n" % json.encode({"Status": status, "Error": error})
+
+
+class ServerSentEvents:
+    """A ``WireFormat``. The parts of a snapshot have the ID 0, since a client cannot resume from them."""
+
+    new_snapshot = b""  # the endpoint sends ``reset``, with a reason
+
+    def identity(self, item: Item) -> Hashable:
+        return spelling_of(item) if isinstance(item, Health) else item
+
+    def upsert(self, index: int, item: KVEntry | Health) -> bytes:
+        if isinstance(item, Health):
+            return json.encode({"Op": "put", "Instance": serialize_health(item)})
+        return json.encode({"Op": "put", "KV": serialize_entry(item)})
+
+    def removal(self, index: int, item: Health | bytes) -> bytes:
+        if isinstance(item, bytes):
+            return json.encode({"Op": "delete", "KV": {"Key": to_text(item)}})
+        node, service_id, service = spelling_of(item)
+        instance = {"Node": {"Node": node}, "Service": {"ID": service_id, "Service": service}}
+        return json.encode({"Op": "delete", "Instance": instance})
+
+    def event(self, index: int, changes: list[bytes]) -> bytes:
+        return _CHANGES % (b"change", index, index, b",".join(changes))
+
+    def snapshot(self, index: int, upserts: list[bytes]) -> bytes:
+        return _CHANGES % (b"snapshot", 0, index, b",".join(upserts))
+
+    def snapshot_of_keys(self, index: int, entries: Iterable[KVEntry]) -> bytes:
+        """As ``snapshot``, but faster: nobody shares the encodings."""
+        puts = json.encode([{"Op": "put", "KV": serialize_entry(entry)} for entry in entries])
+        return self.snapshot(index, [puts[1:-1]])
+
+    def end_of_snapshot(self, index: int) -> bytes:
+        return b'event: end-of-snapshot\nid: %d\ndata: {"Index":%d}\n\n' % (index, index)
+
+
+SSE = ServerSentEvents()

@@ -1,0 +1,167 @@
+"""``/v1/stream``. HTTP reference, "Streaming changes"."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from types import MappingProxyType
+
+from pyconsul.api.call import Call
+from pyconsul.api.endpoint import Read, Route
+from pyconsul.api.errors import error_response
+from pyconsul.api.schemas import NUMBER, TEXT, TEXTS
+from pyconsul.api.stream import events
+from pyconsul.api.stream.subscription import LogSubscription, SelectionSubject
+from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
+from pyconsul.codec.numbers import parse_uint
+from pyconsul.codec.quote import quote
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.net.http.response import EVENT_STREAM_HEAD, StreamedResponse
+from pyconsul.net.http.streaming import PIECE_BYTES
+from pyconsul.server.backend import ReadMode
+from pyconsul.state.recent_changes import Selection
+
+HEARTBEAT_SECONDS = 10.0
+NAMES_MAX = 256
+
+HEAD = EVENT_STREAM_HEAD + b"Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\n"
+"""The last one keeps nginx from buffering."""
+
+INTERRUPTED = "the last snapshot was not complete"
+
+
+class _StoppingError(Exception):
+    """The agent stops."""
+
+
+class ChangeStream:
+    """The body of one response. After a reset, it subscribes again.
+
+    ``index``: to resume from. 0: the client has a part of a snapshot. None: it has nothing.
+    """
+
+    def __init__(self, call: Call, index: int | None) -> None:
+        self._call = call
+        self._index = index
+        self._stream = BufferedStream()
+        self._subscription: LogSubscription
+        self._due = 0.0
+        self._is_stopping = False
+
+    async def pieces(self) -> AsyncGenerator[bytes, None]:
+        call, api, subject = self._call, self._call.api, _subject(self._call)
+        assert api.subscribe is not None
+        index = self._index or 0
+        if self._index == 0:
+            yield events.reset(INTERRUPTED)
+        while not self._is_stopping:
+            stream = self._stream = BufferedStream()
+            subscriber = Subscriber(subject, events.SSE, call.effective_token, index, stream, stream.end)
+            subscription = self._subscription = api.subscribe(subscriber, LogSubscription)
+            self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
+            try:
+                while data := await stream.read():
+                    for begin in range(0, len(data), PIECE_BYTES):
+                        yield data[begin : begin + PIECE_BYTES]
+                    del data  # an idle stream must not hold its last event
+                    subscription.drained()
+            finally:
+                subscription.cancel()
+                api.timeouts.cancel(self._due, self._on_timer)
+            ending, index = stream.ending, 0
+            if isinstance(ending, ResetError):
+                yield events.reset(str(ending))
+            elif ending is not None and not self._is_stopping:
+                response = error_response(ending)
+                yield events.end(response.status, response.body.decode())
+                return
+
+    def stop(self) -> None:
+        self._is_stopping = True
+        self._end(_StoppingError())
+
+    def _end(self, error: Exception) -> None:
+        if self._stream.ending is None and self._due:
+            self._subscription.cancel()
+            self._stream.end(error)
+
+    def _on_timer(self) -> None:
+        """A server without a leader learns of no changes, and of no revoked tokens: its clients should go elsewhere."""
+        api = self._call.api
+        self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
+        self._subscription.heartbeat()
+        if self._call.options.mode is not ReadMode.STALE and not api.consensus.leader_address():
+            api.consensus.read_then(ReadMode.DEFAULT, self._on_leader)
+
+    def _on_leader(self, result: object) -> None:
+        if isinstance(result, PyconsulError):
+            self._end(result)
+
+
+def _subject(call: Call) -> SelectionSubject:
+    prefixes = [value for name, value in call.query.pairs if name == b"kv"]
+    selection = Selection.of(prefixes, call.query.all("service"))
+    return SelectionSubject(selection, call.api.config.acl.enable_key_list_policy)
+
+
+def _check(call: Call) -> None:
+    services, own = call.query.all("service"), call.api.backend.datacenter
+    count = len(services) + len(call.query.all("kv"))
+    if not count:
+        raise CallerError("Nothing to stream: give kv=PREFIX or service=NAME. An empty prefix means all keys")
+    if count > NAMES_MAX:
+        raise CallerError(f"Too many prefixes and services: {count}. Give at most {NAMES_MAX} to one stream")
+    if "" in services:
+        raise CallerError("Missing service name")
+    if call.datacenter not in ("", own):
+        raise CallerError(
+            f"Cannot stream from datacenter {quote(call.datacenter)}: a stream is not forwarded, and this agent is in "
+            f"{quote(own)}. Connect to an agent of that datacenter, or use a blocking query"
+        )
+
+
+def _last_index(call: Call) -> int | None:
+    """A browser reconnects to the same URL, so the header takes precedence."""
+    text = call.header(b"last-event-id")
+    try:
+        return parse_uint(text) if text else call.options.index or None
+    except DecodeError as error:
+        raise CallerError(f"Invalid Last-Event-ID {quote(text)}: give the id of the last event, or none") from error
+
+
+async def stream(call: Call) -> StreamedResponse:
+    index, consensus = _last_index(call), call.api.consensus
+    await consensus.read(call.options.mode)
+    if index and index > consensus.store.state_index:  # the previous server was ahead of this one
+        await consensus.read(ReadMode.CONSISTENT)
+    changes = ChangeStream(call, index)
+    return StreamedResponse(head=HEAD, pieces=changes.pieces(), hurry=changes.stop)
+
+
+class StreamRead(Read):
+    """A read whose response has no end."""
+
+    media_type = "text/event-stream"
+    own_parameters = MappingProxyType(
+        {
+            "kv": (TEXTS, "A prefix of keys; empty for all keys"),
+            "service": (TEXTS, "Name of a service"),
+            "index": (NUMBER, "Resume after this index, without a snapshot"),
+        }
+    )
+    headers = MappingProxyType({"Last-Event-ID": (NUMBER, "As index, and takes precedence")})
+
+
+ROUTES = (
+    Route(
+        "/v1/stream",
+        GET=StreamRead(
+            stream,
+            "Keys and service instances, then each change in log order, as Server-Sent Events",
+            "key:read service:read node:read",
+            "kv service index",
+            TEXT,
+            guard=lambda call: _subject(call).authorize(call.access),
+            check=_check,
+        ),
+    ),
+)

@@ -1,0 +1,160 @@
+"""A subscription to keys and services together, in log order (docs/design/change-feed.md)."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Hashable, Iterator
+from contextlib import ExitStack
+from typing import Any, cast
+
+import msgspec
+
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.catalog.subjects import visible_instance
+from pyconsul.api.publisher import EVENTS_PER_STEP, PERMISSIONS_CHANGED, STATE_REPLACED, Publisher, Subscription
+from pyconsul.api.stream.events import HEARTBEAT, SSE, Item, heartbeat_at
+from pyconsul.api.subscriber import ResetError, Subscriber
+from pyconsul.model.catalog import Health
+from pyconsul.net.http.streaming import in_parts
+from pyconsul.state.feed import Event, Feed, Topic
+from pyconsul.state.recent_changes import Selection
+from pyconsul.state.store import Store
+from pyconsul.state.topics import ServiceHealth
+
+NOT_KEPT = "the changes after this index are not kept any more"
+UNKNOWN_INDEX = "the cluster has not reached this index"
+TOO_LARGE = "one log entry changed too much for an event"
+
+
+class SelectionSubject(msgspec.Struct, frozen=True):
+    """A ``Subject``: what ``/v1/kv`` and ``/v1/health/service`` show. ``needs_list``: ``enable_key_list_policy``."""
+
+    selection: Selection
+    needs_list: bool
+
+    def authorize(self, access: ResolvedToken) -> None:
+        """As for a list, the ACL filter removes what may not be read. But a stream of nothing at all is refused."""
+        prefixes, services = self.selection.prefixes, self.selection.services
+        for prefix in prefixes if self.needs_list else ():
+            access.require("key:list", prefix)
+        if any(map(access.authorizer.readable, prefixes)) or any(access.allows("service:read", s) for s in services):
+            return
+        access.require("key:read" if prefixes else "service:read", self.selection.names[0])
+
+    def scope(self, access: ResolvedToken) -> Hashable:
+        authorizer = access.authorizer
+        reads_keys = all(authorizer.allows("key_prefix:read", prefix) for prefix in self.selection.prefixes)
+        return (reads_keys and (authorizer.reads_catalog or not self.selection.services)) or authorizer
+
+    def visible(self, acl_filter: AclFilter, item: Item) -> Item | None:
+        if isinstance(item, Health):
+            return visible_instance(acl_filter, item)
+        return item if acl_filter.allows("key:read", item if isinstance(item, bytes) else item.key) else None
+
+
+class LogSubscription(Subscription):
+    """Its position is a log index, which means the same at every server. Its subject is a ``SelectionSubject``."""
+
+    __slots__ = ("_announced", "_heartbeat", "_index", "_pending", "_reached", "_selection")
+
+    def __init__(self, publisher: Publisher, subscriber: Subscriber) -> None:
+        super().__init__(publisher, subscriber)
+        self._selection = cast(SelectionSubject, subscriber.subject).selection
+        self._index = self._announced = subscriber.index
+        """Up to where events were taken from the feed, and the last index that the subscriber was given."""
+        self._pending: deque[Event] = deque()
+        self._reached = False
+        """Whether the feed had nothing beyond ``_pending``."""
+        self._heartbeat = False
+
+    def heartbeat(self) -> None:
+        """Writes something even if nothing has changed."""
+        self._heartbeat = True
+        self.wake()
+
+    def _open_topics(self, store: Store) -> tuple[Feed[Any], tuple[Topic, ...]]:
+        recent = store.watches.recent
+        return recent, tuple(map(recent.open, self._selection.names))
+
+    def _open(self) -> Iterator[bytes]:
+        store = self._publisher.api.consensus.store
+        if not self._index:
+            yield from self._snapshot(store)
+            last = SSE.end_of_snapshot(self._index)
+        elif self._index > store.state_index:
+            raise ResetError(UNKNOWN_INDEX)
+        elif self._index < self._floor():
+            raise ResetError(STATE_REPLACED if self._index < store.first_index else PERMISSIONS_CHANGED)
+        else:
+            self._take_events()
+            self._publisher.resumed.total += 1
+            last = HEARTBEAT
+        self._opening = None
+        yield last
+
+    def _snapshot(self, store: Store) -> Iterator[bytes]:
+        """Takes everything in one step, and so at one index, once the services are loaded."""
+        feed, selection = store.watches.feed, self._selection
+        with ExitStack() as following:
+            topics = [feed.open(ServiceHealth(store, name)) for name in selection.services]
+            for topic in topics:
+                topic.listeners.append(_ignore)
+                following.callback(feed.unfollow, topic, _ignore)
+            for topic in topics:
+                while not topic.load():
+                    yield b""
+                yield b""
+            instances = [part for topic in topics for part in topic.snapshot()]
+            keys = [AclFilter(self._access).keys(prefix, store.kv.under(prefix)) for prefix in selection.prefixes]
+            index = self._index = self._announced = store.state_index
+        self._publisher.snapshots.total += 1
+        for entries in keys:
+            for some in in_parts(entries, lambda entry: len(entry.key) + len(entry.value)):
+                yield SSE.snapshot_of_keys(index, some)
+        for part in instances:
+            event = Event(index, part.changes)
+            while (encoded := self._encode(event, of_snapshot=True)) is None:
+                yield b""
+            yield encoded.data
+
+    def _is_behind(self) -> bool:
+        if self._pending or not self._reached:
+            return True
+        return any(topic.index > self._index for topic in self._topics)
+
+    def _take_events(self) -> None:
+        store = self._publisher.api.consensus.store
+        found = store.watches.recent.after(self._index, self._selection)
+        if found is None:
+            raise ResetError(NOT_KEPT)
+        events, index = found
+        self._pending.extend(events)
+        self._index, self._reached = index or store.state_index, not index
+
+    def _next_events(self) -> bytes:
+        pending = self._pending
+        parts: list[bytes] = []
+        if not pending:
+            self._take_events()
+        for _ in range(min(len(pending), EVENTS_PER_STEP)):
+            if not pending[0].changes:
+                if parts:
+                    break
+                raise ResetError(TOO_LARGE)
+            encoded = self._encode(pending[0], of_snapshot=False)
+            if encoded is None:
+                break
+            event = pending.popleft()
+            if encoded.data:
+                parts.append(encoded.data)
+                self._announced = event.index
+        self._publisher.delivered.total += len(parts)
+        if self._heartbeat and not pending:
+            parts.append(heartbeat_at(self._index) if self._index > self._announced else HEARTBEAT)
+            self._heartbeat, self._announced = False, self._index
+        return b"".join(parts)
+
+
+def _ignore() -> None:
+    """A listener that only keeps its topic open."""

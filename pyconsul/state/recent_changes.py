@@ -1,0 +1,195 @@
+"""The latest changes of all keys and service instances, in log order (docs/design/change-feed.md).
+
+Every server keeps them, followed or not, so that a reader can resume at any of them.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter, deque
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from itertools import groupby
+from operator import attrgetter, itemgetter
+from typing import Any
+
+import msgspec
+
+from pyconsul.model.kv import KVEntry
+from pyconsul.state.feed import Change, Event, Feed, Topic
+from pyconsul.state.sorted_map import Slice
+
+RECENT_BYTES_MAX = 16 * 1024 * 1024
+CHANGE_BYTES = 256
+"""The objects of a change, beside its key and value."""
+
+EVENT_BYTES_MAX = 8 * 1024 * 1024
+DELETED_KEYS_MAX = 16_384
+"""A log entry that changes more, or deletes more keys recursively, has an event without changes."""
+
+BATCH_RECORDS, BATCH_BYTES = 1024, 256 * 1024
+"""About how many records ``after`` looks at, and how much it returns."""
+
+Name = bytes | str
+"""A key or prefix, or the name of a service in lower case."""
+
+Record = tuple[int, Name, Any, Any, int]
+"""Index, name, ``Change.old``, ``Change.new`` and size. ``old`` is only set if something is gone; for a key, it is the
+name. With neither, the name is a prefix under which too many keys were deleted.
+"""
+
+_index_of = itemgetter(0)
+
+
+class Selection(msgspec.Struct, frozen=True):
+    """Keys and services that are followed together. No prefix begins with another."""
+
+    prefixes: tuple[bytes, ...]
+    services: tuple[str, ...]
+
+    @classmethod
+    def of(cls, prefixes: Iterable[bytes], services: Iterable[str]) -> Selection:
+        outermost: list[bytes] = []
+        for prefix in sorted(prefixes):
+            if not outermost or not prefix.startswith(outermost[-1]):
+                outermost.append(prefix)
+        return cls(tuple(outermost), tuple(sorted({name.lower() for name in services})))
+
+    @property
+    def names(self) -> tuple[Name, ...]:
+        return self.prefixes + self.services
+
+    def includes(self, record: Record) -> bool:
+        _, name, old, new, _ = record
+        if isinstance(name, str):
+            return name in self.services
+        if old is None and new is None and any(prefix.startswith(name) for prefix in self.prefixes):
+            return True
+        return name.startswith(self.prefixes)
+
+
+def _event(records: list[Record]) -> Event:
+    """The event for records of one log entry."""
+    index, size = records[0][0], sum(record[4] for record in records)
+    if size > EVENT_BYTES_MAX or any(old is None and new is None for _, _, old, new, _ in records):
+        return Event(index, [], CHANGE_BYTES)
+    return Event(index, [Change(index, old, new) for _, _, old, new, _ in records], size)
+
+
+class RecentChanges(Feed[Topic]):
+    """The changes after ``first_index``, and a topic for each prefix or service that is followed in log order.
+
+    Readers that keep up share the events of these topics. Their buffer is not that of ``ChangeFeed``: a burst of writes
+    must not evict what client agents wait for.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.first_index = 0
+        self._records: deque[Record] = deque()
+        self._record_bytes = 0
+        self._keys: list[Record] = []
+        self._instances: dict[Hashable, Callable[[], Record]] = {}
+        """With ``_keys``, the changes of the log entry that is being applied."""
+        self._prefix_lengths: Counter[int] = Counter()
+
+    def open(self, name: Name) -> Topic:
+        """The topic of a prefix or service. The caller must add a listener."""
+        topic = self.topics.get(name)
+        if topic is None:
+            topic = self.topics[name] = Topic(name, self._records[-1][0] if self._records else self.first_index)
+            if isinstance(name, bytes):
+                self._prefix_lengths[len(name)] += 1
+        return topic
+
+    def _release(self, topic: Topic) -> None:
+        super()._release(topic)
+        if isinstance(topic.name, bytes):
+            self._prefix_lengths -= Counter((len(topic.name),))
+
+    def after(self, index: int, selection: Selection) -> tuple[list[Event], int] | None:
+        """The next events of a selection whose topics are open, and the index that they reach: 0 if no more follow.
+
+        None if some are not kept any more.
+        """
+        topics = [self.topics[name] for name in selection.names]
+        if all(topic.first_index <= index for topic in topics):
+            events = sorted((event for topic in topics for event in topic.after(index)), key=attrgetter("index"))
+            if len({event.index for event in events}) == len(events):  # else one log entry is in several topics
+                size = 0
+                for count, event in enumerate(events):
+                    if size >= BATCH_BYTES:
+                        return events[:count], events[count - 1].index
+                    size += event.size
+                return events, 0
+        return self._scan(index, selection) if index >= self.first_index else None
+
+    def _scan(self, index: int, selection: Selection) -> tuple[list[Event], int]:
+        records, found, size = self._records, [], 0
+        begin = bisect_right(records, index, key=_index_of)
+        for position in range(begin, len(records)):
+            record = records[position]
+            if record[0] != index and (position - begin >= BATCH_RECORDS or size >= BATCH_BYTES):
+                break
+            index = record[0]
+            if selection.includes(record):
+                found.append(record)
+                size += record[4]
+        else:
+            index = 0
+        return [_event(list(of_entry)) for _, of_entry in groupby(found, _index_of)], index
+
+    # For ``Watches``
+
+    def note_key(self, index: int, key: bytes, entry: KVEntry | None) -> None:
+        """``entry``: None for a delete."""
+        if entry is None:
+            self._keys.append((index, key, key, None, CHANGE_BYTES + len(key)))
+        else:
+            self._keys.append((index, key, None, entry, CHANGE_BYTES + len(key) + len(entry.value)))
+
+    def note_tree(self, index: int, prefix: bytes, deleted: Slice[KVEntry]) -> None:
+        if len(self._keys) + len(deleted) > DELETED_KEYS_MAX:
+            self._keys.append((index, prefix, None, None, CHANGE_BYTES + len(prefix)))
+        else:
+            self._keys += [(index, key, key, None, CHANGE_BYTES + len(key)) for key in deleted.names()]
+
+    def note_instance(self, identity: Hashable, read: Callable[[], Record]) -> None:
+        """The first ``read`` for an identity is called after the log entry."""
+        self._instances.setdefault(identity, read)
+
+    def discard(self) -> None:
+        self._keys.clear()
+        self._instances.clear()
+
+    def publish(self) -> None:
+        """Keeps the changes of one log entry, and turns them into events. ``discard`` must follow."""
+        records, kept = self._keys, self._records
+        if self._instances:  # removals first: a renamed instance keeps its node and ID
+            records += sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
+        for record in records:
+            kept.append(record)
+            self._record_bytes += record[4]
+        while self._record_bytes > RECENT_BYTES_MAX:
+            self.first_index, _, _, _, size = kept.popleft()
+            self._record_bytes -= size
+        if self.topics and records:
+            by_name: dict[Hashable, list[Record]] = {}
+            for record in records:
+                for name in self._followed_names(record):
+                    by_name.setdefault(name, []).append(record)
+            self._evict()
+            for name, of_name in by_name.items():
+                self._add(self.topics[name], _event(of_name))
+
+    def _followed_names(self, record: Record) -> Iterator[Hashable]:
+        _, name, old, new, _ = record
+        if isinstance(name, str):
+            return filter(self.topics.__contains__, (name,))
+        if old is None and new is None:
+            return (each for each in self.topics if isinstance(each, bytes) and Selection((each,), ()).includes(record))
+        return filter(self.topics.__contains__, [name[:size] for size in self._prefix_lengths if size <= len(name)])
+
+    def close(self) -> None:
+        self._records.clear()
+        self.first_index = self._record_bytes = 0
+        super().close()

@@ -1,0 +1,254 @@
+"""``/v1/stream``: its events, when it resumes, when it ends, and what it costs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+import pytest
+
+from pyconsul.api import publisher
+from pyconsul.api.stream import handler, subscription
+from pyconsul.model.acl import Token
+from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.txn import KVOp, ServiceOp
+from pyconsul.state import feed, recent_changes
+from pyconsul.state.acl import TOKENS
+from pyconsul.state.fsm.commands import AclDelete, AclSet, Deregister, KVDelete, KVDeleteTree, KVSet, Register, Txn
+from pyconsul.telemetry.names import FEED_ENCODED
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_api import LocalApi
+from tests.support.feed_subscribers import FeedServer, set_policy
+from tests.unit.api.stream.reader import Reader, identity, until
+from tests.unit.rpc.forwarding.client_and_server import connected
+
+NODE = Node("", "n", "10.0.0.1", "dc1")
+Follow = Callable[..., Awaitable[Reader]]
+
+
+@pytest.fixture
+async def server() -> FeedServer:
+    """Its index is 10."""
+    server = FeedServer(None)
+    server.consensus.machine.skip(9)
+    server.apply(KVSet(b"a/0", b"0"))
+    return server
+
+
+@pytest.fixture
+async def follow(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Follow]:
+    monkeypatch.setattr(publisher, "PAUSE_SECONDS_MAX", 0)
+    monkeypatch.setattr(publisher, "TICK_SECONDS", 0.001)
+    readers: list[Reader] = []
+
+    async def follow(at, query: str = "kv=a/", token: str = "") -> Reader:
+        readers.append(reader := await Reader(query, token).connect(at.app))
+        await until(lambda: not reader.is_connected or any(each.name != "snapshot" for each in reader.seen))
+        return reader
+
+    yield follow
+    for reader in readers:
+        await reader.disconnect()
+
+
+def guarded(rules: str) -> FeedServer:
+    server = FeedServer()
+    server.apply(set_policy("p", rules))
+    server.apply(AclSet(Token("accessor", "t", policies=["p"])))
+    return server
+
+
+def changes(event) -> list[tuple[str, ...]]:
+    return [(change["Op"], *identity(change)) for change in event.data["Changes"]]
+
+
+async def test_entries_are_those_of_the_reads(follow: Follow) -> None:
+    site = LocalApi()
+    site.backend.consensus.apply(KVSet(b"a/\n\ndata: \r\xff", b"\0", 7))
+    site.backend.consensus.apply(Register(NODE, Service("", "w", "web", ["x"]), [Check("", "c", "c")]))
+    reader = await follow(site, "kv=a/&service=WEB")
+    assert reader.names == ["snapshot", "snapshot", "end-of-snapshot"]
+    assert [each.id for each in reader.seen] == [0, 0, site.backend.consensus.store.state_index]
+    reads = [*await site.ask("GET", "/v1/kv/a/?recurse"), *await site.ask("GET", "/v1/health/service/web")]
+    assert list(reader.view.values()) == reads
+    assert reader.response.head.startswith(b"Content-Type: text/event-stream\r\n")
+
+
+@pytest.mark.parametrize("resumes", [False, True])
+async def test_a_log_entry_is_one_event_in_the_order_of_its_operations(server, follow: Follow, resumes: bool) -> None:
+    server.apply(Register(NODE, Service("", "w", "web")))
+    reader = await follow(server, "kv=b/&kv=a/&service=web&service=api")
+    if resumes:
+        await reader.disconnect()
+    keys = [KVOp("set", b"b/1"), KVOp("set", b"c"), KVOp("delete", b"a/0"), KVOp("set", b"b/1", b"again")]
+    server.apply(Txn([ServiceOp("set", Service("n", "w", "api")), *keys]))
+    server.apply(Txn([KVOp("set", b"a/rolled-back"), KVOp("check-index", b"c", index=999)]))
+    server.apply(KVSet(b"b/1", b"again"))  # changes nothing
+    server.apply(KVSet(b"b/2", b""))
+    server.apply(KVDeleteTree(b""))
+    server.apply(Deregister("n"))
+    if resumes:
+        await reader.connect(server.app)
+    await reader.got("change", 4)
+    assert [(each.id, changes(each)) for each in reader.seen if each.name == "change"] == [
+        (12, [("put", "b/1"), ("delete", "a/0"), ("put", "b/1"), ("delete", "n", "w"), ("put", "n", "w")]),
+        (15, [("put", "b/2")]),
+        (16, [("delete", "b/1"), ("delete", "b/2")]),
+        (17, [("delete", "n", "w")]),
+    ]
+    assert "reset" not in reader.names
+
+
+@pytest.mark.parametrize(
+    ("query", "last_id", "reason"),
+    [
+        ("index=19", None, None),
+        ("index=10", 19, None),
+        ("index=10", None, subscription.NOT_KEPT),
+        ("index=19", 0, handler.INTERRUPTED),
+        ("index=21", None, subscription.UNKNOWN_INDEX),
+    ],
+)
+async def test_where_it_resumes(server, query: str, last_id, reason, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 5 * recent_changes.CHANGE_BYTES)
+    for number in range(11, 21):
+        server.apply(KVSet(b"a/0", b"%d" % number))
+    reader = Reader(f"kv=a/&{query}")
+    reader.last_id = last_id
+    await reader.connect(server.app)
+    await until(lambda: reader.last_id == 20)
+    assert reader.names == (["reset", "snapshot", "end-of-snapshot"] if reason else ["change"])
+    assert not reason or reader.seen[0].data == {"Reason": reason}
+    await reader.disconnect()
+
+
+async def test_heartbeats_let_a_quiet_stream_resume(server, follow: Follow, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 5 * recent_changes.CHANGE_BYTES)
+    monkeypatch.setattr(handler, "HEARTBEAT_SECONDS", 0.001)
+    reader = await follow(server)
+    for number in range(20):
+        server.apply(KVSet(b"elsewhere", b"%d" % number))
+    await until(lambda: reader.last_id == 30 and reader.seen[-1].id is None)
+    await reader.disconnect()
+    server.apply(KVDelete(b"a/0"))
+    await reader.connect(server.app)
+    assert (await reader.got("change")).id == 31
+    assert "reset" not in reader.names
+
+
+@pytest.mark.parametrize("limit", ["DELETED_KEYS_MAX", "EVENT_BYTES_MAX"])
+async def test_too_large_a_change_resets_only_its_readers(server, follow: Follow, limit: str, monkeypatch) -> None:
+    monkeypatch.setattr(recent_changes, limit, {"DELETED_KEYS_MAX": 2, "EVENT_BYTES_MAX": 600}[limit])
+    server.apply(Txn([KVOp("set", b"a/b/%d" % number) for number in range(3)]))
+    above, below, beside = [await follow(server, f"kv={prefix}") for prefix in ("a/", "a/b/", "a/0")]
+    server.apply(KVSet(b"a/0", b"1"))
+    server.apply(KVDeleteTree(b"a/b"))
+    server.apply(KVSet(b"a/0", b"2"))
+    for reader in (above, below):
+        await reader.got("end-of-snapshot", 2)
+        assert (await reader.got("reset")).data == {"Reason": subscription.TOO_LARGE}
+    await beside.got("change", 2)
+    assert (list(above.view), below.view, "reset" in beside.names) == ([("a/0",)], {}, False)
+
+
+async def test_a_slow_reader_holds_one_write_and_misses_nothing_that_is_kept(server, follow, monkeypatch) -> None:
+    monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 4 * feed.ITEM_BYTES)
+    monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 100 * recent_changes.CHANGE_BYTES)
+    reader = await follow(server)
+    stream = next(iter(server.publisher._all.members))._subscriber.stream
+    for count, name in ((50, "change"), (200, "reset")):
+        reader.reading.clear()
+        for number in range(count):
+            server.apply(KVSet(b"a/0", b"%d" % (count + number)))
+            await server.settle()
+        assert stream.unsent_bytes < 300
+        reader.reading.set()
+        await until(lambda: reader.last_id == server.consensus.store.state_index)
+        assert reader.names.count(name) == (50 if name == "change" else 1)
+
+
+async def test_readers_of_a_prefix_share_one_encoding(server, follow: Follow) -> None:
+    readers = [await follow(server, f"kv=a/&kv=own/{number}/") for number in range(30)]
+    server.apply(KVSet(b"a/0", b"1"))
+    for reader in readers:
+        await reader.got("change")
+    assert server.count(FEED_ENCODED) == 1
+    server.apply(KVSet(b"own/7/x", b""))
+    await asyncio.sleep(0)
+    assert len(server.publisher._queue) == 1
+
+
+async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follow: Follow) -> None:
+    server = guarded('key_prefix "a/" { policy = "read" } key "a/secret" { policy = "deny" }')
+    server.apply(KVSet(b"a/secret", b""))
+    reader = await follow(server, "kv=a/&kv=b/&service=web", "t")
+    server.apply(Register(NODE, Service("", "w", "web")))
+    server.apply(Txn([KVOp("delete", b"a/secret"), KVOp("set", b"a/1"), KVOp("set", b"b/1")]))
+    assert changes(await reader.got("change")) == [("put", "a/1")]
+    server.apply(set_policy("p", 'key_prefix "b/" { policy = "read" }'))
+    await reader.got("end-of-snapshot", 2)
+    assert list(reader.view) == [("b/1",)]
+    server.apply(AclDelete(TOKENS, ["t"]))
+    server.apply(KVSet(b"b/after", b""))
+    ending = (await reader.got("end")).data
+    assert ending["Status"] == 403 and ending["Error"].endswith("ACL not found")
+    await reader.task
+    assert (reader.names[-2:], reader.names.count("change")) == (["reset", "end"], 1)
+
+
+async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
+    server = guarded('key_prefix "" { policy = "read" }')
+    server.apply(AclSet(Token("accessor", "t", policies=["p"], expires_ns=int(server.clock.wall() + 60) * 10**9)))
+    reader = await follow(server, token="t")
+    server.clock.offset_s += 61
+    assert (await reader.got("end")).data["Status"] == 403
+
+
+@pytest.mark.parametrize(
+    ("query", "token", "status", "text"),
+    [
+        ("", "t", 400, "give kv=PREFIX or service=NAME"),
+        ("service=", "t", 400, "Missing service name"),
+        ("kv=a&" * 257, "t", 400, "at most 256"),
+        ("kv=a&index=x", "t", 400, "Invalid index"),
+        ("kv=a&dc=dc2", "t", 400, 'Cannot stream from datacenter "dc2"'),
+        ("kv=a", "unknown", 403, "ACL not found"),
+        ("kv=b", "t", 403, "lacks permission 'key:read' on \"b\""),
+        ("service=web", "t", 403, "lacks permission 'service:read' on \"web\""),
+        ("kv=&dc=dc1", "t", 200, ""),
+    ],
+)
+async def test_what_is_refused(follow: Follow, query: str, token: str, status: int, text: str) -> None:
+    response = (await follow(guarded('key_prefix "a" { policy = "read" }'), query, token)).response
+    assert (response.status, text in response.body.decode()) == (status, True)
+
+
+async def test_a_prefix_needs_the_permission_to_list_if_lists_do(follow: Follow) -> None:
+    server = guarded('key_prefix "a" { policy = "read" } key_prefix "b" { policy = "list" }')
+    server.app.configure(agent_config(acl={"enable_key_list_policy": True}))
+    assert [(await follow(server, query, "t")).response.status for query in ("kv=a&kv=b", "kv=b")] == [403, 200]
+
+
+async def test_a_server_without_a_leader_ends_its_streams_unless_stale(server, follow: Follow, monkeypatch) -> None:
+    monkeypatch.setattr(handler, "HEARTBEAT_SECONDS", 0.001)
+    reader, stale = await follow(server), await follow(server, "kv=a/&stale")
+    server.consensus.is_leader = False
+    assert (await reader.got("end")).data == {"Status": 500, "Error": "No cluster leader"}
+    await stale.got("", len(stale.seen) + 3)
+    assert (await follow(server)).response.status == 500
+
+
+async def test_through_a_client_agent_until_it_stops(follow: Follow) -> None:
+    async with connected() as pair:
+        await pair.put("/v1/kv/a/1", b"x" * 400_000)
+        reader = await follow(pair)
+        await pair.put("/v1/kv/a/2", b"")
+        await reader.got("change")
+        await reader.disconnect()
+        await until(lambda: not len(pair.server.publisher))
+        await pair.put("/v1/kv/a/3", b"")
+        await reader.connect(pair.app)
+        await reader.got("change", 2)
+        assert (list(reader.view), "reset" in reader.names) == ([("a/1",), ("a/2",), ("a/3",)], False)
+        reader.response.hurry()
+        await reader.task
