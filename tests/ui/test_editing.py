@@ -205,7 +205,7 @@ def test_an_import_goes_where_the_box_says_though_an_older_check_ends_last(site:
     put(agent, "restore/x", b"1")
     page = site.open("dc1/kv/restore/")
     held: list[Any] = []
-    page.route("**/v1/kv/?recurse=", held.append)
+    page.route("**/v1/kv/?*recurse=*", held.append)
     page.get_by_role("button", name="Import").click()
     dialog = page.get_by_role("dialog")
     text = json.dumps([{"key": key, "flags": 0, "value": "MQ=="} for key in ("alpha", "beta")])

@@ -1,4 +1,4 @@
-"""Accessibility, keyboard, widths, a hundred thousand keys."""
+"""Accessibility, keyboard, widths."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from pyconsul.testing.processes import Cluster
 from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.seeding import ENGINES, NETWORK, put_many
+from tests.ui.seeding import ENGINES, NETWORK
 from tests.ui.site_under_test import Site
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
@@ -189,34 +189,6 @@ def test_copying_works_without_a_secure_origin(site: Site) -> None:
     page.evaluate("Object.defineProperty(navigator, 'clipboard', { value: undefined })")
     page.get_by_role("button", name="Copy the key").click()
     expect(page.get_by_text("Copied the key")).to_be_visible()
-
-
-def test_a_hundred_thousand_keys_in_a_folder(browser: Any, fresh: Cluster) -> None:
-    agent = fresh.leader()
-    put_many(agent, [{"Verb": "set", "Key": f"huge/{number:06}", "Value": ""} for number in range(100_000)])
-    with Site(browser, agent.http_url, DESKTOP) as site:
-        page = site.open("dc1/kv/huge/")
-        expect(page.get_by_text("100 000 entries")).to_be_visible()
-        assert page.locator("[data-row]").count() < 100
-        page.evaluate("window.scrollTo(0, 40 * 77777)")
-        expect(page.get_by_role("link", name="077777")).to_be_in_viewport()
-        page.get_by_role("searchbox", name="Filter this folder").fill("99999")
-        expect(page.get_by_text("1 of 100000")).to_be_visible()
-        page.get_by_role("searchbox", name="Filter this folder").fill("")
-        expect(page.get_by_text("100 000 entries")).to_be_visible()
-        drawn = page.evaluate(
-            """() => new Promise((done) => {
-                const counts = [];
-                const step = () => {
-                    counts.push(document.querySelectorAll('[data-row]').length);
-                    window.scrollBy(0, 400);
-                    if (counts.length === 30) done(Math.max(...counts));
-                    else requestAnimationFrame(step);
-                };
-                step();
-            })"""
-        )
-        assert drawn < 100, "scrolling draws rows that nobody sees"
 
 
 def test_copying_over_plain_http_to_a_name(browser: Any, seeded: Cluster) -> None:

@@ -20,6 +20,8 @@ export interface Answer<T> {
   lastContact: number;
   /** What was carried out, but has no effect. */
   warnings: string[];
+  /** Of a page of keys: the `after` of the next page, one character for each byte; "" on the last. */
+  next: string;
 }
 
 export interface CallOptions {
@@ -79,6 +81,9 @@ export async function call<T>(method: string, path: string, options: CallOptions
   return answer(response, status, data as T);
 }
 
+/** A position among keys need not be UTF-8. */
+const encodeBytes = (bytes: string) => escape(bytes).replaceAll("+", "%2B");
+
 async function send(
   method: string,
   path: string,
@@ -90,7 +95,7 @@ async function send(
   const dc = datacenter !== ownDatacenter && !options.local && !OF_HERE.test(path) ? datacenter : undefined;
   const query = Object.entries({ ...options.query, dc, wait: options.wait && `${options.wait}s` })
     .filter(([, value]) => value !== undefined)
-    .flatMap(([name, value]) => [value].flat().map((each) => `${name}=${encodeURIComponent(each as string)}`))
+    .flatMap(([name, value]) => [value].flat().map((each) => `${name}=${(name === "after" ? encodeBytes : encodeURIComponent)(each as string)}`))
     .join("&");
   const abort = new AbortController();
   const stop = () => abort.abort();
@@ -136,6 +141,7 @@ function answer<T>(response: Response, status: number, data: T): Answer<T> {
     knownLeader: response.headers.get("X-Consul-Knownleader") !== "false",
     lastContact: number("X-Consul-Lastcontact"),
     warnings: JSON.parse(response.headers.get("X-Pyconsul-Warnings") ?? "[]") as string[],
+    next: unescape(response.headers.get("X-Consul-Next-After") ?? ""),
   };
 }
 

@@ -149,7 +149,7 @@ function Page({ route }: { route: Route }): JSX.Element {
     case "start": return <StartPage />;
     case "overview": return <OverviewPage dc={route.dc} />;
     case "docker": return <DockerPage {...route} />;
-    case "folder": return <WithTree {...route}><FolderPage key={route.prefix} {...route} /></WithTree>;
+    case "folder": return <WithTree {...route}><FolderPage key={route.prefix + (location_.value.query.get("after") ?? "")} {...route} /></WithTree>;
     case "key": return <WithTree dc={route.dc} prefix={parentOf(route.key)}><KeyPage key={route.key} dc={route.dc} entryKey={route.key} /></WithTree>;
     case "guess": return <GuessPage key={route.key} dc={route.dc} entryKey={route.key} />;
     case "create": return <CreatePage key={route.prefix} {...route} />;

@@ -5,8 +5,10 @@ import { useEffect } from "preact/hooks";
 import { call } from "./api";
 import { leader } from "./cluster";
 import { asText, fromBase64 } from "./bytes";
+import { formatNumber } from "./format";
 import type { RawEntry } from "./kv";
-import { keyUrl } from "./kv";
+import { justBefore, keyUrl, positionOf } from "./kv";
+import { readPage } from "./listing";
 import { useLive } from "./live";
 import { dockerPrefix, token } from "./settings";
 import { unfold } from "./json";
@@ -237,13 +239,23 @@ export const prefixInUse = computed(() => {
 });
 let looked = false;
 
-/** Engines that were started with a path keep everything below it: looks once at all names of keys. */
+const LOOK_PAGES = 5;
+/** A folder with more is not read: a part of Docker's keys would look like damage. */
+const KEYS_MAX = 20_000;
+
+/** Engines that were started with a path keep everything below it: looks once at a few pages of names. */
 async function lookForPrefix(): Promise<void> {
   if (looked) return;
   looked = true;
-  const { data } = await call<string[] | null>("GET", "kv/", { query: { keys: "", stale: "" }, accept: [404] });
-  const key = data?.find((name) => /(^|\/)docker\/(nodes\/.|network\/v1\.0\/)/.test(name));
-  if (key) found.value = key.slice(0, key.search(/(^|\/)docker\/(nodes\/|network\/)/) + (key.startsWith("docker/") ? 7 : 8));
+  for (let page = 0, after = ""; page < LOOK_PAGES; page++) {
+    const [names, next] = await readPage<string>("", { keys: "", stale: "" }, after);
+    const key = names.find((name) => /(^|\/)docker\/(nodes\/.|network\/v1\.0\/)/.test(name));
+    if (key) found.value = key.slice(0, key.search(/(^|\/)docker\/(nodes\/|network\/)/) + (key.startsWith("docker/") ? 7 : 8));
+    if (key || !next) return;
+    // A top folder that fills a whole page is skipped.
+    const top = `${positionOf(names[0] ?? "").split("/")[0]}/`;
+    after = next.startsWith(top) ? `${top}\xff` : next;
+  }
 }
 
 /** The folder of networks that engines share by pyconsul's plugin. */
@@ -251,10 +263,13 @@ export const SHARED = "docker-network/";
 const LOOK_MS = 2000;
 const seen = signal<readonly string[]>([]);
 
+/** Asks for the one name at the top that is this folder, if it exists. */
+const queryFor = (folder: string) => ({ keys: "", separator: "/", stale: "", "page-size": 1, after: justBefore(folder) });
+
 /** Whether a folder at the top is there. Browsers list an answer of 404 as an error, so this is asked first. */
 export function useThere(folder: string): { there: boolean | null; error: Error | null } {
   const known = seen.value.includes(folder);
-  const names = useLive<string[]>(known ? null : "kv/", { every: LOOK_MS, query: { keys: "", separator: "/" } });
+  const names = useLive<string[]>(known ? null : "kv/", { every: LOOK_MS, query: queryFor(folder) });
   const listed = names.data.value?.includes(folder) ?? false;
   useEffect(() => {
     if (listed) seen.value = [...seen.value, folder];
@@ -270,10 +285,12 @@ export function startLookingForDocker(): void {
   effect(() => {
     void token.value;
     if (!leader.value || dockerThere.peek()) return;
-    call<string[]>("GET", "kv/", { query: { keys: "", separator: "/", stale: "" } }).then(
-      ({ data }) => { seen.value = [USUAL, SHARED].filter((folder) => data.includes(folder)); },
-      () => undefined, // refused, or the agent is gone: then the pages say so
-    );
+    for (const folder of [USUAL, SHARED]) {
+      call<string[]>("GET", "kv/", { query: queryFor(folder) }).then(
+        ({ data }) => { if (data.includes(folder)) seen.value = [...seen.value, folder]; },
+        () => undefined, // refused, or the agent is gone: then the pages say so
+      );
+    }
   });
 }
 
@@ -288,8 +305,9 @@ export function useDocker(): LiveDocker {
   const prefix = prefixInUse.value;
   const known = useThere(USUAL);
   const there = prefix !== USUAL || known.there;
-  const live = useLive<RawEntry[]>(there ? keyUrl(prefix) : null, { query: { recurse: "" } });
+  const live = useLive<RawEntry[]>(there ? keyUrl(prefix) : null, { query: { recurse: "", "page-size": KEYS_MAX } });
   const data = live.data.value;
+  if (live.next.value) return { docker: null, error: new Error(`${prefix} has more than ${formatNumber(KEYS_MAX)} keys.`) };
   if (there === null || (there && live.at.value === 0)) return { docker: null, error: known.error ?? live.error.value };
   if (!decoded || decoded.from !== data || decoded.prefix !== prefix) {
     decoded = { from: data, prefix, docker: decodeDocker(data ?? [], prefix) };

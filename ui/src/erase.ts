@@ -2,7 +2,8 @@
 import { HttpError, call, errorText } from "./api";
 import { dropDraft } from "./drafts";
 import { forgottenAt } from "./history";
-import { type Progress, type RawEntry, isAddressable, isInexact, keyUrl, listBelow } from "./kv";
+import { type Progress, type RawEntry, isAddressable, isInexact, keyUrl } from "./kv";
+import { collect } from "./listing";
 import { discardValues } from "./live";
 import { withdrawActions } from "./ui";
 
@@ -11,7 +12,7 @@ export const isErasable = (path: string): boolean => isAddressable(path) && !isI
 
 /** False: it is not as `seen` any more. A folder has no check-and-set, so it is compared just before. */
 async function erase(path: string, recurse: boolean, seen: Map<string, number>): Promise<boolean> {
-  if (recurse && (await listBelow(path)).some(({ Key, ModifyIndex }) => seen.get(Key) !== ModifyIndex)) return false;
+  if (recurse && (await collect([path])).some(({ Key, ModifyIndex }) => seen.get(Key) !== ModifyIndex)) return false;
   const { data } = await call<boolean>("DELETE", keyUrl(path, "erase"), { query: recurse ? { recurse: "" } : { cas: seen.get(path) ?? 0 } });
   return data === true;
 }

@@ -30,7 +30,7 @@ const seesCluster = async () => (await allowed("node:read")) && (await hasAny("a
 
 async function keysPage(dc: string): Promise<string | false> {
   const rules = await entries<KeyRule>(KEY_RULES);
-  if (rules.length === 0) return (await hasAny("kv/", { keys: "", separator: "/" })) && folderPath(dc, "");
+  if (rules.length === 0) return (await hasAny("kv/", { keys: "", separator: "/", "page-size": "1" })) && folderPath(dc, "");
   return rules.length === 1 && !rules[0].Prefix ? pathOfRule(dc, rules[0]) : folderPath(dc, commonFolder(rules.map(({ Name }) => Name)));
 }
 

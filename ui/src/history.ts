@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { HttpError, call } from "./api";
 import { formatWhen, shorten } from "./format";
-import { type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
+import { type Query, type RawEntry, addressablePart, isAddressable, keyUrl } from "./kv";
 
 interface Version {
   /** null, though it has a size: it was not kept, or not asked for. */
@@ -36,8 +36,6 @@ export interface Past {
   /** Why the agent does not show it to this token. */
   refusal?: string;
 }
-
-type Query = Record<string, string | number | undefined>;
 
 const PAUSE_MS = 2000;
 /** Of the time that the servers need for an answer: a long one is asked for less often. */

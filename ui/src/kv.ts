@@ -44,26 +44,41 @@ export function isAddressable(key: string): boolean {
 export const isInexact = (key: string): boolean => key.includes("\uFFFD");
 
 export async function readKey(key: string): Promise<RawEntry | null> {
-  if (!isAddressable(key)) {
-    const [entry] = (await listBelow(key)).filter(({ Key }) => Key === key);
-    return entry ?? null;
-  }
-  const { data, status } = await call<RawEntry[]>("GET", keyUrl(key), { query: { consistent: "" }, accept: [404] });
-  return status === 404 ? null : data[0];
+  const [path, { query }] = keyRequest(key);
+  const { data, status } = await call<RawEntry[]>("GET", path, { query: { consistent: "", ...query }, accept: [404] });
+  return status === 404 ? null : (data.find(({ Key }) => Key === key) ?? null);
 }
 
-/** All keys that begin with the prefix, with their values. */
-export async function listBelow(prefix: string): Promise<RawEntry[]> {
-  const wanted = addressablePart(prefix);
-  const { data, status } = await call<RawEntry[]>("GET", keyUrl(wanted), { query: { recurse: "" }, accept: [404] });
-  return status === 404 ? [] : data.filter(({ Key }) => Key.startsWith(prefix));
+/** A key that no path can name is read from a page that begins with it. */
+export function keyRequest(key: string): Request {
+  return isAddressable(key) ? [keyUrl(key), { query: {} }] : pageRequest(key, { recurse: "", "page-size": isInexact(key) ? PAGE_SIZE : 1 });
 }
 
-export async function listNames(prefix: string): Promise<string[]> {
-  const wanted = addressablePart(prefix);
-  const { data, status } = await call<string[]>("GET", keyUrl(wanted), { query: { keys: "" }, accept: [404] });
-  return status === 404 ? [] : data.filter((key) => key.startsWith(prefix));
+// Pages. Servers of Consul and of older releases ignore `page-size` and `after`, and return the whole list.
+
+export const PAGE_SIZE = 2000;
+
+export type Query = Record<string, string | number | undefined>;
+type Request = [path: string, options: { query: Query }];
+
+/** Where a name sorts among keys: its UTF-8 bytes as characters, as far as they are known. */
+export const positionOf = (name: string): string => unescape(encodeURIComponent(name.split("\uFFFD")[0]));
+
+/** The `after` of a page that begins with this name, or with the next one if there is none. */
+export function justBefore(name: string): string {
+  const bytes = positionOf(name);
+  const last = bytes.charCodeAt(bytes.length - 1);
+  return bytes.slice(0, -1) + (last ? String.fromCharCode(last - 1, 255, 255) : "");
 }
+
+/** A page of the keys with a prefix. If no path can name the prefix, other keys may be on the page too. */
+export function pageRequest(prefix: string, query: Query, after = ""): Request {
+  const part = addressablePart(prefix);
+  return [keyUrl(part), { query: { "page-size": PAGE_SIZE, ...query, after: after || (part !== prefix && justBefore(prefix)) || undefined } }];
+}
+
+/** Whether the page after `next` can have keys with the prefix. */
+export const continues = (next: string, prefix: string): boolean => next !== "" && next.startsWith(positionOf(prefix));
 
 /** The longest beginning of a prefix that a path can say. */
 export function addressablePart(prefix: string): string {
@@ -226,12 +241,11 @@ export function restoring(entry: RawEntry): Write[] {
 
 // Export and import, as `consul kv export` writes it
 
-export function exportText(entries: RawEntry[]): string {
-  const items = entries.map(
+export function exportItems(entries: RawEntry[]): string {
+  return entries.map(
     ({ Key, Flags, Value }) =>
       `\t{\n\t\t"key": ${JSON.stringify(Key)},\n\t\t"flags": ${Flags},\n\t\t"value": "${Value ?? ""}"\n\t}`,
-  );
-  return items.length > 0 ? `[\n${items.join(",\n")}\n]\n` : "[]\n";
+  ).join(",\n");
 }
 
 export interface Imported {

@@ -43,6 +43,8 @@ export interface Live<T> {
   at: Signal<number>;
   knownLeader: Signal<boolean>;
   lastContact: Signal<number>;
+  /** See `Answer`. */
+  next: Signal<string>;
   refresh: () => void;
 }
 
@@ -65,6 +67,7 @@ class Watch<T> implements Live<T> {
   at = signal(0);
   knownLeader = signal(true);
   lastContact = signal(0);
+  next = signal("");
   users = 0;
   private index = 0;
   private secret = token.peek();
@@ -111,6 +114,7 @@ class Watch<T> implements Live<T> {
       this.data.value = undefined;
       this.error.value = null;
       this.status.value = this.at.value = 0;
+      this.next.value = "";
     });
   }
 
@@ -183,6 +187,7 @@ class Watch<T> implements Live<T> {
       // Other permissions bring changes at the same index.
       if (changed || !blocking || cursorOf || answer.status !== this.status.peek()) {
         this.data.value = answer.status === 404 ? undefined : merge ? merge(this.data.peek(), answer.data as never) : answer.data;
+        this.next.value = answer.next;
       }
       this.error.value = null;
       this.status.value = answer.status;
@@ -250,6 +255,7 @@ const nothing: Live<never> = {
   at: signal(0),
   knownLeader: signal(true),
   lastContact: signal(0),
+  next: signal(""),
   refresh: () => undefined,
 };
 

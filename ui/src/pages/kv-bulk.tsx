@@ -4,12 +4,13 @@ import { useEffect, useState } from "preact/hooks";
 import { errorText } from "../api";
 import { readOnlyReason } from "../cluster";
 import { eraseAll, isErasable } from "../erase";
-import { formatBytes, plural } from "../format";
+import { formatBytes, plural, shellArgument } from "../format";
 import { historyKept, usePast } from "../history";
-import { type Progress, type RawEntry, type Write, commonFolder, copying, deletion, listBelow, moving, readKey, restoring, valueSize, writeAll } from "../kv";
+import { type Progress, type RawEntry, type Write, PAGE_SIZE, copying, deletion, moving, restoring, valueSize, writeAll } from "../kv";
+import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
-import { go, location_ } from "../router";
-import { Button, Dialog, Loading, Notice, toast } from "../ui";
+import { go, isElsewhere, location_ } from "../router";
+import { Button, Command, Dialog, Loading, Notice, toast } from "../ui";
 import { Gaps } from "./kv-history";
 
 export interface Job {
@@ -25,30 +26,14 @@ export interface Job {
 const TYPED_FROM = 20;
 const UNDO_BYTES_MAX = 32 * 1024 * 1024;
 const SAMPLE = 8;
-const ONE_BY_ONE_MAX = 20;
 
 const VERBS = { delete: ["Delete", "Deleted"], erase: ["Delete and forget", "Deleted and forgot"], move: ["Move", "Moved"], copy: ["Copy", "Copied"] } as const;
-
-/** The entries behind keys and folders. Many keys of one folder are read by listing that folder once. */
-export async function collect(paths: string[], alone = false): Promise<RawEntry[]> {
-  const found = new Map<string, RawEntry>();
-  const keys = new Set(paths.filter((path) => alone || !path.endsWith("/")));
-  const prefixes = paths.filter((path) => !keys.has(path));
-  if (keys.size > ONE_BY_ONE_MAX) {
-    for (const entry of await listBelow(commonFolder([...keys]))) if (keys.has(entry.Key)) found.set(entry.Key, entry);
-  } else {
-    for (const key of keys) {
-      const entry = await readKey(key);
-      if (entry) found.set(key, entry);
-    }
-  }
-  for (const prefix of prefixes) for (const entry of await listBelow(prefix)) found.set(entry.Key, entry);
-  return [...found.values()];
-}
 
 export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose: () => void }): JSX.Element {
   const [entries, setEntries] = useState<RawEntry[] | null>(null);
   const [error, setError] = useState("");
+  const [read, setRead] = useState(0);
+  const [tooMany, setTooMany] = useState(false);
   const [progress, setProgress] = useState<Progress | null>(null);
   const [stopper] = useState(() => new AbortController());
   const whole = job.paths.length === 1 && job.paths[0] === job.base && job.base !== "";
@@ -63,15 +48,11 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
   const recorded = historyKept.value;
 
   useEffect(() => {
-    let stopped = false;
-    collect(job.paths, job.alone).then(
-      (found) => !stopped && setEntries(found),
-      (problem) => !stopped && setError(errorText(problem)),
-    );
-    return () => {
-      stopped = true;
-      stopper.abort();
-    };
+    collect(job.paths, job.alone, stopper.signal, setRead).then(setEntries, (problem) => {
+      setTooMany(problem instanceof TooManyKeys);
+      setError(errorText(problem));
+    });
+    return () => stopper.abort();
   }, []);
 
   const renamed = (key: string): string => {
@@ -124,7 +105,14 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
     <Dialog title={title} onClose={onClose}>
       <form class="dialog-body" onSubmit={(event) => { event.preventDefault(); if (ready && readOnlyReason.peek() === "") void run(); }}>
         {error && <Notice level="bad" title={error} />}
-        {entries === null ? !error && <Loading what="the keys" /> : (
+        {tooMany && (
+          <p>
+            {job.kind === "delete" && only
+              ? <>Choose fewer, or use a command: <Command text={`pyconsul kv delete -recurse ${isElsewhere ? `-datacenter=${dc} ` : ""}${shellArgument(only)}`} /></>
+              : <>Choose fewer, or use <code>pyconsul kv {job.kind === "delete" ? "delete" : "export"}</code>{job.kind !== "delete" && <> and <code>kv import</code></>}.</>}
+          </p>
+        )}
+        {entries === null ? !error && <><Loading what="the keys" />{read >= PAGE_SIZE && <p>{plural(read, "key")} so far</p>}</> : (
           <>
             <p>
               {single
@@ -174,7 +162,7 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
             disabled={!ready}
             onClick={() => void run()}
           >
-            {single ? verb : `${verb} ${plural(entries?.length ?? 0, "key")}`}
+            {single || tooMany ? verb : `${verb} ${plural(entries?.length ?? 0, "key")}`}
           </Button>
         )}
       </div>

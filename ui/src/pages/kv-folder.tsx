@@ -9,18 +9,20 @@ import { ListTools, NothingFound, passes } from "../facets";
 import { matcher } from "../filter";
 import { type Change, historyKept, usePast, whenByWhom } from "../history";
 import { Icon } from "../icons";
-import { type RawEntry, addressablePart, download, exportText, flagsName, isAddressable, keyUrl, listBelow, valueSize } from "../kv";
+import { type RawEntry, addressablePart, continues, flagsName, isAddressable, keyUrl, pageRequest, valueSize } from "../kv";
 import { useLive } from "../live";
 import { createPath, folderPath, keyPath, paths } from "../paths";
 import { visited } from "../places";
 import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
-import { Badge, Button, CopyButton, Empty, Link, Loading, PageHead, Waiting, toast } from "../ui";
-import { type Job, BulkDialog, collect } from "./kv-bulk";
+import { Badge, Button, CopyButton, Empty, Link, Loading, PageHead, Waiting } from "../ui";
+import { type Job, BulkDialog } from "./kv-bulk";
+import { ExportDialog } from "./kv-export";
 import { DeletedButton, DeletedKeys, NoHistory } from "./kv-history";
 import { ImportDialog } from "./kv-import";
 import { BookmarkButton, Places } from "./kv-places";
 import { KeyPanel } from "./kv-key";
+import { Pager } from "./kv-pager";
 import { SearchBelow } from "./kv-search";
 import { TreeButton } from "./kv-tree";
 import { ReadableKeys } from "./limited";
@@ -69,14 +71,17 @@ function grouped(keys: string[], prefix: string): string[] {
 
 export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.Element {
   const plain = prefix === "" || isAddressable(prefix);
-  const names = useLive<string[]>(keyUrl(plain ? prefix : addressablePart(prefix)), {
-    query: plain ? { keys: "", separator: "/" } : { keys: "" },
-  });
+  const query = location_.value.query;
+  const after = query.get("after") ?? "";
+  const names = useLive<string[]>(...pageRequest(prefix, { keys: "", separator: plain ? "/" : undefined }, after));
+  const next = continues(names.next.value, prefix) ? names.next.value : "";
+  const paged = after !== "" || next !== "";
+  const onPage = paged ? " on this page" : "";
   const [selected, setSelected] = useState<Set<string>>(new Set());
   const [job, setJob] = useState<Job | null>(null);
   const [importing, setImporting] = useState(false);
+  const [exported, setExported] = useState<string[] | null>(null);
   const details = useDetails(names.data.value);
-  const query = location_.value.query;
   const filter = query.get("filter") ?? "";
   const kinds = query.get("kind") ?? "";
   const searching = query.get("below") === "1";
@@ -86,19 +91,21 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   const there = data !== undefined;
   const missing = !there && names.status.value === 404;
   const version = data ?? (missing || undefined);
-  const past = usePast(prefix, { recurse: "", latest: "", separator: "/", facts: "" }, version);
-  const latest = useMemo(() => new Map(past?.changes.map((each) => [each.Key, each])), [past]);
+  const absent = missing && !paged;
   useEffect(() => {
     if (there) visited(prefix);
   }, [prefix, there]);
-  const rows = useMemo<Row[]>(
-    () =>
-      (plain ? (data ?? []) : grouped(data ?? [], prefix))
-        .filter((path) => path !== prefix)
-        .map((path) => ({ path, name: path.slice(prefix.length), folder: path.endsWith("/") }))
-        .sort((a, b) => Number(b.folder) - Number(a.folder) || compareText(a.name, b.name)),
-    [data, prefix],
-  );
+  const rows = useMemo<Row[]>(() => {
+    const listed = (plain ? (data ?? []) : grouped(data ?? [], prefix))
+      .filter((path) => path !== prefix)
+      .map((path) => ({ path, name: path.slice(prefix.length), folder: path.endsWith("/") }));
+    // A page keeps the servers' order, which goes on from page to page.
+    return paged ? listed : listed.sort((a, b) => Number(b.folder) - Number(a.folder) || compareText(a.name, b.name));
+  }, [data, prefix, paged]);
+  // The latest changes of a folder are not those of a page. Where no row would show one, it only asks whether a history is kept.
+  const dated = !paged && rows.some(({ folder }) => !folder);
+  const past = usePast(prefix, { recurse: "", facts: "", ...(dated ? { latest: "", separator: "/" } : { limit: 1 }) }, version);
+  const latest = useMemo(() => new Map(dated ? past?.changes.map((each) => [each.Key, each]) : []), [past, dated]);
   const shown = useMemo(() => {
     const match = matcher(filter);
     return rows.filter((row) => match({ text: row.name }) && passes("kind", row.folder ? "folder" : "key"));
@@ -111,11 +118,6 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
     const next = new Set(selected);
     if (!next.delete(path)) next.add(path);
     setSelected(next);
-  };
-  const exportAll = async (prefixes: string[]) => {
-    const entries = prefixes.includes("") ? await listBelow("") : await collect(prefixes);
-    download(`${(prefix || "kv").replace(/[^\w.-]+/g, "-").replace(/^-|-$/g, "")}.json`, exportText(entries), "application/json");
-    toast(`Exported ${plural(entries.length, "key")}`);
   };
 
   const changed = useChanged(data ? rows : undefined, ({ path }) => path, ({ path }) => String(details.get(path)?.ModifyIndex ?? ""), details.version);
@@ -145,7 +147,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       id: "marks", title: "Lock, flags, value", width: "minmax(0, 3fr)",
       render: (row) => <Marks dc={dc} entry={details.get(row.path)} />,
     },
-    ...(historyKept.value ? [changedColumn(latest)] : []),
+    ...(historyKept.value && !paged ? [changedColumn(latest)] : []),
     {
       id: "actions", title: "", width: "5rem",
       render: (row) => (
@@ -164,16 +166,16 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       <PageHead
         title={title}
         above={<Crumbs dc={dc} path={prefix} />}
-        count={data ? plural(rows.length, "entry", "entries") : undefined}
+        count={data ? plural(rows.length, "entry", "entries") + onPage : undefined}
       >
         <Button icon="plus" kind="primary" writes id="create" onClick={() => go(createPath(dc, prefix))}>Create</Button>
         <Button icon="up" writes onClick={() => setImporting(true)}>Import</Button>
-        <Button icon="down" onClick={() => void exportAll([prefix])} disabled={missing}>Export</Button>
+        <Button icon="down" onClick={() => setExported([prefix])} disabled={absent}>Export</Button>
         {prefix !== "" && (
           <>
             <BookmarkButton path={prefix} />
-            <Button icon="move" writes onClick={() => setJob({ kind: "move", base: prefix, paths: [prefix] })} disabled={missing}>Move</Button>
-            <Button icon="trash" kind="danger" writes onClick={() => setJob({ kind: "delete", base: prefix, paths: [prefix] })} disabled={missing}>Delete</Button>
+            <Button icon="move" writes onClick={() => setJob({ kind: "move", base: prefix, paths: [prefix] })} disabled={absent}>Move</Button>
+            <Button icon="trash" kind="danger" writes onClick={() => setJob({ kind: "delete", base: prefix, paths: [prefix] })} disabled={absent}>Delete</Button>
           </>
         )}
       </PageHead>
@@ -185,7 +187,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       )}
 
       <ListTools
-        label="Filter this folder" shown={shown.length} total={rows.length}
+        label={paged ? "Filter this page" : "Filter this folder"} shown={shown.length} total={rows.length}
         facets={[{ name: "kind", title: "Kind", values: ["folder", "key"], present: rows.map(({ folder }) => (folder ? "folder" : "key")) }]}
       >
         <TreeButton />
@@ -194,8 +196,11 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       </ListTools>
 
       {prefix === "" && !searching && !deleted && <Places dc={dc} />}
+      {paged && !searching && !deleted && <Pager dc={dc} prefix={prefix} after={after} next={next} />}
       {searching ? null : deleted ? <DeletedKeys dc={dc} prefix={prefix} version={version} /> : data === undefined && !missing ? (
         <Waiting what="this folder" error={names.error.value} />
+      ) : rows.length === 0 && paged ? (
+        <Empty title="There are no entries on this page" />
       ) : rows.length === 0 ? (
         <><Empty title={prefix === "" ? (partly.value ? "There are no keys that you may see" : "There are no keys yet") : isKey ? "There is nothing else in this folder" : `No key begins with ${prefix}`}>
           {prefix === "" ? (
@@ -207,7 +212,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
         </Empty>
         <DeletedKeys dc={dc} prefix={prefix} version={version} quiet /></>
       ) : shown.length === 0 ? (
-        <NothingFound what="entries" />
+        <NothingFound what={`entries${onPage}`} />
       ) : (
         <>
           <div class="selection" role="toolbar" aria-label="Selected entries">
@@ -217,24 +222,26 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
                 checked={allShown}
                 onChange={() => setSelected(allShown ? new Set() : new Set(shown.map(({ path }) => path)))}
               />
-              {chosen.length > 0 ? `${formatNumber(chosen.length)} selected` : "Select all"}
+              {chosen.length > 0 ? `${formatNumber(chosen.length)} selected` : "Select all"}{onPage}
             </label>
             {chosen.length > 0 && (
               <>
                 <Button icon="trash" kind="small" writes onClick={() => setJob({ kind: "delete", base: prefix, paths: chosen.map(({ path }) => path) })}>Delete selected</Button>
                 <Button icon="move" kind="small" writes onClick={() => setJob({ kind: "move", base: prefix, paths: chosen.map(({ path }) => path) })}>Move selected</Button>
                 <Button icon="copy" kind="small" writes onClick={() => setJob({ kind: "copy", base: prefix, paths: chosen.map(({ path }) => path) })}>Copy selected</Button>
-                <Button icon="down" kind="small" onClick={() => void exportAll(chosen.map(({ path }) => path))}>Export selected</Button>
+                <Button icon="down" kind="small" onClick={() => setExported(chosen.map(({ path }) => path))}>Export selected</Button>
               </>
             )}
           </div>
           <DataTable label={`Entries of ${prefix || "the root"}`} columns={columns} rows={shown} rowKey={({ path }) => path} onVisible={details.want} compact changed={changed} />
+          {paged && <Pager dc={dc} prefix={prefix} after={after} next={next} below />}
         </>
       )}
 
       {!searching && !deleted && rows.length === 0 && (there || missing || names.error.value) && <ReadableKeys dc={dc} prefix={prefix} />}
       <NoHistory dc={dc} asked={query.get("deleted") === "1"} />
       {job && <BulkDialog dc={dc} job={job} onClose={() => { setJob(null); setSelected(new Set()); }} />}
+      {exported && <ExportDialog base={prefix} paths={exported} onClose={() => setExported(null)} />}
       {importing && <ImportDialog prefix={prefix} onClose={() => setImporting(false)} />}
     </>
   );
@@ -282,7 +289,7 @@ function Parent({ dc, prefix }: { dc: string; prefix: string }): JSX.Element | n
       let path = prefix;
       while (path !== "") {
         path = path.slice(0, path.slice(0, -1).lastIndexOf("/") + 1);
-        const { status } = await call("GET", keyUrl(addressablePart(path)), { query: { keys: "", separator: "/", stale: "" }, accept: [404] });
+        const { status } = await call("GET", keyUrl(addressablePart(path)), { query: { keys: "", separator: "/", stale: "", "page-size": 1 }, accept: [404] });
         if (status !== 404) break;
       }
       if (!stopped) setParent(path);

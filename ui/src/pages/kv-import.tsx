@@ -4,7 +4,8 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { errorText } from "../api";
 import { plural } from "../format";
 import { fromBase64, textOf, toBase64 } from "../bytes";
-import { type Difference, type Imported, type Progress, commonFolder, compare, listBelow, looksPlain, readExport, writeAll } from "../kv";
+import { type Difference, type Imported, type Progress, type RawEntry, compare, looksPlain, readExport, writeAll } from "../kv";
+import { pagesOfKeys } from "../listing";
 import { Button, Dialog, Notice, toast } from "../ui";
 import { DiffText, readable } from "./kv-diff";
 
@@ -35,8 +36,10 @@ export function ImportDialog({ prefix, onClose }: { prefix: string; onClose: () 
       const items = [...new Map(all)].map(([key, item]) => ({ ...item, key }));
       setTwice(all.length - items.length);
       setPlain(items.filter(looksPlain));
-      const common = commonFolder(items.map(({ key }) => key));
-      const current = new Map((await listBelow(common)).map((entry) => [entry.Key, entry]));
+      const current = new Map<string, RawEntry>();
+      for await (const [entries] of pagesOfKeys(items.map(({ key }) => key), stopper.signal)) {
+        for (const entry of entries) current.set(entry.Key, entry);
+      }
       if (own === looks.current) setFound(compare(items, current));
     } catch (problem) {
       if (own === looks.current) setError(errorText(problem));

@@ -5,7 +5,7 @@ import { asText, fromBase64, imageType } from "../bytes";
 import { formatBytes, formatTime, shellArgument, shellWord } from "../format";
 import { draftOf, dropDraft } from "../drafts";
 import { CHANGES_MAX, type Change, historyKept, usePast, whenByWhom } from "../history";
-import { type RawEntry, addressablePart, download, flagsName, isAddressable, isOwn, keyUrl } from "../kv";
+import { type RawEntry, download, flagsName, isAddressable, isOwn, justBefore, keyRequest, keyUrl, pageRequest } from "../kv";
 import { useLive } from "../live";
 import { createPath, folderPath, keyPath } from "../paths";
 import { visited } from "../places";
@@ -30,10 +30,9 @@ export interface Followed {
   loaded: boolean;
 }
 
-/** Follows one key; one that no path can name is followed in a list of keys around it. */
 function useKey(key: string): Followed {
-  const plain = isAddressable(key);
-  const live = useLive<RawEntry[]>(keyUrl(plain ? key : addressablePart(key)), { query: plain ? {} : { recurse: "" }, permission: ["key:read", key] });
+  const [path, options] = keyRequest(key);
+  const live = useLive<RawEntry[]>(path, { ...options, permission: ["key:read", key] });
   const entry = live.data.value?.find(({ Key }) => Key === key);
   const loaded = live.at.value > 0;
   return { entry, loaded, missing: loaded && !entry, error: live.error.value };
@@ -233,12 +232,13 @@ function RawLink({ entry, url }: { entry: RawEntry; url?: string }): JSX.Element
 
 /** A hand-typed path without /edit: the folder if there is one (Docker writes a key `docker/nodes` too), else the key. */
 export function GuessPage({ dc, entryKey }: { dc: string; entryKey: string }): JSX.Element {
-  const names = useLive<string[]>(keyUrl(addressablePart(entryKey)), { query: { keys: "" } });
-  const found = names.at.value > 0;
-  const list = names.data.value ?? [];
-  const isKey = list.includes(entryKey) && !list.some((name) => name.startsWith(`${entryKey}/`));
+  const query = { keys: "", "page-size": 1 };
+  const names = useLive<string[]>(...pageRequest(entryKey, query));
+  const below = useLive<string[]>(...pageRequest(entryKey, query, justBefore(`${entryKey}/`)));
+  const found = names.at.value > 0 && below.at.value > 0;
+  const isKey = names.data.value?.includes(entryKey) && !below.data.value?.some((name) => name.startsWith(`${entryKey}/`));
   useEffect(() => {
     if (found) go(isKey ? keyPath(dc, entryKey) : folderPath(dc, `${entryKey}/`), true);
   }, [found, isKey]);
-  return <Waiting what={entryKey} error={names.error.value} />;
+  return <Waiting what={entryKey} error={names.error.value ?? below.error.value} />;
 }

@@ -1,19 +1,22 @@
-// Search below a folder, in names and (within a budget of bytes) in values.
+// Search below a folder, in names and in values: in the first pages as one types, in all of them on request.
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { errorText } from "../api";
 import { asText, fromBase64 } from "../bytes";
 import { matcher, wordsOf } from "../filter";
-import { formatBytes, plural } from "../format";
+import { formatNumber, plural } from "../format";
 import { Icon } from "../icons";
-import { addressablePart, keyUrl, listBelow, listNames, valueSize } from "../kv";
-import { call } from "../api";
+import { type RawEntry, valueSize } from "../kv";
+import { readPage } from "../listing";
 import { keyPath } from "../paths";
 import { location_, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { Button, Empty, Link, Loading, Notice } from "../ui";
 
-const VALUES_BYTES_MAX = 16 * 1024 * 1024;
+/** What is searched without being asked for more. */
+const FIRST_KEYS = 10_000;
+const FIRST_BYTES = 16 * 1024 * 1024;
+/** Of servers without pages, which send all values at once. */
 const VALUES_KEYS_MAX = 20_000;
 const HITS_MAX = 100_000;
 export const TYPING_PAUSE_MS = 200;
@@ -21,6 +24,15 @@ export const TYPING_PAUSE_MS = 200;
 interface Hit {
   key: string;
   excerpt: string;
+}
+
+interface Result {
+  hits: Hit[];
+  /** How many keys were looked at. */
+  searched: number;
+  /** There are others. */
+  more: boolean;
+  running: boolean;
 }
 
 export function SearchBelow({ dc, prefix, open }: { dc: string; prefix: string; open: boolean }): JSX.Element {
@@ -44,29 +56,35 @@ interface PanelProps {
 export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
   const text = location_.value.query.get("q") ?? "";
   const values = location_.value.query.get("values") === "1";
-  const [hits, setHits] = useState<Hit[] | null>(null);
-  const [note, setNote] = useState("");
+  const [result, setResult] = useState<Result | null>(null);
   const [error, setError] = useState("");
+  // Another object for each request to search all keys.
+  const [asked, setAsked] = useState<{ text: string; values: boolean }>();
+  const all = asked?.text === text && asked.values === values && asked;
+  const stopper = useMemo(() => new AbortController(), [prefix, text, values, all]);
 
   useEffect(() => {
-    let stopped = false;
     setError("");
-    setHits(null);
+    if (!all) {
+      setResult(null);
+      setAsked(undefined);
+    }
     const timer = setTimeout(() => {
-      search(prefix, text, values).then(
-        (found) => {
-          if (stopped) return;
-          setHits(found.hits);
-          setNote(found.note);
-        },
-        (problem) => !stopped && setError(errorText(problem)),
-      );
+      search(prefix, text, values, !!all, setResult, stopper.signal).catch((problem) => {
+        if (stopper.signal.aborted) return;
+        setError(errorText(problem));
+        stop();
+      });
     }, TYPING_PAUSE_MS);
     return () => {
-      stopped = true;
+      stopper.abort();
       clearTimeout(timer);
     };
-  }, [prefix, text, values]);
+  }, [stopper]);
+  const stop = () => {
+    stopper.abort();
+    setResult((last) => last && { ...last, running: false });
+  };
 
   const columns: Column<Hit>[] = [
     {
@@ -100,45 +118,55 @@ export function SearchPanel({ dc, prefix, children }: PanelProps): JSX.Element {
       </div>
       {children}
       {error && <Notice level="bad" title={error} />}
-      {hits === null ? (
+      {result === null ? (
         !error && <Loading what="matching keys" />
       ) : (
         <>
-          <div role="status">
-            {hits.length > 0 && <h2>{plural(hits.length, "key")}</h2>}
-            {note && <p class="hint">{note}</p>}
+          <div role="status" aria-busy={result.running}>
+            {result.hits.length > 0 && <h2>{plural(result.hits.length, "key")}</h2>}
+            {result.more && <p class="hint">Only the first {plural(result.searched, "key")} were searched{result.running ? " so far" : text && ", and names that begin with the text"}.</p>}
           </div>
-          {hits.length > 0 ? <DataTable label="Matching keys" columns={columns} rows={hits} rowKey={({ key }) => key} /> : <Empty title={text === "" ? "There are no keys here" : `No key matches “${text}”`} />}
+          {result.more && result.hits.length < HITS_MAX && (
+            <p><Button onClick={result.running ? stop : () => setAsked({ text, values })}>{result.running ? "Stop" : "Search all keys"}</Button></p>
+          )}
+          {result.hits.length > 0
+            ? <DataTable label="Matching keys" columns={columns} rows={result.hits} rowKey={({ key }) => key} />
+            : <Empty title={text === "" ? "There are no keys here" : `${result.more ? "None of these keys" : "No key"} matches “${text}”`} />}
         </>
       )}
     </section>
   );
 }
 
-async function search(prefix: string, text: string, values: boolean): Promise<{ hits: Hit[]; note: string }> {
+async function search(prefix: string, text: string, values: boolean, all: boolean, report: (result: Result) => void, signal: AbortSignal): Promise<void> {
   const match = matcher(text);
-  if (!values || text === "") {
-    const names = await listNames(prefix);
-    const hits = names.filter((key) => match({ text: key.slice(prefix.length) }));
-    return { hits: hits.slice(0, HITS_MAX).map((key) => ({ key, excerpt: "" })), note: cut(hits.length) };
-  }
-  const { data } = await call<string[] | null>("GET", keyUrl(addressablePart(prefix)), { query: { keys: "", stale: "" }, accept: [404] });
-  const count = data?.length ?? 0;
-  if (count > VALUES_KEYS_MAX)
-    return { hits: [], note: `There are ${count} keys here, too many to search in values: open a folder with fewer than ${VALUES_KEYS_MAX}.` };
-  const hits: Hit[] = [];
   const words = wordsOf(text);
-  let bytes = 0;
-  let skipped = 0;
-  for (const entry of await listBelow(prefix)) {
-    const name = entry.Key.slice(prefix.length);
-    bytes += valueSize(entry.Value);
-    if (bytes > VALUES_BYTES_MAX) skipped++;
-    const value = bytes > VALUES_BYTES_MAX ? "" : (asText(fromBase64(entry.Value)) ?? "");
-    if (match({ text: `${name}\n${value}` })) hits.push({ key: entry.Key, excerpt: excerptOf(value, words) });
+  const inValues = values && text !== "";
+  if (inValues) {
+    const [{ length }] = await readPage(prefix, { keys: "", "page-size": 1 }, "", signal);
+    if (length > VALUES_KEYS_MAX) throw new Error(`There are ${formatNumber(length)} keys here, too many to search in values: open a folder with fewer than ${formatNumber(VALUES_KEYS_MAX)}.`);
   }
-  const budget = skipped > 0 ? `The values of ${plural(skipped, "key")} were not searched: the budget of ${formatBytes(VALUES_BYTES_MAX)} was used up.` : "";
-  return { hits: hits.slice(0, HITS_MAX), note: `${cut(hits.length)}${budget}` };
+  const hits = new Map<string, Hit>();
+  for (let after = "", searched = 0, bytes = 0, running = true; running; ) {
+    const [items, next] = await readPage<RawEntry | string>(prefix, { [inValues ? "recurse" : "keys"]: "" }, after, signal);
+    let more = next !== "";
+    // A name that was typed is found however far down it is.
+    if (more && text && !after) for (const key of (await readPage<string>(prefix + text, { keys: "" }, "", signal))[0]) hits.set(key, { key, excerpt: "" });
+    for (const item of items) {
+      if (hits.size >= HITS_MAX) {
+        more = true;
+        break;
+      }
+      const { Key: key, Value } = typeof item === "string" ? { Key: item, Value: null } : item;
+      const value = Value ? (asText(fromBase64(Value)) ?? "") : "";
+      if (match({ text: `${key.slice(prefix.length)}\n${value}` })) hits.set(key, { key, excerpt: excerptOf(value, words) });
+      bytes += valueSize(Value);
+      searched++;
+    }
+    after = next;
+    running = more && hits.size < HITS_MAX && (all || (text !== "" && searched < FIRST_KEYS && bytes < FIRST_BYTES));
+    if (all || !running) report({ hits: [...hits.values()], searched, more, running });
+  }
 }
 
 /** What stands around the first of the words that a value has; "" if it has none. */
@@ -149,5 +177,3 @@ function excerptOf(value: string, words: string[]): string {
   const at = small.indexOf(word);
   return value.slice(Math.max(0, at - 20), at + word.length + 40);
 }
-
-const cut = (count: number) => (count > HITS_MAX ? `The first ${HITS_MAX} are shown. ` : "");

@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { formatNumber } from "../format";
 import { Icon } from "../icons";
-import { addressablePart, isAddressable, keyUrl } from "../kv";
+import { PAGE_SIZE, isAddressable, keyUrl } from "../kv";
 import { useLive } from "../live";
 import { folderPath } from "../paths";
 import { treeShown } from "../settings";
@@ -66,12 +66,13 @@ function Branch({ dc, branch, current, name }: { dc: string; branch: string; cur
 
 function Children({ dc, branch, current }: { dc: string; branch: string; current: string }): JSX.Element | null {
   const plain = branch === "" || isAddressable(branch);
-  const live = useLive<string[]>(plain ? keyUrl(addressablePart(branch)) : null, { every: POLL_MS, query: { keys: "", separator: "/" } });
+  const live = useLive<string[]>(plain ? keyUrl(branch) : null, { every: POLL_MS, query: { keys: "", separator: "/", "page-size": PAGE_SIZE } });
+  const more = live.next.value !== "";
   const all = (live.data.value ?? []).filter((path) => path.endsWith("/") && path !== branch);
-  const way = all.find((path) => current.startsWith(path));
+  const way = more ? current.startsWith(branch) && current.slice(0, current.indexOf("/", branch.length) + 1) : all.find((path) => current.startsWith(path));
   const folders = all.slice(0, SHOWN_MAX);
   if (way && !folders.includes(way)) folders.push(way);
-  if (folders.length === 0) return null;
+  if (folders.length === 0 && !more) return null;
   return (
     <ul>
       {folders.map((path) => (
@@ -79,7 +80,7 @@ function Children({ dc, branch, current }: { dc: string; branch: string; current
           <Branch dc={dc} branch={path} current={current} name={path.slice(branch.length, -1)} />
         </li>
       ))}
-      {all.length > folders.length && <li class="hint">and {formatNumber(all.length - folders.length)} more, in the list</li>}
+      {more ? <li class="hint">more may be in the list</li> : all.length > folders.length && <li class="hint">and {formatNumber(all.length - folders.length)} more, in the list</li>}
     </ul>
   );
 }

@@ -1,0 +1,38 @@
+// Export of keys and folders. One that takes more than a page shows its progress, and can be cancelled.
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { errorText } from "../api";
+import { plural } from "../format";
+import { PAGE_SIZE, download, exportItems } from "../kv";
+import { pagesOfPaths } from "../listing";
+import { Button, Dialog, Loading, Notice, toast } from "../ui";
+
+export function ExportDialog({ base, paths, onClose }: { base: string; paths: string[]; onClose: () => void }): JSX.Element | null {
+  const [read, setRead] = useState(0);
+  const [error, setError] = useState("");
+  useEffect(() => {
+    const stopper = new AbortController();
+    (async () => {
+      // As blobs, the pages are outside of the script's memory.
+      const parts: BlobPart[] = [];
+      let count = 0;
+      for await (const [entries] of pagesOfPaths(paths, false, stopper.signal)) {
+        if (entries.length > 0) parts.push(new Blob([count ? ",\n" : "[\n", exportItems(entries)]));
+        setRead((count += entries.length));
+      }
+      download(`${(base || "kv").replace(/[^\w.-]+/g, "-").replace(/^-|-$/g, "")}.json`, new Blob([...parts, count ? "\n]\n" : "[]\n"]), "application/json");
+      toast(`Exported ${plural(count, "key")}`);
+      onClose();
+    })().catch((problem) => stopper.signal.aborted || setError(`Nothing was exported: ${errorText(problem)}`));
+    return () => stopper.abort();
+  }, [paths]);
+  if (read < PAGE_SIZE && !error) return null;
+  return (
+    <Dialog title="Export" onClose={onClose}>
+      <div class="dialog-body">
+        {error ? <Notice level="bad" title={error} /> : <><Loading what="the keys" /><p>{plural(read, "key")} so far. Changes made meanwhile may be missing.</p></>}
+      </div>
+      <div class="dialog-actions"><Button onClick={onClose}>Cancel</Button></div>
+    </Dialog>
+  );
+}
