@@ -1,6 +1,7 @@
-"""What one open tab of the web UI costs with a large catalog (docs/performance.md, "The web UI").
+"""What one open tab of the web UI costs with a large catalog or large folders (docs/performance.md, "The web UI").
 
     python -m compat.bench.web_ui [--program /opt/old/bin/pyconsul]
+    python -m compat.bench.web_ui --keys 1000000
 
 Needs Chromium and the extra ``ui-test``. The nodes are registered in the catalog; they are no members of the gossip
 pool.
@@ -17,6 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -39,10 +41,27 @@ PAGES = {
     "service web": ("services/web/instances", "a[data-row]"),
 }
 """The path of each page, and an element that is there once it is drawn."""
-COLUMNS = ("drawn s", "browser CPU s", "server CPU s", "idle %", "changing %", "browser %", "blocked ms")
+KEY_PAGES = {
+    "root": ("kv", "a[data-row]"),
+    "flat/": ("kv/flat/", "a[data-row]"),
+    "nested/": ("kv/nested/", "a[data-row]"),
+    "search": ("search?q=0999", "a[data-row]"),
+    "overview": ("overview", "#verdict"),
+}
+API_BYTES = """performance.getEntriesByType("resource").filter((each) => each.name.includes("/v1/"))
+    .reduce((sum, each) => sum + each.decodedBodySize, 0)"""
+"""What the tab has received from the API, uncompressed. It is read before anything changes."""
+KEYS_PER_TRANSACTION = 50
+KEYS_PER_SUBFOLDER = 1000
+COLUMNS = (
+    "drawn s", "browser CPU s", "server CPU s", "idle %", "changing %", "browser %", "blocked ms", "first kB", "heap MB"
+)  # fmt: skip
+
+Write = tuple[str, bytes]
+"""The path and the body of a PUT."""
 
 
-def registration(number: int, flipped: bool = False) -> tuple[str, bytes]:
+def registration(number: int, flipped: bool = False) -> Write:
     """Each node has an instance of ``web``, of which two in five fail, and three of other services."""
     node, slot = divmod(number, INSTANCES_PER_NODE)
     name = f"app{number % (OTHER_SERVICES * 4 // 3)}" if slot else "web"
@@ -66,8 +85,28 @@ def registration(number: int, flipped: bool = False) -> tuple[str, bytes]:
     return "/v1/catalog/register", json.dumps(body).encode()
 
 
+def check_change(number: int, instances: int) -> Write:
+    """One check after the other changes its status, and back."""
+    pair, back = divmod(number, 2)
+    return registration(pair * 7 % instances, flipped=not back)
+
+
+def key_transaction(number: int, value: str = "dmFsdWUh") -> Write:
+    """Writes keys directly in ``flat/``, as many in subfolders of ``nested/``, and one at the root."""
+    numbers = range(number * KEYS_PER_TRANSACTION, (number + 1) * KEYS_PER_TRANSACTION)
+    keys = [key for each in numbers for key in (f"flat/{each:07}", f"nested/{each // KEYS_PER_SUBFOLDER:04}/{each:07}")]
+    return "/v1/txn", json.dumps(
+        [{"KV": {"Verb": "set", "Key": key, "Value": value}} for key in (*keys, "top")]
+    ).encode()
+
+
+def key_change(number: int) -> Write:
+    """Changes keys on the first page of each folder."""
+    return key_transaction(0, f"{number:08}")
+
+
 @contextmanager
-def server_with_catalog(program: Sequence[str], nodes: int) -> Iterator[Server]:
+def filled_server(program: Sequence[str], count: int, write: Callable[[int], Write]) -> Iterator[Server]:
     block = AddressBlock()
     address = block.address(1)
     with tempfile.TemporaryDirectory() as folder:
@@ -76,7 +115,7 @@ def server_with_catalog(program: Sequence[str], nodes: int) -> Iterator[Server]:
         server.start()
         try:
             wait_for("a leader", lambda: request(address, "GET", "/v1/status/leader").json())
-            asyncio.run(load.put_all(server, nodes * INSTANCES_PER_NODE, registration))
+            asyncio.run(load.put_all(server, count, write))
             yield server
         finally:
             server.kill()
@@ -86,17 +125,16 @@ def server_with_catalog(program: Sequence[str], nodes: int) -> Iterator[Server]:
 class Measurement:
     """Measures the pages in turn, at one server."""
 
-    def __init__(self, server: Server, nodes: int, seconds: float) -> None:
-        self._server, self._instances, self._seconds = server, nodes * INSTANCES_PER_NODE, seconds
+    def __init__(self, server: Server, change: Callable[[int], Write], seconds: float) -> None:
+        self._server, self._change, self._seconds = server, change, seconds
         self._changes = itertools.count()
 
     def server_percent(self, wait: Callable[[float], object], changing: bool) -> float:
-        """The server's share of a core. ``changing``: one check after the other changes its status, and back."""
+        """The server's share of a core."""
         cpu_s, began = self._server.processor_seconds(), time.monotonic()
         for step in range(1, round(self._seconds * CHANGES_PER_SECOND) + 1):
             if changing:
-                pair, back = divmod(next(self._changes), 2)
-                path, body = registration(pair * 7 % self._instances, flipped=not back)
+                path, body = self._change(next(self._changes))
                 assert self._server.request("PUT", path, body)[0] == 200
             wait(max(0, began + step / CHANGES_PER_SECOND - time.monotonic()))
         return 100 * (self._server.processor_seconds() - cpu_s) / (time.monotonic() - began)
@@ -106,9 +144,11 @@ class Measurement:
         devtools = page.context.new_cdp_session(page)
         devtools.send("Performance.enable", {"timeDomain": "threadTicks"})
 
-        def browser_s() -> float:
+        def metric(name: str) -> float:
             metrics = devtools.send("Performance.getMetrics")["metrics"]
-            return next(float(each["value"]) for each in metrics if each["name"] == "TaskDuration")
+            return next(float(each["value"]) for each in metrics if each["name"] == name)
+
+        browser_s = partial(metric, "TaskDuration")
 
         def wait(seconds: float) -> None:
             page.wait_for_timeout(seconds * 1000)
@@ -119,11 +159,14 @@ class Measurement:
         page.locator(drawn).first.wait_for(timeout=DRAWN_WITHIN_MS)
         values = [time.monotonic() - began, browser_s(), self._server.processor_seconds() - cpu_s]
         values.append(self.server_percent(wait, changing=False))
+        first_kb = page.evaluate(API_BYTES) / 1e3
         cpu_s, began = browser_s(), time.monotonic()
         values.append(self.server_percent(wait, changing=True))
         values.append(100 * (browser_s() - cpu_s) / (time.monotonic() - began))
         lines = self._server.log.read_text()[logged:].splitlines()
-        return [*values, max((blocked_ms(line) for line in lines if BLOCKED in line), default=0)]
+        blocked = max((blocked_ms(line) for line in lines if BLOCKED in line), default=0)
+        devtools.send("HeapProfiler.collectGarbage")
+        return [*values, blocked, first_kb, metric("JSHeapUsedSize") / 1e6]
 
 
 def show(title: str, values: Sequence[float | str]) -> None:
@@ -134,15 +177,22 @@ def show(title: str, values: Sequence[float | str]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--nodes", type=int, default=5000, help="each has four instances")
+    parser.add_argument("--keys", type=int, help="instead of nodes: so many keys in a folder, and again in subfolders")
     parser.add_argument("--seconds", type=float, default=10, help="of each measurement of CPU time")
     parser.add_argument("--program", type=shlex.split, default=PYCONSUL, help="another build of pyconsul")
     options = parser.parse_args()
-    with server_with_catalog(options.program, options.nodes) as server, sync_playwright() as playwright:
+    write: Callable[[int], Write]
+    change: Callable[[int], Write]
+    count, write, pages = options.nodes * INSTANCES_PER_NODE, registration, PAGES
+    change = partial(check_change, instances=count)
+    if options.keys:
+        count, write, change, pages = options.keys // KEYS_PER_TRANSACTION, key_transaction, key_change, KEY_PAGES
+    with filled_server(options.program, count, write) as server, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
-        measurement = Measurement(server, options.nodes, options.seconds)
+        measurement = Measurement(server, change, options.seconds)
         show("", COLUMNS)
         show("no tab", ["", "", "", *(measurement.server_percent(time.sleep, changing) for changing in (False, True))])
-        for title, (path, drawn) in PAGES.items():
+        for title, (path, drawn) in pages.items():
             with browser.new_context(viewport=DESKTOP) as context:
                 show(title, measurement.of_page(context.new_page(), path, drawn))
         browser.close()

@@ -133,7 +133,7 @@ def test_a_job_of_too_many_keys_is_refused_and_an_export_can_be_cancelled(site: 
         press(page, "Cancel")
     press(page, "Delete")
     expect(dialog).to_contain_text("cannot change more than 100 000 keys at once")
-    expect(dialog).to_contain_text("pyconsul kv delete -recurse huge/")
+    expect(dialog).to_contain_text("pyconsul kv delete -recurse 'huge/'")
     expect(dialog.get_by_role("button", name="Delete")).to_be_disabled()
     assert (site.writes, downloads) == ([], [])
 

@@ -59,7 +59,7 @@ export async function* pagesOfPaths(paths: string[], alone?: boolean, signal?: A
 export async function collect(paths: string[], alone?: boolean, signal?: AbortSignal, report?: (count: number) => void): Promise<RawEntry[]> {
   const found = new Map<string, RawEntry>();
   for await (const [entries] of pagesOfPaths(paths, alone, signal)) {
-    if (found.size >= JOB_KEYS_MAX && entries.length > 0) throw new TooManyKeys(`Nothing was changed: this page cannot change more than ${formatNumber(JOB_KEYS_MAX)} keys at once.`);
+    if (found.size >= JOB_KEYS_MAX && entries.length > 0) throw new TooManyKeys(`The web UI cannot change more than ${formatNumber(JOB_KEYS_MAX)} keys at once.`);
     for (const entry of entries) found.set(entry.Key, entry);
     report?.(found.size);
   }

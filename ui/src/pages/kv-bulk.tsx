@@ -107,6 +107,7 @@ export function BulkDialog({ dc, job, onClose }: { dc: string; job: Job; onClose
         {error && <Notice level="bad" title={error} />}
         {tooMany && (
           <p>
+            Nothing was changed.{" "}
             {job.kind === "delete" && only
               ? <>Choose fewer, or use a command: <Command text={`pyconsul kv delete -recurse ${isElsewhere ? `-datacenter=${dc} ` : ""}${shellArgument(only)}`} /></>
               : <>Choose fewer, or use <code>pyconsul kv {job.kind === "delete" ? "delete" : "export"}</code>{job.kind !== "delete" && <> and <code>kv import</code></>}.</>}
