@@ -320,7 +320,8 @@ class HttpProtocol(asyncio.Protocol):
                     if piece:
                         self._out.append(http.piece(piece))
                         self.write_out()
-                    await self._time_slices.next()
+                    if response.hurry is None or self._time_slices.is_over():  # an endless body mostly waits
+                        await self._time_slices.next()
                     if self._full:
                         self._drained = self._loop.create_future()
                         await self._drained
