@@ -51,6 +51,11 @@ class KVTable:
     def __len__(self) -> int:
         return len(self._rows)
 
+    @property
+    def rows(self) -> SortedMap[KVEntry]:
+        """The entries by key, only for reading."""
+        return self._rows
+
     def get(self, key: bytes) -> KVEntry | None:
         return self._rows.get(key)
 
@@ -92,7 +97,7 @@ class KVTable:
         """The index for a list of this prefix, including deletes."""
         if not prefix:
             return self.index
-        return self.tombstones.largest_under(prefix, self.under(prefix).newest()) or self.index
+        return self.tombstones.largest_under(prefix, self._rows.newest_under(prefix)) or self.index
 
     # Writes
 

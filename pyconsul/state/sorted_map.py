@@ -88,7 +88,7 @@ class Slice(Generic[V]):
     def within(self, ranges: Iterable[tuple[bytes, bytes | None]]) -> Slice[V]:
         """The names in these sorted, half-open ranges.
 
-        Only for reading the values: ``newest`` may stem from a name outside the ranges.
+        Only for reading the values: a block's ``newest`` may stem from a name outside the ranges.
         """
         found = []
         for first, end in ranges:
@@ -114,10 +114,6 @@ class Slice(Generic[V]):
     def get(self, name: bytes) -> V | None:
         at = bisect_left(self.blocks, name, key=_last_name)
         return self.blocks[at].rows.get(name) if at < len(self.blocks) else None
-
-    def newest(self) -> int:
-        """The largest index of a value; 0 if there is none."""
-        return max(map(_newest_of, self.blocks), default=0)
 
     def has_prefix(self, prefix: bytes) -> bool:
         """Whether any name starts with ``prefix``."""

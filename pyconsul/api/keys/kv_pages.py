@@ -64,14 +64,14 @@ class PageQuery:
     def index(self, store: Store) -> int:
         """The delete of a shorter prefix leaves no tombstone under this one, so older ones must not count then."""
         prefix = self._call.argument
-        first = store.kv._rows.first_from(prefix)
+        first = store.kv.rows.first_from(prefix)
         return store.kv.index_of_prefix(prefix) if first is not None and first.startswith(prefix) else store.kv.index
 
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.prefix(self._call.argument, wake)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
-        call, rows = self._call, store.kv._rows
+        call, rows = self._call, store.kv.rows
         prefix, query, head = call.argument, call.query, read_head(self.index(store), meta)
         ranges: list[Range] = [(prefix, None)]
         if not call.access.allows("key_prefix:read", prefix):

@@ -39,7 +39,6 @@ def under(model: dict[bytes, int], prefix: bytes) -> dict[bytes, int]:
 def check(found: Any, expected: dict[bytes, int]) -> None:
     assert len(found) == len(expected)
     assert list(found.names()) == list(expected) and found.values() == list(expected.values())
-    assert found.newest() == max(expected.values(), default=0)
     for name in (b"a", b"ab", b"b", b"\xff\xff"):
         assert (name in found) == (name in expected)
         assert found.has_prefix(name) == any(each.startswith(name) for each in expected)
@@ -82,7 +81,9 @@ def test_it_is_a_sorted_dict(commands: list[tuple[str, bytes]]) -> None:
 
 @given(st.lists(st.tuples(names, st.integers(1, 99))))
 def test_it_is_filled_from_rows(given_rows: list[tuple[bytes, int]]) -> None:
-    check(SortedMap(int, given_rows).under(b""), under(dict(given_rows), b""))
+    rows = SortedMap(int, given_rows)
+    check(rows.under(b""), under(dict(given_rows), b""))
+    assert rows.newest_under(b"") == max(dict(given_rows).values(), default=0)
 
 
 bounds = st.lists(st.binary(max_size=3), max_size=8, unique=True).map(sorted)
@@ -119,7 +120,7 @@ def test_the_oldest_go_without_a_look_at_the_others() -> None:
     rows = SortedMap(int, [(b"a", 2), (b"b", 1), (b"c", 2), (b"d", 2)])
     for name, newest in ((b"b", 2), (b"c", 2), (b"a", 2), (b"d", 0)):
         rows.remove(name, oldest=True)
-        assert rows.under(b"").newest() == newest
+        assert rows.newest_under(b"") == newest
 
 
 def test_deletes_are_undone_one_after_the_other() -> None:
