@@ -104,7 +104,7 @@ class TestCluster:
 
     def _start(self) -> None:
         self._cluster.start()
-        self.url = self.followers[0].url
+        self.url = (self.followers or self.servers)[0].url
         self.address = self.url.removeprefix("http://")
 
     def _close(self) -> None:

@@ -33,6 +33,7 @@ def test_its_servers_end_with_tests_that_are_killed(tmp_path: Path) -> None:
         assert tests.stdout is not None
         url = tests.stdout.readline().strip()
         tests.terminate()
+    assert url.startswith("http://")
     wait_for("the server is gone", refused)
 
 
