@@ -1,28 +1,31 @@
 """Three agents on three hosts (network namespaces), clients at all of them, and somebody who breaks things meanwhile.
 
 What the clients saw is saved as history.jsonl, then checked by history.py: each key's history has an explanation, no
-acknowledged write is missing at the end, no lock was held twice. NEMESIS_SECONDS=600 is the long version,
-NEMESIS_ACCESS=1 the one with access control.
+acknowledged write is missing at the end, no lock was held twice. What followers of the stream received is saved as
+stream.jsonl, and checked by stream_history.py. NEMESIS_SECONDS=600 is the long version, NEMESIS_ACCESS=1 the one with
+access control.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import random
 import subprocess
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Response, request, wait_for
-from tests.support import acl_cluster, history
+from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AgentProcess, Response, closing_agents, request, wait_for
+from tests.support import acl_cluster, history, stream_history
 from tests.support.load import last_reads, reads, under_load
 from tests.support.netns import ADDRESSES, in_namespace, reason_against, three_hosts
+from tests.support.stream_load import Address, StreamLoad
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "60"))
 GUARDED = bool(os.environ.get("NEMESIS_ACCESS"))
@@ -31,10 +34,11 @@ CLIENTS = 6
 DISK_BYTES = 64 << 20
 FILLER = "filler"
 LINK = "ens33"
+CLIENT_AGENT_PORT = 8510
+RESTORES = 15
 REASON = reason_against()
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.timeout(SECONDS * 2 + 240),
     pytest.mark.skipif(REASON is not None, reason=str(REASON)),
 ]
@@ -120,16 +124,19 @@ class Nemesis:
         self.failure: BaseException | None = None
 
     def work(self) -> None:
+        try:
+            while not self.stop.wait(self.chance.uniform(1.0, 4.0)):
+                self.strike()
+        except BaseException as error:
+            self.failure = error
+
+    def strike(self) -> None:
         kinds: list[Callable[[], None]] = [
             self.kill, self.pause, self.cut_off, self.deaf, self.mute, self.slow, self.fill, self.restart_all
         ]  # fmt: skip
-        try:
-            while not self.stop.wait(self.chance.uniform(1.0, 4.0)):
-                for act in self.chance.sample(kinds, self.chance.choice([1, 1, 2])):
-                    act()
-                self.heal()
-        except BaseException as error:
-            self.failure = error
+        for act in self.chance.sample(kinds, self.chance.choice([1, 1, 2])):
+            act()
+        self.heal()
 
     def victim(self) -> NamespaceAgent:
         return self.chance.choice(self.agents)
@@ -203,6 +210,14 @@ class Nemesis:
         self.hold()
         path.unlink()
 
+    def restore(self, streams: StreamLoad) -> None:
+        """One server is down meanwhile. No fault of ``strike``, since it undoes acknowledged writes."""
+        self.counts["restore"] += 1
+        down = self.victim()
+        down.kill9()
+        streams.restore([server for server in streams.servers if server.server != down.name])
+        down.start(wait=False)
+
     def heal(self) -> None:
         for agent in self.agents:
             with suppress(OSError):  # it was not slow
@@ -213,40 +228,105 @@ class Nemesis:
                 agent.start(wait=False)
 
 
+def start(agents: list[NamespaceAgent], flags: Sequence[str] = ()) -> None:
+    for agent in agents:
+        agent.arguments += flags
+        agent.start(wait=False)
+    for agent in agents:
+        agent.wait_until_serving()
+        agent.wait_for_leader()
+    wait_for("three servers vote", lambda: len(agents[0].voters()) == 3)
+
+
+def wait_until_healed(agents: list[NamespaceAgent]) -> None:
+    for agent in agents:
+        agent.wait_until_serving()
+    for agent in agents:
+        wait_for(f"{agent.name} serves reads again", partial(reads, agent))
+
+
+@contextmanager
+def followed(agents: list[NamespaceAgent], folder: Path) -> Iterator[StreamLoad]:
+    """During the block, streams are followed at the servers, and at a client agent on the first one's host."""
+    first = agents[0]
+    flags = ["-node", "client", "-data-dir", str(folder / "client-data"), "-bind", first.address, "-client", "0.0.0.0"]
+    flags += [f"-http-port={CLIENT_AGENT_PORT}", "-dns-port=-1", "-serf-lan-port=8311"]
+    flags += [*(f"-retry-join={address}:8301" for address in ADDRESSES), *(acl_cluster.FLAGS if GUARDED else ())]
+    client = AgentProcess("client", first.address, folder, flags, prefix=in_namespace(first.host))
+    servers = [Address(agent.name, agent.door, HTTP_PORT) for agent in agents]
+    streams = StreamLoad(servers, Address(None, first.door, CLIENT_AGENT_PORT), first.token, SEED)
+    try:
+        with closing_agents([client]):
+            client.start(wait=False)
+            with streams.running():
+                yield streams
+        for agent in agents:
+            assert "Traceback (most recent call last)" not in agent.log(), agent.log()[-5000:]
+            streams.note_snapshots(agent.name, agent.log())
+    finally:
+        (folder / "stream.jsonl").write_text("".join(json.dumps(line) + "\n" for line in streams.lines))
+
+
+def judge_streams(folder: Path) -> dict[str, Counter[str]]:
+    counts = stream_history.judge(history.load(folder / "stream.jsonl"))
+    for name, counted in counts.items():
+        print(f"follower {name}: {dict(counted)}")
+    for name in ("moving", "moving, stale", "Python client"):
+        assert counts[name]["resumes at another server"] >= 3, f"{name} has hardly changed servers"
+    assert counts["behind a client agent"]["resumes"] >= 3
+    assert counts["moving"]["resets by a restore"]
+    return counts
+
+
+@pytest.mark.slow
 def test_histories_under_faults_have_an_explanation(tmp_path: Path) -> None:
     chance = random.Random(SEED)
     book = history.Book()
     with three_agents(tmp_path) as agents:
-        for agent in agents:
-            agent.start(wait=False)
-        for agent in agents:
-            agent.wait_until_serving()
-            agent.wait_for_leader()
-        wait_for("three servers vote", lambda: len(agents[0].voters()) == 3)
+        start(agents)
         nemesis = Nemesis(agents, chance)
         evil = threading.Thread(target=nemesis.work)
-        try:
-            with under_load(agents, book, chance, CLIENTS):
-                evil.start()
-                threading.Event().wait(SECONDS)
+        with followed(agents, tmp_path) as streams:
+            try:
+                with under_load(agents, book, chance, CLIENTS):
+                    evil.start()
+                    threading.Event().wait(SECONDS)
+                    nemesis.stop.set()
+                    evil.join()
+                    nemesis.heal()
+                    wait_until_healed(agents)
+            finally:
                 nemesis.stop.set()
-                evil.join()
-                nemesis.heal()
-                for agent in agents:
-                    agent.wait_until_serving()
-                for agent in agents:
-                    wait_for(f"{agent.name} serves reads again", partial(reads, agent))
-        finally:
-            nemesis.stop.set()
-            if evil.is_alive():
-                evil.join()
-            book.save(tmp_path / "history.jsonl")
-        last_reads(agents, book)
-        for agent in agents:
-            assert "Traceback (most recent call last)" not in agent.log(), agent.log()[-5000:]
+                if evil.is_alive():
+                    evil.join()
+                book.save(tmp_path / "history.jsonl")
+            last_reads(agents, book)
+            nemesis.restore(streams)
+            wait_until_healed(agents)
     book.save(tmp_path / "history.jsonl")
     if nemesis.failure is not None:
         raise nemesis.failure
     counts = history.judge(history.load(tmp_path / "history.jsonl"))
     print(f"nemesis: {dict(nemesis.counts)}; operations: {counts}")
     assert counts["answered"] > 10 * SECONDS, "hardly anything was answered"
+    judge_streams(tmp_path)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(RESTORES * 60)
+def test_streams_under_faults_with_many_restores_and_a_short_log(tmp_path: Path) -> None:
+    """Servers often start from a Raft snapshot, or get one from the leader."""
+    with three_agents(tmp_path) as agents:
+        start(agents, ['-hcl=raft_snapshot_threshold = 40 raft_snapshot_interval = "1s" raft_trailing_logs = 20'])
+        nemesis = Nemesis(agents, random.Random(SEED))
+        with followed(agents, tmp_path) as streams:
+            for _ in range(RESTORES):
+                for _ in range(2):
+                    nemesis.strike()
+                    nemesis.hold(1.0, 3.0)
+                nemesis.restore(streams)
+            wait_until_healed(agents)
+    print(f"nemesis: {dict(nemesis.counts)}")
+    total = sum(judge_streams(tmp_path).values(), Counter[str]())
+    assert total["resets by a Raft snapshot"]
+    assert total["writes without a response"]
