@@ -1,0 +1,43 @@
+"""A browser's own EventSource follows ``/v1/stream``."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyconsul.testing.processes import whole_cluster
+from tests.ui.site_under_test import WAIT_MS
+
+pytestmark = pytest.mark.slow
+
+FOLLOW = """() => {
+    window.seen = [];
+    const source = new EventSource('/v1/stream?kv=app/');
+    for (const name of ['snapshot', 'end-of-snapshot', 'change', 'reset']) {
+        source.addEventListener(name, (event) => {
+            seen.push([name, ...(JSON.parse(event.data).Changes ?? []).map((change) => change.KV.Key)]);
+        });
+    }
+}"""
+
+
+def test_it_resumes_after_the_agent_has_restarted(browser: Any, tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1) as cluster, closing(browser.new_page()) as page:
+        agent = cluster.agents[0]
+        page.set_default_timeout(WAIT_MS)
+        agent.kv_put("app/a", b"")
+        page.goto(f"{agent.http_url}/v1/status/leader")
+        page.evaluate(FOLLOW)
+        page.wait_for_function("() => seen.length >= 2")
+        agent.kv_put("app/b", b"")
+        page.wait_for_function("() => seen.length >= 3")
+
+        agent.kill9()
+        agent.start()
+        agent.kv_put("app/c", b"")
+        page.wait_for_function("() => seen.length >= 4")
+        expected = [["snapshot", "app/a"], ["end-of-snapshot"], ["change", "app/b"], ["change", "app/c"]]
+        assert page.evaluate("seen") == expected
