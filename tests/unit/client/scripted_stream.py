@@ -64,7 +64,7 @@ def scripted_agent(*responses: bytes, socket_path: str = "") -> Iterator[Scripte
         timeout = WAIT_S
 
         def handle(self) -> None:
-            first, *lines = (line.decode().strip() for line in iter(self.rfile.readline, b"\r\n"))
+            first, *lines = iter(lambda: self.rfile.readline().decode().strip(), "")
             headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
             agent.requests.append((first.split()[1], headers))
             response = agent.responses.pop(0) if agent.responses else refusal(400, b"the script has ended")

@@ -22,6 +22,7 @@ from pyconsul.client.services import Instance
 from pyconsul.client.streams import InstanceChange, StreamEvent
 from pyconsul.client.threads import run
 from pyconsul.client.transport import Call, Query, Stream
+from pyconsul_cli.signals import on_end_signals
 from tests.unit.client.scripted_stream import END, WAIT_S, Open, body, change, event, put, refusal, scripted_agent
 from tests.unit.client.test_retries import REFUSED, Script
 
@@ -228,7 +229,7 @@ def test_stopping_a_blocking_loop_closes_its_connection(way: str, caplog: pytest
                 assert rest.result(WAIT_S) == []
         else:
             ctrl_c = threading.Timer(0.01, signal.pthread_kill, (threading.get_ident(), signal.SIGINT))
-            with pytest.raises(KeyboardInterrupt):
+            with on_end_signals(signal.default_int_handler), pytest.raises(KeyboardInterrupt):  # CI may ignore it
                 ctrl_c.start()
                 next(events)
             ctrl_c.join()
