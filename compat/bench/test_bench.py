@@ -67,6 +67,15 @@ def test_the_time_of_pages_is_shown() -> None:
 
 
 @pytest.mark.slow
+def test_the_cost_of_a_watched_change_is_shown() -> None:
+    command = [sys.executable, "-m", "compat.bench.stream", "--keys=100", "--watchers=2", "--seconds=0.01"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
+    assert ended.returncode == 0, ended.stderr
+    sent = {row[:38].strip(): int(row.split()[-4].replace(",", "")) for row in ended.stdout.splitlines()[2:]}
+    assert 0 < sent["pyconsul, stream"] < sent["pyconsul, blocking query, gzip"] < sent["pyconsul, blocking query"]
+
+
+@pytest.mark.slow
 @pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="Chromium is not installed")
 def test_the_cost_of_the_web_ui_is_shown() -> None:
     pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
