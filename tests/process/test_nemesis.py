@@ -326,6 +326,10 @@ def test_streams_under_faults_with_many_restores_and_a_short_log(tmp_path: Path)
                     nemesis.hold(1.0, 3.0)
                 nemesis.restore(streams)
             wait_until_healed(agents)
+            with streams.absence:
+                nemesis.hold(10.0, 10.0)
+                nemesis.restart_all()
+                wait_until_healed(agents)
     print(f"nemesis: {dict(nemesis.counts)}")
     total = sum(judge_streams(tmp_path).values(), Counter[str]())
     assert total["resets by a Raft snapshot"]

@@ -61,8 +61,8 @@ class StreamLoad:
         """The last index of each follower."""
         self._stop_writing = threading.Event()
         self._stop = threading.Event()
-        self._no_restore = threading.Lock()
-        """One follower is connected only with this lock, so that it resumes from before each restore."""
+        self.absence = threading.Lock()
+        """One follower is connected only with this lock, so that it misses what happens under it, as each restore."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -71,8 +71,9 @@ class StreamLoad:
         wait_for("a node for the instances", lambda: self._ask("PUT", "/v1/catalog/register", node))
         followers: dict[str, Callable[[str], None]] = {
             "steady": partial(self._follow, self.servers, None),
-            "moving": partial(self._follow, self.servers, 0.5, lock=self._no_restore),
+            "moving": partial(self._follow, self.servers, 0.5, lock=self.absence),
             "moving, stale": partial(self._follow, self.servers, 0.5, query="&stale"),
+            "mostly away": partial(self._follow, self.servers, 0.3, away_s=8.0),
             "starting anew": partial(self._follow, self.servers, 0.5, forgets=0.3),
             "behind a client agent": partial(self._follow, [self.client_agent], 2.0),
         }
@@ -119,7 +120,7 @@ class StreamLoad:
             line.update(wait_for("the keys", partial(self._keys, servers)), returned=now())
             return all(index != undone for _, index in line["view"].values())
 
-        with self._no_restore:
+        with self.absence:
             line["called"] = now()
             wait_for("a restore", restored)
         self.lines.append(line)
@@ -175,13 +176,18 @@ class StreamLoad:
         name: str,
         query: str = "",
         forgets: float = 0.0,
+        away_s: float = 0.0,
         lock: threading.Lock | None = None,
     ) -> None:
-        """Resumes as EventSource does, at any of ``agents``: after ``stays_s``, or if None, when the stream ends."""
+        """Resumes as EventSource does, at any of ``agents``: after about ``stays_s``, or when the stream ends.
+
+        ``forgets``: how likely it starts without a position. ``away_s``: the longest pause between two connections.
+        """
         lock = lock or threading.Lock()
         recorder = Recorder(self.lines, name)
         position: int | None = None
         while not self._stop.wait(self.chance.uniform(0.05, 0.5)):
+            self._stop_writing.wait(self.chance.uniform(0, away_s))
             if self.chance.random() < forgets:
                 position, recorder.view = None, {}
                 recorder.note("start")
