@@ -5,6 +5,7 @@ Pages are neither cached nor shared between blocking queries: each costs little.
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncGenerator, Coroutine, Iterable
 from typing import Any
 from urllib.parse import quote_from_bytes
@@ -26,10 +27,7 @@ from pyconsul.server.backend import ReadMeta
 from pyconsul.state.kv_pages import Page, Range, has_key_outside
 from pyconsul.state.sorted_map import SortedMap
 from pyconsul.state.store import Store
-
-STEPS_AT_ONCE = 128
-"""A search with more steps, each of which may have to sort a block, starts again on a copy, in time slices."""
-STEPS_PER_SLICE = 4
+from pyconsul.system.time_slices import SLICE_SECONDS
 
 
 def is_paged(query: Query) -> bool:
@@ -78,15 +76,20 @@ class PageQuery:
             ranges = call.access.authorizer.readable(prefix)
             head += filtered_head(call.access, has_key_outside(rows, prefix, ranges))
         page = Page(prefix, separator_of(query) if "keys" in query else b"", query.raw("after"), self._size, ranges)
-        for step, count in enumerate(page.steps(rows)):
-            if step == STEPS_AT_ONCE or count > UNSTREAMED_ENTRIES_MAX:
+        now = call.api.clock.monotonic
+        deadline = now() + SLICE_SECONDS
+        for count in page.steps(rows):
+            if count > UNSTREAMED_ENTRIES_MAX or now() > deadline:
                 return self._respond_in_slices(page, rows.copy(), head)
         return self._response(page, rows, head)
 
     async def _respond_in_slices(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:
-        for step, _ in enumerate(page.steps(rows)):
-            if step % STEPS_PER_SLICE == 0:
-                await self._call.api.time_slices.next()
+        """For a page that is large, or slow to find. It starts again on ``rows``, a copy that no write changes."""
+        api, deadline = self._call.api, -math.inf
+        for _ in page.steps(rows):
+            if api.clock.monotonic() > deadline:
+                await api.time_slices.next()
+                deadline = api.clock.monotonic() + SLICE_SECONDS
         return self._response(page, rows, head)
 
     def _response(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import re
 from collections.abc import AsyncIterator, Iterable
 from typing import Any
@@ -50,7 +51,8 @@ class Site:
 
 
 @pytest.fixture
-async def site() -> AsyncIterator[Site]:
+async def site(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    monkeypatch.setattr(kv_pages, "SLICE_SECONDS", math.inf)  # on a busy machine, too, a small page is made at once
     backend = LocalBackend(datacenter="dc2", management_secret=SECRET)
     site = Site(backend, Server((await local_server(agent_config(acl=ACL), backend)).app))
     for key in KEYS:
@@ -174,14 +176,14 @@ async def test_a_page_blocks_until_something_changes_under_the_prefix(site: Site
 
 
 @pytest.mark.parametrize("query", LISTS[:3])
-@pytest.mark.parametrize("limit", ["STEPS_AT_ONCE", "UNSTREAMED_ENTRIES_MAX"])
+@pytest.mark.parametrize("limit", [("SLICE_SECONDS", -1), ("UNSTREAMED_ENTRIES_MAX", 10)])
 async def test_a_large_page_is_made_in_steps_of_one_state(
-    site: Site, query: str, limit: str, monkeypatch: pytest.MonkeyPatch
+    site: Site, query: str, limit: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
     site.load(b"p/%03d/k" % number for number in range(100))
     expected = cut(await site.get(f"p/?{query}"), 90)[0]
-    monkeypatch.setattr(kv_pages, limit, 10)
+    monkeypatch.setattr(kv_pages, *limit)
     monkeypatch.setattr(kv_lists, "UNSTREAMED_ENTRIES_MAX", 10)
     pending = site.begin(f"p/?{query}&page-size=90")
     assert isinstance(pending, Deferred)
