@@ -203,6 +203,7 @@ def test_a_refused_or_busy_history_stays_on_for_the_page(site: Site) -> None:
     page.route("**/v1/history/app/motd?*", lambda route: route.fulfill(status=403, body=refusal))
     site.open("dc1/kv/app/motd/edit?view=history")
     expect(page.get_by_text("Seeing this history needs write permission")).to_be_visible()
+    page.unroute("**/v1/history/app/motd?*")
     page.route("**/v1/history/app/?*", lambda route: route.fulfill(status=429), times=1)
     page.get_by_role("navigation", name="Folders").get_by_role("link", name="app").click()
     expect(page.get_by_role("row").filter(has_text="motd")).to_contain_text("by 127.0.0.1")

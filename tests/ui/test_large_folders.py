@@ -49,8 +49,8 @@ def rewrite_page_size(page: Any, replacement: str) -> None:
     page.route(LISTS, lambda route: route.continue_(url=re.sub(r"page-size=\d\d+", replacement, route.request.url)))
 
 
-def press(page: Any, name: str, role: str = "button") -> None:
-    page.get_by_role(role, name=name, exact=True).first.click()
+def press(page: Any, name: str) -> None:
+    page.get_by_role("button", name=name, exact=True).first.click()
 
 
 def expect_rows(page: Any, *names: str) -> None:
@@ -70,8 +70,12 @@ def exported(page: Any, button: str) -> list[str]:
 
 def test_no_page_lists_a_whole_prefix(site: Site, agent: AgentProcess) -> None:
     put(agent, "prod/docker/nodes/10.0.0.1:2376", b"10.0.0.1:2376")
-    page, lists = site.page, list[str]()
+    page, lists, searches = site.page, list[str](), list[str]()
     page.on("request", lambda request: lists.append(request.url) if LISTS.search(request.url) else None)
+    page.on("request", lambda request: searches.append(request.url) if "latest=" in request.url else None)
+    site.open("dc1/kv")
+    expect(page.get_by_role("row", name="Select huge huge")).to_contain_text("by 127.")
+    assert searches == [], "the history of the large folder is not searched for the keys beside it"
     site.open("dc1/overview")
     expect(page.get_by_role("heading", name="Docker", exact=True)).to_be_visible()  # found behind the large folder
     site.open("dc1/kv?key=huge/z//odd")
@@ -87,9 +91,9 @@ def test_no_page_lists_a_whole_prefix(site: Site, agent: AgentProcess) -> None:
     press(page, "Import")
     text = json.dumps([{"key": key, "value": ""} for key in ("a", "huge/000000", "huge/100000", "z")])
     page.get_by_label("or its text").fill(text)
-    press(page, "Check")
+    page.get_by_label("or its text").blur()
     expect(page.get_by_role("dialog")).to_contain_text("2 new, 0 changed, 2 the same")
-    assert len(lists) < 40, "the keys between those of an import are skipped"
+    assert sum("/kv/?" in each and "recurse=" in each for each in lists) <= 4, "the keys between are skipped"
     assert [each for each in lists if "page-size=" not in each] == []
 
 
@@ -145,9 +149,9 @@ def test_pages_reach_every_key_and_jobs_cover_them_all(site: Site, agent: AgentP
     rewrite_page_size(site.page, "page-size=2")
     page = site.open(f"dc1/kv?folder={folder}")
     expect_rows(page, "a", "b+&%é")
-    press(page, "Next page", "link")
+    page.keyboard.press("n")
     expect(page.locator("[data-row]").first).to_contain_text("c/")
-    press(page, "Previous page", "link")
+    press(page, "Previous page")
     expect_rows(page, "a", "b+&%é")
     go_to(page, "d")
     expect_rows(page, "d10", "d9")
@@ -158,7 +162,7 @@ def test_pages_reach_every_key_and_jobs_cover_them_all(site: Site, agent: AgentP
     go_to(page, "😁")
     expect(page.get_by_text("There are no entries on this page")).to_be_visible()
     assert exported(page, "Export") == sorted([*keys, f"{folder}d0"])
-    press(page, "First page", "link")
+    press(page, "First page")
     expect_rows(page, "a", "b+&%é")
     page.set_viewport_size(PHONE)
     assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]

@@ -263,6 +263,7 @@ const SHORTCUTS: [string, string][] = [
   ["j, k or arrows", "next and previous row"],
   ["Enter", "open the row"],
   ["u", "up one folder"],
+  ["n, p", "next and previous page of a large folder"],
   ["c", "create a key in this folder"],
   ["e", "edit this key"],
   ["y", "copy the path of this key or folder"],

@@ -126,6 +126,33 @@ export function usePast(prefix: string, query: Query, version: unknown): Past | 
   return historyKept.value && read?.forgotten === forgotten ? read.past : undefined;
 }
 
+/**
+ * The newest change of each of these entries, read one key after the other. For a whole folder, the servers would search
+ * the history of all its subfolders too.
+ */
+export function useLatest(entries: RawEntry[]): (key: string) => Change | undefined {
+  const own = useRef({ busy: false, known: new Map<string, [index: number, change?: Change]>() }).current;
+  const [, render] = useState({});
+  useEffect(() => {
+    const indexOf = ({ Key }: RawEntry) => own.known.get(Key)?.[0] ?? 0;
+    const [due] = entries.filter((entry) => indexOf(entry) !== entry.ModifyIndex).sort((a, b) => indexOf(a) - indexOf(b));
+    if (!due || own.busy) return;
+    own.busy = true;
+    const began = Date.now();
+    // After an error the key has no change to show; a banner says if the agent is gone.
+    void readPast(due.Key, { facts: "", limit: 1 }).catch(() => null).then((past) => {
+      const pause = indexOf(due) && Math.min(PAUSE_MS, PAUSE_FACTOR * (Date.now() - began));
+      own.known.set(due.Key, [due.ModifyIndex, past?.changes[0]]);
+      render({});
+      setTimeout(() => {
+        own.busy = false;
+        render({});
+      }, pause);
+    });
+  });
+  return (key) => own.known.get(key)?.[1];
+}
+
 /** One change with its values. Of a key that is written all the time, it may have become part of a longer row. */
 export async function readChange({ Key, Index }: Change): Promise<Change | undefined> {
   const past = await readPast(Key, { before: Index + 1, limit: 1 });

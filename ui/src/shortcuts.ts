@@ -61,6 +61,7 @@ function run(key: string): boolean {
       go(createPath(dc, route.prefix));
       return true;
     case "e": return press("edit") || press("edit-folder");
+    case "n": case "p": return press(`page-${key}`);
     case "y": {
       const path = route.page === "folder" ? route.prefix : route.page === "key" ? route.key : "";
       if (path) void copy(path, "the path");

@@ -7,7 +7,7 @@ import { formatBytes, formatNumber, plural } from "../format";
 import { useChanged } from "../changed";
 import { ListTools, NothingFound, passes } from "../facets";
 import { matcher } from "../filter";
-import { type Change, historyKept, usePast, whenByWhom } from "../history";
+import { type Change, historyKept, useLatest, usePast, whenByWhom } from "../history";
 import { Icon } from "../icons";
 import { type RawEntry, addressablePart, continues, flagsName, isAddressable, keyUrl, pageRequest, valueSize } from "../kv";
 import { useLive } from "../live";
@@ -102,10 +102,10 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
     // A page keeps the servers' order, which goes on from page to page.
     return paged ? listed : listed.sort((a, b) => Number(b.folder) - Number(a.folder) || compareText(a.name, b.name));
   }, [data, prefix, paged]);
-  // The latest changes of a folder are not those of a page. Where no row would show one, it only asks whether a history is kept.
-  const dated = !paged && rows.some(({ folder }) => !folder);
-  const past = usePast(prefix, { recurse: "", facts: "", ...(dated ? { latest: "", separator: "/" } : { limit: 1 }) }, version);
-  const latest = useMemo(() => new Map(dated ? past?.changes.map((each) => [each.Key, each]) : []), [past, dated]);
+  const [visible, setVisible] = useState<Row[]>([]);
+  // This only tells whether a history is kept.
+  const past = usePast(prefix, { recurse: "", facts: "", limit: 1 }, historyKept.value ? there || missing || undefined : version);
+  const latest = useLatest(past && !past.refusal ? visible.flatMap(({ path }) => details.get(path) ?? []) : []);
   const shown = useMemo(() => {
     const match = matcher(filter);
     return rows.filter((row) => match({ text: row.name }) && passes("kind", row.folder ? "folder" : "key"));
@@ -147,7 +147,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
       id: "marks", title: "Lock, flags, value", width: "minmax(0, 3fr)",
       render: (row) => <Marks dc={dc} entry={details.get(row.path)} />,
     },
-    ...(historyKept.value && !paged ? [changedColumn(latest)] : []),
+    ...(historyKept.value ? [changedColumn(latest)] : []),
     {
       id: "actions", title: "", width: "5rem",
       render: (row) => (
@@ -233,7 +233,7 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
               </>
             )}
           </div>
-          <DataTable label={`Entries of ${prefix || "the root"}`} columns={columns} rows={shown} rowKey={({ path }) => path} onVisible={details.want} compact changed={changed} />
+          <DataTable label={`Entries of ${prefix || "the root"}`} columns={columns} rows={shown} rowKey={({ path }) => path} onVisible={(seen) => { details.want(seen); setVisible(seen); }} compact changed={changed} />
           {paged && <Pager dc={dc} prefix={prefix} after={after} next={next} below />}
         </>
       )}
@@ -247,11 +247,11 @@ export function FolderPage({ dc, prefix }: { dc: string; prefix: string }): JSX.
   );
 }
 
-function changedColumn(latest: Map<string, Change>): Column<Row> {
+function changedColumn(latest: (key: string) => Change | undefined): Column<Row> {
   return {
     id: "changed", title: "Changed", width: "minmax(0, 2.5fr)", wideOnly: true,
     render: ({ path }) => {
-      const change = latest.get(path);
+      const change = latest(path);
       return change?.After && <span class="ellipsis" title={whenByWhom(change)}>{whenByWhom(change)}</span>;
     },
   };

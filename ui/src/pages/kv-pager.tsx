@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { justBefore } from "../kv";
 import { folderPath } from "../paths";
 import { go, location_ } from "../router";
-import { Link } from "../ui";
+import { Button } from "../ui";
 
 /** The API only goes forward, so this tab remembers which page led to which. */
 const previous = new Map<string, string>();
@@ -13,7 +13,7 @@ interface PagerProps {
   prefix: string;
   after: string;
   next: string;
-  /** Below the list: only the links. */
+  /** Below the list: only the buttons. */
   below?: boolean;
 }
 
@@ -34,9 +34,9 @@ export function Pager({ dc, prefix, after, next, below }: PagerProps): JSX.Eleme
   };
   return (
     <nav class="toolbar" aria-label={below ? "More of this folder" : "Pages of this folder"}>
-      {after && <Link class="button plain" to={pathOf("")}>First page</Link>}
-      {back !== undefined && <Link class="button plain" to={pathOf(back)}>Previous page</Link>}
-      {next && <Link class="button plain" to={pathOf(next)}>Next page</Link>}
+      <Button disabled={!after} onClick={() => go(pathOf(""))}>First page</Button>
+      <Button id={below ? undefined : "page-p"} disabled={back === undefined} onClick={() => go(pathOf(back ?? ""))}>Previous page</Button>
+      <Button id={below ? undefined : "page-n"} disabled={!next} onClick={() => go(pathOf(next))}>Next page</Button>
       {!below && (
         <>
           <form class="jump" onSubmit={jump}>
