@@ -26,6 +26,7 @@ pytestmark = [
 # These end the agent, or never end themselves.
 LEFT_OUT = (
     "/v1/agent/leave",
+    "/v1/stream",
     "/v1/agent/monitor",
     "/v1/agent/metrics/stream",
     "/v1/agent/force-leave/{node}",

@@ -50,9 +50,7 @@ class ChangeStream:
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         call, api, subject = self._call, self._call.api, _subject(self._call)
         assert api.subscribe is not None
-        index = self._index or 0
-        if self._index == 0:
-            yield events.reset(INTERRUPTED)
+        index, reset = self._index or 0, events.reset(INTERRUPTED) if self._index == 0 else b""
         while not self._is_stopping:
             stream = self._stream = BufferedStream()
             subscriber = Subscriber(subject, events.SSE, call.effective_token, index, stream, stream.end)
@@ -60,6 +58,8 @@ class ChangeStream:
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
                 while data := await stream.read():
+                    if reset:  # only now: if no snapshot can follow, the client keeps what it has
+                        data, reset = reset + data, b""
                     for begin in range(0, len(data), PIECE_BYTES):
                         yield data[begin : begin + PIECE_BYTES]
                     del data  # an idle stream must not hold its last event
@@ -69,7 +69,7 @@ class ChangeStream:
                 api.timeouts.cancel(self._due, self._on_timer)
             ending, index = stream.ending, 0
             if isinstance(ending, ResetError):
-                yield events.reset(str(ending))
+                reset = events.reset(str(ending))
             elif ending is not None and not self._is_stopping:
                 response = error_response(ending)
                 yield events.end(response.status, response.body.decode())

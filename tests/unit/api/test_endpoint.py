@@ -53,7 +53,8 @@ async def test_another_datacenter_is_found_out_before_any_handler(
     path: bytes, method: bytes, endpoint: Endpoint
 ) -> None:
     target = path + (b"x" if path.endswith(b"/") else b"")
-    assert ask(make_app(), method, target + b"?id=x&dc=elsewhere", endpoint) == b"No path to datacenter"
+    refusal = b"Cannot stream from datacenter" if path == b"/v1/stream" else b"No path to datacenter"
+    assert ask(make_app(), method, target + b"?id=x&kv&dc=elsewhere", endpoint).partition(b' "')[0] == refusal
 
 
 @pytest.mark.parametrize(("path", "method", "endpoint"), OF_THE_CLUSTER)

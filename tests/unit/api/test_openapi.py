@@ -53,7 +53,7 @@ def test_what_follows_a_path_has_a_name() -> None:
 
 
 def test_every_parameter_and_schema_is_used_and_known() -> None:
-    used = {name for endpoint in ENDPOINTS.values() for name in endpoint.parameters}
+    used = {name for endpoint in ENDPOINTS.values() for name in endpoint.parameters - endpoint.own_parameters.keys()}
     assert used == set(PARAMETERS)
     text = json.dumps(description(GROUPS))
     assert set(re.findall(r'"#/components/schemas/(\w+)"', text)) == set(SCHEMAS)

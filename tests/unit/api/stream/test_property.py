@@ -134,7 +134,10 @@ class World(TwoServers):
         for reader, server in self.readers.items():
             assert reader.task is None or not reader.task.done() or reader.task.result() is None
             expected = self.expected.get(server.consensus.store.state_index, {}).get((reader.query, reader.token))
-            assert reader.view == expected if reader.is_connected else reader.response.status == 403 or not reader.view
+            if reader.is_connected:
+                assert reader.view == expected
+            else:
+                assert reader.response.status == 403 or reader.names[-1] == "end"
 
 
 @pytest.mark.parametrize("seed", range(4))

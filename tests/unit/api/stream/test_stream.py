@@ -193,7 +193,7 @@ async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follo
     ending = (await reader.got("end")).data
     assert ending["Status"] == 403 and ending["Error"].endswith("ACL not found")
     await reader.task
-    assert (reader.names[-2:], reader.names.count("change")) == (["reset", "end"], 1)
+    assert (reader.names[-2:], reader.names.count("change")) == (["end-of-snapshot", "end"], 1)
 
 
 async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:

@@ -54,7 +54,7 @@ async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Ser
                 server.ids[target] = json.loads(answer.body)["ID"]
     wrong = {}
     for name, asked in TABLE.items():
-        if name in _OF_NO_DATACENTER or name in _NOT_ALIKE:
+        if name in _OF_NO_DATACENTER or name in _NOT_ALIKE or asked.endless:
             continue
         itself, other = [
             comparable(await server.ask(name.split()[0], asked.target, body_for(asked.target, asked.body)))

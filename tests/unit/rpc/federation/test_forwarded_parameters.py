@@ -20,6 +20,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import GlobalEndpoint
 from pyconsul.api.query import Query, ReadOptions
 from pyconsul.api.routes import ROUTES
+from pyconsul.api.stream.handler import StreamRead
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.state.fsm.commands import CoordinateBatch
 from pyconsul.testing.local_backend import LocalBackend
@@ -30,7 +31,7 @@ DECLARED = {
     f"{method.decode()} {route.template}": endpoint.parameters
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
-    if not isinstance(endpoint, GlobalEndpoint)
+    if not isinstance(endpoint, GlobalEndpoint | StreamRead)
 }
 """The parameters of each endpoint that can be forwarded."""
 
