@@ -59,7 +59,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | a transaction, or a new name for a node, that would end over 2,000 services, checks and sessions | is refused |
 
 `/v1/status/ready`, `/v1/openapi.json`, `/v1/internal/ui/sessions`, `/v1/internal/ui/docker-damages`,
-`/v1/internal/ui/catalog-changes`,
+`/v1/internal/ui/catalog-changes`, `/v1/stream`, the parameters `page-size` and `after` of `/v1/kv`,
 `/v1/internal/ui/instance-search` and `/v1/internal/acl/readable-keys` are additions.
 
 ## Tested clients
