@@ -80,7 +80,7 @@ def test_from_a_cluster_with_https_and_access_control(tmp_path: Path) -> None:
         words += [f"-remote-ca-file={tmp_path}/consul-agent-ca.pem", "-remote-tls-server-name=localhost"]
         some = new_token(old, "some", 'key_prefix "a/" { policy = "read" } session_prefix "" { policy = "read" }')
         refused = run_command(*words, f"-remote-token={some}")
-        assert refused.returncode == 1 and "lacks permissions: key_prefix" in refused.stderr
+        assert refused.returncode == 1 and "lacks rights: key_prefix" in refused.stderr
         assert run_command(*words, f"-remote-token={some}", "-prefix=a/").returncode == 0
         assert new.client.kv.keys() == ["a/1"]
         assert run_command(*words, f"-remote-token={MANAGEMENT}").returncode == 0

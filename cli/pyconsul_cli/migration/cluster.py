@@ -145,7 +145,7 @@ def require_permissions(client: Client, resources: Iterable[str], agent: str = "
     results = () if response.status == ACL_DISABLED else response.expect_ok().json_objects()
     if lacking := [each["Resource"] for each in results if not each["Allow"]]:
         raise CommandError(
-            f"the token for {url_of(client.settings)} lacks permissions: write on {', '.join(lacking)}. Use a "
+            f"the token for {url_of(client.settings)} lacks rights: write on {', '.join(lacking)}. Use a "
             "management token"
         )
 

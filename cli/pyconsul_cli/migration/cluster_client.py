@@ -73,7 +73,7 @@ class ClusterClient:
             if not result["Allow"]
         ]
         if rules:
-            raise ClientError(f"the token for {self.url} lacks permissions: {' '.join(rules)}")
+            raise ClientError(f"the token for {self.url} lacks rights: {' '.join(rules)}")
 
     async def may_hide_keys(self) -> bool:
         """Whether ACLs may leave keys out of a listing without a sign: Consul gives none before 1.11, or without a

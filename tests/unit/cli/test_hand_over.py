@@ -207,7 +207,7 @@ def test_what_makes_it_impossible_is_said(two: tuple[Cluster, Cluster], run: Run
     old.says("GET /v1/status/leader", "127.0.0.1:8302")
     assert "is not the leader of its cluster: name the HTTP address of old2, at 127.0.0.1" in refusal()
     old.says("POST /v1/internal/acl/authorize", [{"Resource": "node", "Allow": False}])
-    assert "lacks permissions: write on node" in refusal()
+    assert "lacks rights: write on node" in refusal()
     new.says("GET /v1/agent/self", old.self)
     assert "of the same kind" in refusal()
     old.self["Config"]["Server"] = False
@@ -403,7 +403,7 @@ def test_a_snapshot_is_not_possible_without_the_right_to_it(
     old.says("GET /v1/agent/self", b"Permission denied", 403)
     old.says("POST /v1/internal/acl/authorize", [{"Resource": "acl", "Allow": allowed}])
     ended, _, err = run("migrate", f"-from=http://{old.address}", "-snapshot", "-check", environ=new.environ)
-    assert ended == code and (f"{old.address} lacks permissions: write on acl" in err) != allowed
+    assert ended == code and (f"{old.address} lacks rights: write on acl" in err) != allowed
 
 
 def test_a_server_that_cannot_be_asked_leaves_by_hand(

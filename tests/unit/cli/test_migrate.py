@@ -149,9 +149,9 @@ def test_tokens_must_see_everything(run: Run) -> None:
             needed = 'key_prefix "" { policy = "%s" }' % ("write" if to else "read")
             sessions = 'session_prefix "" { policy = "read" }'
             where = f"-{way}=http://{address}"
-            assert migrate(where) == (1, f"lacks permissions: {needed} {sessions}\n")
-            assert migrate(where, f"-remote-token={tokens['some']}") == (1, f"lacks permissions: {needed} {sessions}\n")
-            assert migrate(where, f"-remote-token={tokens['keys']}") == (1, f"lacks permissions: {sessions}\n")
+            assert migrate(where) == (1, f"lacks rights: {needed} {sessions}\n")
+            assert migrate(where, f"-remote-token={tokens['some']}") == (1, f"lacks rights: {needed} {sessions}\n")
+            assert migrate(where, f"-remote-token={tokens['keys']}") == (1, f"lacks rights: {sessions}\n")
             assert migrate(where, "-remote-token=m", "-overwrite") == (0, "")
 
 
