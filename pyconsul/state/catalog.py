@@ -302,14 +302,14 @@ class Catalog:
     def note_instance(self, service: Service, index: int) -> None:
         """Notes it for the recent changes. Call it also before a write that may respell its names."""
         name, key = service.service.lower(), self.service_table.key_of(service)
-        before = Health(self.node_table.get(key[0]) or Node("", service.node, "", ""), service, [])
+        read = partial(self._change_of, index, name, key, self.node_table.get(key[0]), service)
+        self._watches.touch_instance(index, name, key, read)
 
-        def read() -> Record:
-            now = self.health(key, name)
-            is_gone = now is None or spelling_of(now) != spelling_of(before)
-            return index, name, before if is_gone else None, now, size_of(now or before)
-
-        self._watches.touch_instance((name, key), read)
+    def _change_of(self, index: int, name: str, key: tuple[str, str], node: Node | None, service: Service) -> Record:
+        """``node``, ``service``: as the log entry first touched them."""
+        before, now = Health(node or Node("", service.node, "", ""), service, []), self.health(key, name)
+        is_gone = now is None or spelling_of(now) != spelling_of(before)
+        return index, name, before if is_gone else None, now, size_of(now or before)
 
     def _remember_instance(self, service: Service, index: int) -> None:
         node = self.node(service.node) or service

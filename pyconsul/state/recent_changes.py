@@ -5,9 +5,9 @@ Every server keeps them, followed or not, so that a reader can resume at any of 
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable
 from itertools import groupby
 from operator import attrgetter, itemgetter
 from typing import Any
@@ -16,7 +16,7 @@ import msgspec
 
 from pyconsul.model.kv import KVEntry
 from pyconsul.state.feed import Change, Event, Feed, Topic
-from pyconsul.state.sorted_map import Slice
+from pyconsul.state.sorted_map import Slice, prefix_end
 
 RECENT_BYTES_MAX = 16 * 1024 * 1024
 CHANGE_BYTES = 256
@@ -24,7 +24,8 @@ CHANGE_BYTES = 256
 
 EVENT_BYTES_MAX = 8 * 1024 * 1024
 DELETED_KEYS_MAX = 16_384
-"""A log entry that changes more, or deletes more keys recursively, has an event without changes."""
+INSTANCES_MAX = 1000
+"""A log entry that changes more, or deletes more keys recursively, has an event without changes: it would take long."""
 
 BATCH_RECORDS, BATCH_BYTES = 1024, 256 * 1024
 """About how many records ``after`` looks at, and how much it returns."""
@@ -34,8 +35,23 @@ Name = bytes | str
 
 Record = tuple[int, Name, Any, Any, int]
 """Index, name, ``Change.old``, ``Change.new`` and size. ``old`` is only set if something is gone; for a key, it is the
-name. With neither, the name is a prefix under which too many keys were deleted.
+name. It may also be ``Many``.
 """
+
+
+class Many(msgspec.Struct, frozen=True, gc=False):
+    """The sorted keys that were deleted under a record's name. Empty: too many keys or instances to list."""
+
+    keys: tuple[bytes, ...] = ()
+
+    def under(self, prefix: bytes) -> tuple[bytes, ...]:
+        keys, end = self.keys, prefix_end(prefix)
+        return keys[bisect_left(keys, prefix) : None if end is None else bisect_left(keys, end)]
+
+
+def _size_of(deleted: tuple[bytes, ...]) -> int:
+    return CHANGE_BYTES * len(deleted) + sum(map(len, deleted))
+
 
 _index_of = itemgetter(0)
 
@@ -59,20 +75,30 @@ class Selection(msgspec.Struct, frozen=True):
         return self.prefixes + self.services
 
     def includes(self, record: Record) -> bool:
-        _, name, old, new, _ = record
+        name = record[1]
         if isinstance(name, str):
             return name in self.services
-        if old is None and new is None and any(prefix.startswith(name) for prefix in self.prefixes):
+        if type(record[2]) is Many and any(prefix.startswith(name) for prefix in self.prefixes):
             return True
         return name.startswith(self.prefixes)
 
 
-def _event(records: list[Record]) -> Event:
-    """The event for records of one log entry."""
-    index, size = records[0][0], sum(record[4] for record in records)
-    if size > EVENT_BYTES_MAX or any(old is None and new is None for _, _, old, new, _ in records):
+def _event(records: list[Record], names: Iterable[Name]) -> Event | None:
+    """The event for records of one log entry, of whose recursive deletes only these prefixes count."""
+    changes, size, index = [], 0, records[0][0]
+    for _, _, old, new, record_size in records:
+        if type(old) is not Many:
+            changes.append(Change(index, old, new))
+            size += record_size
+        elif not old.keys:
+            return Event(index, [], CHANGE_BYTES)
+        else:
+            for keys in (old.under(name) for name in names if isinstance(name, bytes)):
+                changes += [Change(index, key, None) for key in keys]
+                size += _size_of(keys)
+    if size > EVENT_BYTES_MAX:
         return Event(index, [], CHANGE_BYTES)
-    return Event(index, [Change(index, old, new) for _, _, old, new, _ in records], size)
+    return Event(index, changes, size) if changes else None
 
 
 class RecentChanges(Feed[Topic]):
@@ -88,8 +114,9 @@ class RecentChanges(Feed[Topic]):
         self._records: deque[Record] = deque()
         self._record_bytes = 0
         self._keys: list[Record] = []
-        self._instances: dict[Hashable, Callable[[], Record]] = {}
-        """With ``_keys``, the changes of the log entry that is being applied."""
+        self._instances: dict[tuple[int, str, Hashable], Callable[[], Record]] = {}
+        self._deleted = 0
+        """These three are of the log entry that is being applied."""
         self._prefix_lengths: Counter[int] = Counter()
 
     def open(self, name: Name) -> Topic:
@@ -136,7 +163,8 @@ class RecentChanges(Feed[Topic]):
                 size += record[4]
         else:
             index = 0
-        return [_event(list(of_entry)) for _, of_entry in groupby(found, _index_of)], index
+        events = (_event(list(of_entry), selection.prefixes) for _, of_entry in groupby(found, _index_of))
+        return [event for event in events if event is not None], index
 
     # For ``Watches``
 
@@ -148,23 +176,26 @@ class RecentChanges(Feed[Topic]):
             self._keys.append((index, key, None, entry, CHANGE_BYTES + len(key) + len(entry.value)))
 
     def note_tree(self, index: int, prefix: bytes, deleted: Slice[KVEntry]) -> None:
-        if len(self._keys) + len(deleted) > DELETED_KEYS_MAX:
-            self._keys.append((index, prefix, None, None, CHANGE_BYTES + len(prefix)))
-        else:
-            self._keys += [(index, key, key, None, CHANGE_BYTES + len(key)) for key in deleted.names()]
+        self._deleted += len(deleted)
+        keys = tuple(deleted.names()) if self._deleted <= DELETED_KEYS_MAX else ()
+        self._keys.append((index, prefix, Many(keys), None, _size_of(keys or (prefix,))))
 
-    def note_instance(self, identity: Hashable, read: Callable[[], Record]) -> None:
-        """The first ``read`` for an identity is called after the log entry."""
-        self._instances.setdefault(identity, read)
+    def note_instance(self, index: int, name: str, key: Hashable, read: Callable[[], Record]) -> None:
+        """The first ``read`` for a service's name and an instance's key is called after the log entry."""
+        self._instances.setdefault((index, name, key), read)
 
     def discard(self) -> None:
         self._keys.clear()
         self._instances.clear()
+        self._deleted = 0
 
     def publish(self) -> None:
         """Keeps the changes of one log entry, and turns them into events. ``discard`` must follow."""
         records, kept = self._keys, self._records
-        if self._instances:  # removals first: a renamed instance keeps its node and ID
+        if len(self._instances) > INSTANCES_MAX:
+            services = dict.fromkeys(each[:2] for each in self._instances)
+            records += [(index, name, Many(), None, CHANGE_BYTES) for index, name in services]
+        elif self._instances:  # removals first: a renamed instance keeps its node and ID
             records += sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
         for record in records:
             kept.append(record)
@@ -173,21 +204,23 @@ class RecentChanges(Feed[Topic]):
             self.first_index, _, _, _, size = kept.popleft()
             self._record_bytes -= size
         if self.topics and records:
-            by_name: dict[Hashable, list[Record]] = {}
-            for record in records:
-                for name in self._followed_names(record):
-                    by_name.setdefault(name, []).append(record)
             self._evict()
-            for name, of_name in by_name.items():
-                self._add(self.topics[name], _event(of_name))
+            for name, of_name in self._by_topic(records).items():
+                if (event := _event(of_name, (name,))) is not None:
+                    self._add(self.topics[name], event)
 
-    def _followed_names(self, record: Record) -> Iterator[Hashable]:
-        _, name, old, new, _ = record
-        if isinstance(name, str):
-            return filter(self.topics.__contains__, (name,))
-        if old is None and new is None:
-            return (each for each in self.topics if isinstance(each, bytes) and Selection((each,), ()).includes(record))
-        return filter(self.topics.__contains__, [name[:size] for size in self._prefix_lengths if size <= len(name)])
+    def _by_topic(self, records: list[Record]) -> dict[Name, list[Record]]:
+        found: dict[Name, list[Record]] = {}
+        topics, lengths = self.topics, self._prefix_lengths
+        for record in records:
+            name = record[1]
+            names: list[Name] = [name] if isinstance(name, str) else [name[:n] for n in lengths if n <= len(name)]
+            if type(record[2]) is Many and isinstance(name, bytes):
+                names += [each for each in topics if isinstance(each, bytes) and each != name and each.startswith(name)]
+            for each in names:
+                if each in topics:
+                    found.setdefault(each, []).append(record)
+        return found
 
     def close(self) -> None:
         self._records.clear()

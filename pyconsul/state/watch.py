@@ -194,8 +194,8 @@ class Watches:
         self.recent.note_tree(index, prefix, deleted)
         self.pending = True
 
-    def touch_instance(self, identity: Hashable, read: Callable[[], Record]) -> None:
-        self.recent.note_instance(identity, read)
+    def touch_instance(self, index: int, name: str, key: Hashable, read: Callable[[], Record]) -> None:
+        self.recent.note_instance(index, name, key, read)
         self.pending = True
 
     def touch_item(self, kind: str, name: str, key: Hashable) -> None:

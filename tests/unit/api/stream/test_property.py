@@ -149,6 +149,7 @@ async def test_no_change_is_missed_or_repeated(seed: int, monkeypatch: pytest.Mo
         for name, value in {"RECENT_BYTES_MAX": 30_000, "BATCH_RECORDS": 2, "BATCH_BYTES": 500}.items():
             monkeypatch.setattr(recent_changes, name, value)
         monkeypatch.setattr(recent_changes, "DELETED_KEYS_MAX", 3)
+        monkeypatch.setattr(recent_changes, "INSTANCES_MAX", 2)
     world = World(seed)
     for _ in range(500):
         await world.step()

@@ -151,6 +151,16 @@ async def test_too_large_a_change_resets_only_its_readers(server, follow: Follow
     assert (list(above.view), below.view, "reset" in beside.names) == ([("a/0",)], {}, False)
 
 
+async def test_a_node_with_too_many_instances_resets_their_readers(server, follow: Follow, monkeypatch) -> None:
+    monkeypatch.setattr(recent_changes, "INSTANCES_MAX", 2)
+    for number in range(3):
+        server.apply(Register(NODE, Service("", f"w{number}", "web")))
+    reader = await follow(server, "service=web")
+    server.apply(Register(NODE, None, [Check("", "c", "c")]))
+    await reader.got("end-of-snapshot", 2)
+    assert [len(instance["Checks"]) for instance in reader.view.values()] == [1, 1, 1]
+
+
 async def test_a_slow_reader_holds_one_write_and_misses_nothing_that_is_kept(server, follow, monkeypatch) -> None:
     monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 4 * feed.ITEM_BYTES)
     monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 100 * recent_changes.CHANGE_BYTES)
