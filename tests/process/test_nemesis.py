@@ -213,6 +213,7 @@ class Nemesis:
     def restore(self, streams: StreamLoad) -> None:
         """One server is down meanwhile. No fault of ``strike``, since it undoes acknowledged writes."""
         self.counts["restore"] += 1
+        wait_for("three servers vote, so that two are a majority", lambda: len(self.agents[0].voters()) == 3)
         down = self.victim()
         down.kill9()
         streams.restore([server for server in streams.servers if server.server != down.name])
