@@ -143,7 +143,6 @@ export function useLatest(entries: RawEntry[]): (key: string) => Change | undefi
     void readPast(due.Key, { facts: "", limit: 1 }).catch(() => null).then((past) => {
       const pause = indexOf(due) && Math.min(PAUSE_MS, PAUSE_FACTOR * (Date.now() - began));
       own.known.set(due.Key, [due.ModifyIndex, past?.changes[0]]);
-      render({});
       setTimeout(() => {
         own.busy = false;
         render({});
