@@ -241,7 +241,7 @@ let looked = false;
 
 const LOOK_PAGES = 5;
 /** A folder with more is not read: a part of Docker's keys would look like damage. */
-const KEYS_MAX = 20_000;
+const KEYS_MAX = 100_000;
 
 /** Engines that were started with a path keep everything below it: looks once at a few pages of names. */
 async function lookForPrefix(): Promise<void> {
