@@ -32,6 +32,8 @@ from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED, F
 WRITE_BYTES = 256 * 1024
 """No further event is added to a write of this size."""
 EVENTS_PER_STEP = 64
+SUBSCRIPTIONS_PER_SLICE = 100
+"""A write to an HTTP response only wakes its task, which does the work in the next iteration of the loop."""
 
 PAUSE_SECONDS_PER_SUBSCRIBER = 0.0002
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 0.005, 0.5
@@ -140,6 +142,8 @@ class Publisher:
             self._turn, self._queue = list(reversed(self._queue)), {}
         self._turn[-1].serve()
         self._turn.pop()
+        if len(self._turn) % SUBSCRIPTIONS_PER_SLICE == 0 and self._turn:
+            self._time_slices.end()
         if self._turn or self._queue:
             self._time_slices.later(self._serve)
         else:
