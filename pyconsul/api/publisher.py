@@ -1,7 +1,7 @@
 """Delivers the change feed to subscribers, in time slices (docs/design/change-feed.md).
 
-A subscription has a position in the feed, and no queue, task or timer of its own. Whatever concerns it puts
-it into the publisher's queue. When its turn comes, its token is checked, and it gets what it lacks in one write.
+A subscription has a position in the feed, and no task or timer of its own. Whatever concerns it puts it into the
+publisher's queue. When its turn comes, its token is checked, and it gets what it lacks in one write.
 """
 
 from __future__ import annotations

@@ -76,6 +76,8 @@ class History:
     def __init__(self) -> None:
         self.stores_gaps = False
         """Whether the data format has a place for them."""
+        self.forgotten_up_to = 0
+        """The largest index up to which anything was forgotten. It is not saved."""
         self.clear()
 
     def clear(self) -> None:
@@ -235,6 +237,7 @@ class History:
 
     def forget(self, key: bytes, recurse: bool, up_to: int) -> None:
         """Hides the changes of a key or prefix, up to an index, at once. ``tidy`` purges them from the pages later."""
+        self.forgotten_up_to = max(self.forgotten_up_to, up_to)
         for name in [name for name in self.open if name.startswith(key)] if recurse else [key]:
             change = self.open.get(name)
             if change is not None and change.index <= up_to:

@@ -100,7 +100,8 @@ class ChangeStream:
 def _subject(call: Call) -> SelectionSubject:
     prefixes = [value for name, value in call.query.pairs if name == b"kv"]
     selection = Selection.of(prefixes, call.query.all("service"))
-    return SelectionSubject(selection, call.api.config.acl.enable_key_list_policy)
+    config = call.api.config
+    return SelectionSubject(selection, config.acl.enable_key_list_policy, config.key_history.require_write)
 
 
 def _check(call: Call) -> None:

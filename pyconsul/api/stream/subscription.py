@@ -16,22 +16,28 @@ from pyconsul.api.publisher import EVENTS_PER_STEP, PERMISSIONS_CHANGED, STATE_R
 from pyconsul.api.stream.events import HEARTBEAT, SSE, Item, heartbeat_at
 from pyconsul.api.subscriber import ResetError, Subscriber
 from pyconsul.model.catalog import Health
+from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.streaming import in_parts
-from pyconsul.state.feed import Event, Feed, Topic
+from pyconsul.state.feed import Change, Event, Feed, Topic
 from pyconsul.state.recent_changes import Selection
 from pyconsul.state.store import Store
 from pyconsul.state.topics import ServiceHealth
 
 NOT_KEPT = "the changes after this index are not kept any more"
 UNKNOWN_INDEX = "the cluster has not reached this index"
+FORMER_VALUES = "the missed changes have former values that the history of keys does not show to this token"
 TOO_LARGE = "one log entry changed too much for an event"
 
 
 class SelectionSubject(msgspec.Struct, frozen=True):
-    """A ``Subject``: what ``/v1/kv`` and ``/v1/health/service`` show. ``needs_list``: ``enable_key_list_policy``."""
+    """A ``Subject``: what ``/v1/kv`` and ``/v1/health/service`` show.
+
+    ``needs_list``: ``acl.enable_key_list_policy``. ``history_needs_write``: ``key_history.require_write``.
+    """
 
     selection: Selection
     needs_list: bool
+    history_needs_write: bool
 
     def authorize(self, access: ResolvedToken) -> None:
         """As for a list, the ACL filter removes what may not be read. But a stream of nothing at all is refused."""
@@ -52,15 +58,33 @@ class SelectionSubject(msgspec.Struct, frozen=True):
             return visible_instance(acl_filter, item)
         return item if acl_filter.allows("key:read", item if isinstance(item, bytes) else item.key) else None
 
+    def may_replay(self, change: Change, store: Store, access: ResolvedToken) -> bool:
+        """Whether a change from before the request reveals nothing that the history of keys would hide."""
+        history, entry = store.history, change.new
+        is_forgotten = change.index <= max(history.since, history.forgotten_up_to)
+        if isinstance(change.old, bytes):
+            return not (is_forgotten and access.allows("key:read", change.old))
+        if not isinstance(entry, KVEntry) or not access.allows("key:read", entry.key):
+            return True
+        now = store.kv.get(entry.key)
+        if now is not None and now.value == entry.value:
+            return True
+        if is_forgotten or not history.on or entry.key.startswith(history.excluded):
+            return False
+        return not self.history_needs_write or access.allows("key:write", entry.key)
+
 
 class LogSubscription(Subscription):
     """Its position is a log index, which means the same at every server. Its subject is a ``SelectionSubject``."""
 
-    __slots__ = ("_announced", "_heartbeat", "_index", "_pending", "_reached", "_selection")
+    __slots__ = ("_announced", "_heartbeat", "_index", "_pending", "_reached", "_resumed_at", "_selection", "_subject")
 
     def __init__(self, publisher: Publisher, subscriber: Subscriber) -> None:
         super().__init__(publisher, subscriber)
-        self._selection = cast(SelectionSubject, subscriber.subject).selection
+        self._subject = cast(SelectionSubject, subscriber.subject)
+        self._selection = self._subject.selection
+        self._resumed_at = 0
+        """The index of the state when it resumed."""
         self._index = self._announced = subscriber.index
         """Up to where events were taken from the feed, and the last index that the subscriber was given."""
         self._pending: deque[Event] = deque()
@@ -87,6 +111,7 @@ class LogSubscription(Subscription):
         elif self._index < self._floor():
             raise ResetError(STATE_REPLACED if self._index < store.first_index else PERMISSIONS_CHANGED)
         else:
+            self._resumed_at = store.state_index
             self._take_events()
             self._publisher.resumed.total += 1
             last = HEARTBEAT
@@ -129,6 +154,9 @@ class LogSubscription(Subscription):
         if found is None:
             raise ResetError(NOT_KEPT)
         events, index = found
+        missed = (change for event in events if event.index <= self._resumed_at for change in event.changes)
+        if not all(self._subject.may_replay(change, store, self._access) for change in missed):
+            raise ResetError(FORMER_VALUES)
         self._pending.extend(events)
         self._index, self._reached = index or store.state_index, not index
 

@@ -14,7 +14,19 @@ from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.txn import KVOp, ServiceOp
 from pyconsul.state import feed, recent_changes
 from pyconsul.state.acl import TOKENS
-from pyconsul.state.fsm.commands import AclDelete, AclSet, Deregister, KVDelete, KVDeleteTree, KVSet, Register, Txn
+from pyconsul.state.fsm.commands import (
+    AclDelete,
+    AclSet,
+    Deregister,
+    HistoryExclude,
+    HistoryForget,
+    HistoryKeep,
+    KVDelete,
+    KVDeleteTree,
+    KVSet,
+    Register,
+    Txn,
+)
 from pyconsul.telemetry.names import FEED_ENCODED
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
@@ -231,6 +243,37 @@ async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
 async def test_what_is_refused(follow: Follow, query: str, token: str, status: int, text: str) -> None:
     response = (await follow(guarded('key_prefix "a" { policy = "read" }'), query, token)).response
     assert (response.status, text in response.body.decode()) == (status, True)
+
+
+@pytest.mark.parametrize(
+    ("command", "level", "require_write", "resets"),
+    [
+        (None, "read", False, False),
+        (None, "read", True, True),
+        (None, "write", True, False),
+        (HistoryForget(b"a/1", False), "write", False, True),
+        (HistoryExclude([b"a/"], 0), "write", False, True),
+        (HistoryKeep(False), "write", False, True),
+    ],
+)
+async def test_a_resume_shows_no_former_value_that_the_history_hides(follow, command, level, require_write, resets):
+    server = guarded(f'key_prefix "" {{ policy = "{level}" }}')
+    server.app.configure(agent_config(key_history={"require_write": require_write}))
+    live, before = await follow(server, token="t"), server.consensus.store.state_index
+    for each in (KVSet(b"a/1", b"secret"), KVSet(b"a/1", b"new"), *filter(None, [command]), KVSet(b"a/2", b"")):
+        server.apply(each)
+    readers = [live, *[await follow(server, f"kv=a/&index={before + skipped}", "t") for skipped in (0, 1)]]
+    await until(lambda: all(("a/2",) in reader.view for reader in readers))
+    assert [reader.names.count("change") for reader in readers] == [3, 0 if resets else 3, 2]
+    assert not resets or (await readers[1].got("reset")).data == {"Reason": subscription.FORMER_VALUES}
+
+
+async def test_a_resume_does_not_name_a_forgotten_key(server, follow: Follow) -> None:
+    server.apply(KVDelete(b"a/0"))
+    server.apply(HistoryForget(b"a/0", False))
+    reader = await follow(server, "kv=a/&index=10")
+    await reader.got("end-of-snapshot")
+    assert reader.names == ["reset", "end-of-snapshot"]
 
 
 async def test_a_prefix_needs_the_permission_to_list_if_lists_do(follow: Follow) -> None:
