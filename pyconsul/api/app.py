@@ -20,7 +20,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.errors import error_response
-from pyconsul.api.limits import RateLimit, body_max, may_write, parse_networks
+from pyconsul.api.limits import RateLimit, blocked_paths, body_max, may_write, parse_networks
 from pyconsul.api.query import NO_QUERY, Query, QueryCache
 from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.router import Router
@@ -84,7 +84,7 @@ class App:
             max_header_bytes=http.max_header_bytes, http_max_conns_per_client=limits.http_max_conns_per_client
         )
         self._cross_site = CrossSiteRules(allowed_hosts(settings))
-        self._blocked = tuple(prefix.encode() for prefix in http.block_endpoints)
+        self._blocked = blocked_paths(http.block_endpoints)
         self._rate: RateLimit | None = None
         if not math.isinf(limits.rpc_rate):
             self._rate = RateLimit(limits.rpc_rate, limits.rpc_max_burst, self.api.clock.monotonic())

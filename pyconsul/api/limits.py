@@ -100,6 +100,13 @@ def parse_networks(texts: Iterable[str]) -> list[Network]:
     return [ipaddress.ip_network(text, strict=False) for text in texts]
 
 
+def blocked_paths(prefixes: Sequence[str]) -> tuple[bytes, ...]:
+    """``http_config.block_endpoints``. ``/v1/stream`` is blocked with any part of the reads whose data it has."""
+    reads = ("/v1/kv/", "/v1/health/service/")
+    blocks_stream = any(read.startswith(each) or each.startswith(read) for each in prefixes for read in reads)
+    return tuple(each.encode() for each in (*prefixes, *(["/v1/stream"] if blocks_stream else [])))
+
+
 def may_write(networks: Sequence[Network], address: str) -> bool:
     """Whether a client may send writes. Unix sockets always may; so may everybody if no network is configured."""
     if not networks or not address:

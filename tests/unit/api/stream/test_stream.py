@@ -282,6 +282,14 @@ async def test_a_prefix_needs_the_permission_to_list_if_lists_do(follow: Follow)
     assert [(await follow(server, query, "t")).response.status for query in ("kv=a&kv=b", "kv=b")] == [403, 200]
 
 
+@pytest.mark.parametrize(
+    ("blocked", "status"), [("/v1/kv", 403), ("/v1/kv/secret/", 403), ("/v1/health", 403), ("/v1/health/node", 200)]
+)
+async def test_it_is_no_way_around_a_blocked_endpoint(follow: Follow, blocked: str, status: int) -> None:
+    site = LocalApi(agent_config(http_config={"block_endpoints": [blocked]}))
+    assert (await follow(site, "kv=")).response.status == status
+
+
 async def test_a_server_without_a_leader_ends_its_streams_unless_stale(server, follow: Follow, monkeypatch) -> None:
     monkeypatch.setattr(handler, "HEARTBEAT_SECONDS", 0.001)
     reader, stale = await follow(server), await follow(server, "kv=a/&stale")
