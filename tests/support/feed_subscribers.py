@@ -18,6 +18,7 @@ from pyconsul.model.catalog import write_health
 from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, joined_body
 from pyconsul.rpc.consul.subscription import subscribe
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.rpc.wire.grpc_status import ABORTED
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.tokens import TokenResolver
@@ -71,6 +72,14 @@ class FeedServer:
             return {}
         rows = msgspec.json.decode(await joined_body(response, self.time_slices))
         return dict(_keyed(read(write_health(2, row))[2]) for row in rows)
+
+
+def through_primary(server: FeedServer, primary: Resolver) -> Resolver:
+    async def ask(secret: str) -> TokenRules:
+        token = primary.resolve(secret)
+        return TokenRules(token.accessor_id, token.authorizer.rules)
+
+    return RemoteResolver(ask, server.clock, 30, "deny", default=False, metrics=server.metrics)
 
 
 class Agent:

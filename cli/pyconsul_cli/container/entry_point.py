@@ -26,7 +26,6 @@ OLD_DATA_DIR, OLD_UID = "/data", 8500
 IN_MEMORY = "/dev/shm"
 """It can be written when the root cannot."""
 LOCAL_FILE = "local.json"
-PROGRAMS = ("consul", "pyconsul")
 
 
 def main(words: Sequence[str]) -> int:
@@ -47,7 +46,7 @@ def _say(text: str) -> None:
 def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
     config_dir = environ.get("CONSUL_CONFIG_DIR") or CONFIG_DIR
     command, data_dir, folders = complete(words or default_command(), config_dir, environ)
-    is_ours = command[0] in PROGRAMS
+    is_ours = command[0] in surroundings.PROGRAMS
     user = None
     if os.getuid() == 0 and "CONSUL_DISABLE_PERM_MGMT" not in environ:
         user = choose_user(environ, data_dir, command[1:])
@@ -95,7 +94,7 @@ def complete(words: Sequence[str], config_dir: str, environ: Mapping[str, str]) 
 
 
 def _is_agent(command: Sequence[str]) -> bool:
-    return len(command) > 1 and command[0] in PROGRAMS and command[1] == "agent"
+    return len(command) > 1 and command[0] in surroundings.PROGRAMS and command[1] == "agent"
 
 
 def default_command() -> list[str]:

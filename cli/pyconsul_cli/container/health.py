@@ -21,7 +21,6 @@ from pyconsul_cli.container import surroundings
 READY = "/v1/status/ready"
 ENTRY_POINT = "/usr/libexec/pyconsul-entry-point"
 PYTHON = "/usr/lib/pyconsul/bin/python"
-PROGRAMS = ("consul", "pyconsul")
 
 
 class NothingToAsk(Exception):
@@ -70,7 +69,7 @@ def command_lines(proc: Path = Path("/proc")) -> Iterator[tuple[Path, list[str]]
 def agent_flags(words: Sequence[str]) -> list[str] | None:
     """None unless it is an agent's command line. Where the program cannot rename itself, Python's words come first."""
     program, *rest = (words[2:] or words) if words[0] == PYTHON else words
-    return rest[1:] if os.path.basename(program) in PROGRAMS and rest[:1] == ["agent"] else None
+    return rest[1:] if os.path.basename(program) in surroundings.PROGRAMS and rest[:1] == ["agent"] else None
 
 
 def client_settings(config: RuntimeConfig) -> dict[str, str]:

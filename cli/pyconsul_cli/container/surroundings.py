@@ -6,6 +6,9 @@ import os
 import re
 from pathlib import Path
 
+PROGRAMS = ("consul", "pyconsul")
+"""The names under which the image has this program."""
+
 _ANONYMOUS_VOLUME = re.compile(r"/[0-9a-f]{64}/_data$")
 _CONTAINER_ID = re.compile(rb"/containers/([0-9a-f]{12})[0-9a-f]{52}/resolv\.conf ")
 _TASK_NAME = re.compile(r"name = \S+\.[0-9a-z]{25}\.")

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import ipaddress
 import json
 import ssl
 import urllib.request
 from collections.abc import Mapping
-from contextlib import suppress
 from http.client import HTTPException
 from urllib.error import HTTPError, URLError
-from urllib.parse import urlsplit
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, scrubbed
+from pyconsul.net.proxy import proxy_for
 from pyconsul.system.oserrors import errno_text
 
 API_SECONDS = 20.0
@@ -34,10 +32,8 @@ def fetch(
 
     ``secrets``: those in the request. ``proxy``: empty for none; by default, the environment says.
     """
-    chosen = proxy_of(url) if proxy is None else proxy
     opener = urllib.request.OpenerDirector()
     for handler in (
-        urllib.request.ProxyHandler({"http": chosen, "https": chosen} if chosen else {}),
         urllib.request.HTTPHandler(),
         urllib.request.HTTPSHandler(context=context),
         urllib.request.UnknownHandler(),
@@ -46,6 +42,8 @@ def fetch(
     ):
         opener.add_handler(handler)
     try:
+        if chosen := proxy_for(url) if proxy is None else proxy:
+            opener.add_handler(urllib.request.ProxyHandler({"http": chosen, "https": chosen}))
         request = urllib.request.Request(url, body, dict(headers or {}), method=method)
         with opener.open(request, timeout=timeout_seconds) as response:
             return bytes(response.read())
@@ -65,16 +63,6 @@ def metadata(url: str, headers: Mapping[str, str] | None = None, method: str = "
     secrets = tuple(value for name, value in (headers or {}).items() if name.endswith("token"))
     found = fetch(url, method=method, headers=headers, secrets=secrets, proxy="", timeout_seconds=METADATA_SECONDS)
     return found.decode()
-
-
-def proxy_of(url: str) -> str:
-    """As in Go, there is none for loopback, and ``NO_PROXY`` may have networks. urllib applies its names."""
-    parts, proxies = urlsplit(url), urllib.request.getproxies()
-    for network in ("127.0.0.0/8", "::1", *proxies.get("no", "").split(",")):
-        with suppress(ValueError):  # a name
-            if ipaddress.ip_address(parts.hostname or "") in ipaddress.ip_network(network.strip(), strict=False):
-                return ""
-    return "" if parts.hostname == "localhost" else proxies.get(parts.scheme, "")
 
 
 def _message(body: bytes) -> str:

@@ -107,9 +107,8 @@ def test_the_default_addresses(monkeypatch):
 
 
 def test_which_requests_use_a_proxy(cloud, monkeypatch):
-    monkeypatch.setenv("http_proxy", cloud.url)
-    monkeypatch.setenv("no_proxy", "example.org, 10.96.0.0/12")
-    hosts = ("10.96.0.1", "127.0.0.9", "localhost", "10.0.0.1")
-    assert [http.proxy_of(f"http://{host}/") for host in hosts] == ["", "", "", cloud.url]
-    cloud.routes[f"{cloud.url}/a"] = "by the proxy"
+    monkeypatch.setenv("HTTP_PROXY", cloud.url)
+    monkeypatch.setenv("NO_PROXY", "example.org")
+    cloud.routes |= {"/a": "directly", f"{cloud.url}/a": "by the proxy", "http://0.0.0.0:1/a": "by the proxy"}
+    assert [http.fetch(f"{url}/a") for url in (cloud.url, "http://0.0.0.0:1")] == [b"directly", b"by the proxy"]
     assert http.fetch(f"{cloud.url}/a", proxy=cloud.url) == b"by the proxy"

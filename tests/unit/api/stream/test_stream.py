@@ -30,7 +30,7 @@ from pyconsul.state.fsm.commands import (
 from pyconsul.telemetry.names import FEED_ENCODED
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
-from tests.support.feed_subscribers import FeedServer, set_policy
+from tests.support.feed_subscribers import FeedServer, set_policy, through_primary
 from tests.unit.api.stream.reader import Reader, identity, until
 from tests.unit.rpc.forwarding.client_and_server import connected
 
@@ -223,6 +223,17 @@ async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
     server.apply(AclSet(Token("accessor", "t", policies=["p"], expires_ns=int(server.clock.wall() + 60) * 10**9)))
     reader = await follow(server, token="t")
     server.clock.offset_s += 61
+    assert (await reader.got("end")).data["Status"] == 403
+
+
+async def test_a_token_of_the_primary_datacenter_resumes_and_is_revoked(follow: Follow) -> None:
+    primary = guarded('key_prefix "" { policy = "read" }')
+    server = FeedServer(lambda own, _: through_primary(own, primary.publisher.api.resolver))
+    server.apply(KVSet(b"a/1", b""))
+    reader = await follow(server, f"kv=a/&index={server.consensus.store.state_index - 1}", "t")
+    await reader.got("change")
+    primary.apply(AclDelete(TOKENS, ["t"]))
+    server.clock.offset_s += 60
     assert (await reader.got("end")).data["Status"] == 403
 
 

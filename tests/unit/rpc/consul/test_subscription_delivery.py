@@ -12,7 +12,6 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.api import event_encoder, publisher
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
-from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.rpc.wire.grpc_status import ABORTED, UNKNOWN
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state import feed
@@ -20,7 +19,7 @@ from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.state.topics import ServiceHealth
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
-from tests.support.feed_subscribers import Agent, FeedServer, set_policy
+from tests.support.feed_subscribers import Agent, FeedServer, set_policy, through_primary
 
 READ_WEB = 'node_prefix "" { policy = "read" } service "web" { policy = "read" }'
 
@@ -191,14 +190,6 @@ async def test_no_change_follows_a_revocation_and_the_view_is_not_kept() -> None
     assert (agent.status, len(agent.writes)) == (ABORTED, writes)
     assert (away.status, away.view) == (UNKNOWN, {})
     assert (other.status, len(other.view)) == (None, 3)
-
-
-def through_primary(server: FeedServer, primary: Resolver) -> Resolver:
-    async def ask(secret: str) -> TokenRules:
-        token = primary.resolve(secret)
-        return TokenRules(token.accessor_id, token.authorizer.rules)
-
-    return RemoteResolver(ask, server.clock, 30, "deny", default=False, metrics=server.metrics)
 
 
 @pytest.mark.parametrize("then", ["a change", "nothing"])
