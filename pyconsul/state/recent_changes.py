@@ -53,7 +53,7 @@ def _size_of(deleted: tuple[bytes, ...]) -> int:
     return CHANGE_BYTES * len(deleted) + sum(map(len, deleted))
 
 
-_index_of = itemgetter(0)
+_index_of, _bytes_of = itemgetter(0), itemgetter(4)
 
 
 class Selection(msgspec.Struct, frozen=True):
@@ -197,9 +197,8 @@ class RecentChanges(Feed[Topic]):
             records += [(index, name, Many(), None, CHANGE_BYTES) for index, name in services]
         elif self._instances:  # removals first: a renamed instance keeps its node and ID
             records += sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
-        for record in records:
-            kept.append(record)
-            self._record_bytes += record[4]
+        kept.extend(records)
+        self._record_bytes += sum(map(_bytes_of, records))
         while self._record_bytes > RECENT_BYTES_MAX:
             self.first_index, _, _, _, size = kept.popleft()
             self._record_bytes -= size
