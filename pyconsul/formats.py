@@ -29,11 +29,14 @@ THIRD = 3
 """0.2.0."""
 
 FOURTH = 4
+"""0.3.0."""
 
-FORMAT = 4
+FIFTH = 5
+
+FORMAT = 5
 """What this version writes, and the newest that it reads."""
 
-RELEASES = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0", FOURTH: "0.3.0"}
+RELEASES = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0", FOURTH: "0.3.0", FIFTH: "0.4.0"}
 """The first release with each format."""
 
 FORMAT_TAG = "format"

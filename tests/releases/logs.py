@@ -156,7 +156,9 @@ class Walk:
 
     def _history(self) -> c.Command[Any]:
         keep = c.HistoryKeep(self._random.random() < 0.8, self._index(), BEGIN_MS + ENTRIES)
-        return self._choose([keep, c.HistoryForget(self._name(), self._choose([True, False]))])
+        exclude = c.HistoryExclude(self._choose([[], [b"a/"], [b"a", b"b/"]]), BEGIN_MS + ENTRIES)
+        trim = c.HistoryTrim(self._name(), self._index(), BEGIN_MS + ENTRIES)
+        return self._choose([keep, c.HistoryForget(self._name(), self._choose([True, False])), exclude, trim])
 
     # The rest
 

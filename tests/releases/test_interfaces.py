@@ -93,6 +93,6 @@ def test_whether_a_type_takes_the_values_of_another(before: Any, now: Any, accep
 @pytest.mark.parametrize("base", [OSError, pyconsul.RequestError])
 def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pytest.MonkeyPatch) -> None:
     """An ``except`` clause that stands earlier in a program would catch the exception now."""
-    [line] = [each for each in interfaces.read("exceptions") if each.startswith("pyconsul InUseError(")]
+    *_, line = [each for each in interfaces.read("exceptions") if each.startswith("pyconsul InUseError(")]
     monkeypatch.setattr(pyconsul, "InUseError", type("InUseError", (base, pyconsul.ClientError), {}), raising=False)
     assert not interfaces.has("exceptions", line)
