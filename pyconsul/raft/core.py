@@ -326,10 +326,7 @@ class Raft:
         Raises NotLeaderError; OverloadedError if ``max_uncommitted_bytes`` are waiting or leadership is being
         transferred.
         """
-        if self.role is not LEADER:
-            raise NotLeaderError()
-        if self.transfer is not None:
-            raise OverloadedError("leadership is being transferred")
+        self._check_may_propose()
         invariant(datas, "an empty proposal")
         first = self.log.last_index + 1
         size = sum(map(len, datas))
@@ -337,6 +334,22 @@ class Raft:
         term = self.term
         self.log.append([Entry(term, index, NORMAL, data) for index, data in enumerate(datas, first)])
         return first
+
+    def propose_noop(self) -> int:
+        """Appends an entry without a command, which marks a position in the log. Returns its index.
+
+        Raises like ``propose``.
+        """
+        self._check_may_propose()
+        index = self.log.last_index + 1
+        self.log.append([Entry(self.term, index, NOOP, b"")])
+        return index
+
+    def _check_may_propose(self) -> None:
+        if self.role is not LEADER:
+            raise NotLeaderError()
+        if self.transfer is not None:
+            raise OverloadedError("leadership is being transferred")
 
     def propose_configuration(self, change: Change) -> int:
         """Appends a configuration that differs by one server. It is in force at once. Returns its index.

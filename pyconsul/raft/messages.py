@@ -19,7 +19,7 @@ ServerId = Annotated[str, msgspec.Meta(max_length=256)]
 
 # Kinds of log entries.
 NORMAL = 0  # data is a command of the application
-NOOP = 1  # written by each new leader; commits what earlier terms left
+NOOP = 1  # written by each new leader, to commit what earlier terms left; also marks a position in the log
 CONFIG = 2  # data is an encoded Configuration
 
 
