@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import InvariantError, PyconsulError
 from pyconsul.system.log import pairs
 
 Item = TypeVar("Item")
+
+RESTART_SECONDS_MIN, RESTART_SECONDS_MAX = 1.0, 60.0
+"""The backoff of a supervised task that keeps failing."""
 
 
 async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item]:
@@ -31,6 +34,22 @@ def errors_logged(logger: logging.Logger, text: str) -> Iterator[None]:
         logger.error(text, extra=pairs(error=error))
     except Exception:  # unexpected, so log the traceback
         logger.exception(text)
+
+
+async def _supervised(name: str, work: Callable[[], Awaitable[None]], logger: logging.Logger) -> None:
+    loop, pause = asyncio.get_running_loop(), RESTART_SECONDS_MIN
+    while True:
+        began = loop.time()
+        try:
+            return await work()
+        except InvariantError:
+            raise
+        except Exception:
+            if loop.time() - began > RESTART_SECONDS_MAX:
+                pause = RESTART_SECONDS_MIN
+            logger.exception("a background task failed, and is restarted", extra=pairs(task=name, after=f"{pause:g}s"))
+        await asyncio.sleep(pause)
+        pause = min(2 * pause, RESTART_SECONDS_MAX)
 
 
 class Tasks:
@@ -53,6 +72,13 @@ class Tasks:
         self._running.add(task)
         task.add_done_callback(self._on_done)
         return task
+
+    def supervise(self, name: str, work: Callable[[], Awaitable[None]], logger: logging.Logger) -> asyncio.Task[None]:
+        """Runs ``work()`` until it returns. After an exception, it is logged and ``work()`` is started again.
+
+        An InvariantError ends the task instead, and goes to ``on_failure``.
+        """
+        return self.start(_supervised(name, work, logger))
 
     async def stop(self) -> None:
         """Cancels all tasks and waits for them. The calling task, if it is one of them, is not cancelled."""
