@@ -95,8 +95,9 @@ class ServerAgent(MemberAgent):
         acl = self.config.acl
         default = acl.default_policy == "allow"
         local = TokenResolver(
-            lambda: self.consensus.store, self._clock, self.datacenter, default=default, metrics=self.metrics
-        )
+            lambda: self.consensus.store_in_service(), self._clock, self.datacenter, default=default,
+            metrics=self.metrics,
+        )  # fmt: skip
         if self._primary is None:
             return local
         remote = RemoteResolver(

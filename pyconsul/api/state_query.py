@@ -147,9 +147,20 @@ class RunningQuery:
     def respond(self) -> Answer:
         """The response after blocking, with up-to-date headers."""
         now = self.api.consensus.read_now(ReadMode.STALE)
-        if now is not None:
-            stale = self.call.options.mode is ReadMode.STALE
-            self.meta = ReadMeta(now.known_leader, now.last_contact_ms if stale else 0, self.meta.forwarded)
+        mode = self.call.options.mode
+        if now is None:  # the server was taken out of service meanwhile
+            read, head = partial(self.api.consensus.read_then, mode), self.call.access_rules.error_head
+            return respond_after(read, self.api.time_slices, self._respond_in_service, head)
+        last_contact_ms = now.last_contact_ms if mode is ReadMode.STALE else 0
+        self.meta = ReadMeta(now.known_leader, last_contact_ms, self.meta.forwarded)
+        return self._answer()
+
+    def _respond_in_service(self, meta: ReadMeta) -> Answer:
+        self.meta = meta
+        try:
+            self.call.authorize()
+        except PyconsulError as error:
+            return self.call.failed(error)
         return self._answer()
 
     def _answer(self) -> Answer:

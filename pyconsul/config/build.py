@@ -37,6 +37,7 @@ from pyconsul.config.sections import (
     LogConfig,
     Ports,
     RaftTiming,
+    RaftVerification,
     TelemetryConfig,
     UiConfig,
     UnixSockets,
@@ -50,6 +51,7 @@ from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.model.config_fields import without_unit
+from pyconsul.storage.skipped_entries import ENTRY_ID
 
 SESSION_TTL_MIN_SECONDS = 10.0
 """The shortest session TTL when ``session_ttl_min`` is not set."""
@@ -140,6 +142,8 @@ class _Builder:
             serf_wan_allowed_cidrs=self._cidrs("serf_wan_allowed_cidrs"),
             encrypt_key=b"",
             raft=values.build(RaftTiming),
+            raft_verification=self._raft_verification(),
+            raft_skip_entries=self._raft_skip_entries(),
             autopilot=values.build(AutopilotDefaults),
             session_ttl_min_seconds=values.seconds("session_ttl_min") or SESSION_TTL_MIN_SECONDS,
             limits=self._limits(),
@@ -248,6 +252,22 @@ class _Builder:
     def _limits(self) -> Limits:
         rate = self._values.number("limits.rpc_rate")
         return self._values.build(Limits, rpc_rate=rate if rate >= 0 else math.inf)
+
+    def _raft_verification(self) -> RaftVerification:
+        settings = self._values.build(RaftVerification)
+        if settings.interval_seconds < 0:
+            self._values.errors.append("raft_verification.interval cannot be negative: 0 turns it off")
+        return settings
+
+    def _raft_skip_entries(self) -> tuple[str, ...]:
+        entries = self._values.strings("raft_skip_entries")
+        self._values.errors.extend(
+            f'raft_skip_entries: {quote(each)} names no entry: copy the name, such as "1207-4-96", from the message '
+            "with which the server stops"
+            for each in entries
+            if not ENTRY_ID.fullmatch(each)
+        )
+        return tuple(entries)
 
     def _key_history(self) -> KeyHistory:
         name = "key_history.exclude_prefixes"

@@ -21,6 +21,7 @@ from pyconsul.config.sections import (
     LogConfig,
     Ports,
     RaftTiming,
+    RaftVerification,
     TelemetryConfig,
     TlsConfig,
     UiConfig,
@@ -111,6 +112,13 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     encrypt_verify_incoming: bool = setting("encrypt_verify_incoming", True, "Gossip in clear is refused.")
     encrypt_verify_outgoing: bool = setting("encrypt_verify_outgoing", True, "Gossip is sent encrypted only.")
     raft: RaftTiming
+    raft_verification: RaftVerification
+    raft_skip_entries: tuple[str, ...] = setting(
+        "raft_skip_entries",
+        None,
+        "Log entries that this server does not apply, named as in the message with which it stops. Only for an entry "
+        "at which every server stops: set it on all of them.",
+    )
     autopilot: AutopilotDefaults
     leave_drain_seconds: float = setting(
         "performance.leave_drain_time", "5s", "How long a leaving agent goes on answering."
@@ -213,6 +221,7 @@ SECTIONS = (
     Ports,
     JoinConfig,
     RaftTiming,
+    RaftVerification,
     AutopilotDefaults,
     Limits,
     KeyHistory,

@@ -111,6 +111,25 @@ class RaftTiming(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
+class RaftVerification(msgspec.Struct, frozen=True, kw_only=True):
+    """How servers verify that they have the same replicated state."""
+
+    interval_seconds: float = setting(
+        "raft_verification.interval",
+        "5m",
+        "Time between two comparisons of the servers' replicated state. A shorter one finds a difference sooner, and "
+        "takes more CPU time. With 0, only `operator raft verify` compares.",
+        live=True,
+    )
+    repair: bool = setting(
+        "raft_verification.repair",
+        True,
+        "If this server's state differs from that of a majority, it saves a copy and takes the majority's. With false, "
+        "it only stops serving.",
+        live=True,
+    )
+
+
 class AutopilotDefaults(msgspec.Struct, frozen=True, kw_only=True):
     """Used when a cluster starts for the first time. Afterwards the replicated configuration applies."""
 

@@ -20,6 +20,7 @@ from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.catalog import Coordinate
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.session import Session
+from pyconsul.model.verification import Verification
 from pyconsul.server.leaderless import Leaderless
 from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.store import Store
@@ -198,6 +199,15 @@ class OperatorApi(Protocol):
         """Transfers leadership to this server; with an empty ID, to the most up-to-date one. Returns when it is
         done.
         """
+
+    async def verify(self) -> Verification:
+        """Has the servers compare their state, and returns the result. A repair that follows is not awaited.
+
+        Also raises NotYetError if the leader is too old.
+        """
+
+    def last_verification(self) -> Verification | None:
+        """The newest result that this server knows; None if there was none since its start. It needs no leader."""
 
 
 class AgentApi(Protocol):

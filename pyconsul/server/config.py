@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.config.sections import KeyHistory, Limits, Ports, RaftTiming
+from pyconsul.config.sections import KeyHistory, Limits, Ports, RaftTiming, RaftVerification
 from pyconsul.config.setting import default
 from pyconsul.model.config_entry import ConfigEntry
 
@@ -39,6 +39,8 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     session_ttl_min_seconds: float
     raft: RaftTiming = default(RaftTiming)
     """The settings in effect (``RaftTiming.in_effect``)."""
+    raft_skip_entries: tuple[str, ...] = ()
+    raft_verification: RaftVerification = default(RaftVerification)
     limits: Limits = default(Limits)
     key_history: KeyHistory = default(KeyHistory)
     bootstrap: bool = False

@@ -25,6 +25,7 @@ from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.role import LEADER
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.server.callbacks import call_back
 from pyconsul.server.format_gate import FormatGate
 from pyconsul.server.held_requests import HeldRequests
 from pyconsul.server.leadership.expiry import Expiry
@@ -103,13 +104,13 @@ class Consensus:
     def read_now(self, mode: ReadMode) -> ReadMeta | None:
         if mode is DEFAULT or (mode is CONSISTENT and self.raft.core.is_alone):
             return self._default_meta if self.raft.lease_is_valid else None
-        if mode is STALE and self.raft.heard_from_leader:
+        if mode is STALE and self.raft.heard_from_leader and not self.raft.out_of_service:
             return self._stale_meta()
         return None
 
     def read_then(self, mode: ReadMode, done: Callable[[ReadMeta | PyconsulError], None]) -> None:
         raft = self.raft
-        if mode is STALE or not raft.core.leader_id:
+        if mode is STALE or not raft.core.leader_id or raft.out_of_service:
             self.hold_read(mode, done)
             return
         lease = mode is DEFAULT
@@ -129,6 +130,17 @@ class Consensus:
             return meta
         return await result_of(lambda done: self.read_then(mode, done))
 
+    def no_leader_error(self) -> NoLeaderError:
+        """The error after the hold timeout. Clients retry elsewhere by its first words, so another cause follows."""
+        error, reason = NoLeaderError(), self.raft.out_of_service
+        return NoLeaderError(f"{error}: {reason}") if reason else error
+
+    def store_in_service(self) -> Store:
+        """``store``, for a use that is not preceded by ``read``. Raises NoLeaderError."""
+        if self.raft.out_of_service:
+            raise self.no_leader_error()
+        return self.raft.machine.store
+
     def confirmed_meta(self) -> ReadMeta:
         """The metadata of a read that was just confirmed by a quorum."""
         return self._default_meta if self.is_leader else self._forwarded_meta
@@ -146,7 +158,7 @@ class Consensus:
         if confirmed:
             meta = self.confirmed_meta()
             for done in reads.waiting:
-                done(meta)
+                call_back(done, meta)
         else:
             for done in reads.waiting:
                 self.hold_read(reads.mode, done)
@@ -333,7 +345,7 @@ class _HeldRead:
         meta = consensus.read_now(self._mode)
         if meta is not None:
             self._done(meta)
-        elif self._mode is not STALE and consensus.raft.core.leader_id:
+        elif self._mode is not STALE and consensus.raft.core.leader_id and not consensus.raft.out_of_service:
             consensus.raft.read_index(self, self._mode is DEFAULT)
         else:
             self.hold()
@@ -345,7 +357,7 @@ class _HeldRead:
             self.hold()
 
     def _expired(self) -> None:
-        self._done(NoLeaderError())
+        self._done(self._consensus.no_leader_error())
 
 
 class _Write(msgspec.Struct, Generic[R], eq=False):
@@ -365,7 +377,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             consensus.propose(self._command, self._data, self._proposed)
             return
         address = consensus.leader_address()
-        if not address:
+        if not address or raft.out_of_service:  # its handler has consulted the state
             self._hold()
             return
         data = self._data
@@ -405,4 +417,4 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
         self._consensus.held_requests.hold(self._deadline, self.route, self._expired)
 
     def _expired(self) -> None:
-        self._done(NoLeaderError())
+        self._done(self._consensus.no_leader_error())

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import PyconsulError, StorageError
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import Role
 from pyconsul.server import leaving
@@ -29,6 +29,7 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
 from pyconsul.server.replication.disk_writer import DiskWriter
+from pyconsul.server.replication.failures import describe
 from pyconsul.server.replication.full_disk import FullDisk
 from pyconsul.server.replication.history_pager import HistoryPager
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -41,7 +42,10 @@ from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
 from pyconsul.server.secondary.own_data_duties import SECONDARY, is_founding
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replication import SecondaryReplication
+from pyconsul.server.verification.repair import Repair
+from pyconsul.server.verification.verifier import Verifier
 from pyconsul.state.effects import RestoreAborted, StateReplaced
+from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
@@ -49,24 +53,28 @@ from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics
 
 CHECK_SECONDS = 0.2
-"""How often session TTLs, withheld votes and the key history are checked."""
+"""How often session TTLs, withheld votes, the key history and the schedule of verifications are checked."""
+
+DISK_FAILED = "the log or a snapshot cannot be written or read, stopping"
+REPLICATION_FAILED = "this server cannot go on without the risk of wrong data, stopping"
 
 
 class ConsensusServer:
     """One server of the cluster, without gossip and HTTP.
 
-    ``on_fatal(error)`` is called when the server cannot go on, because it cannot write or read its data.
+    ``on_fatal(error)`` is called when the server cannot go on, because its data cannot be written, read or trusted.
     """
 
     def __init__(
         self, config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger,
-        on_fatal: Callable[[Exception], None], metrics: Metrics | None = None,
+        on_fatal: Callable[[BaseException], None], metrics: Metrics | None = None,
     ) -> None:  # fmt: skip
         self.config = config
         self.metrics = metrics or Metrics()
         self.connections = Connections(config, clock, self.metrics, logger)
         self.consensus: Consensus
         self.operators: Operators
+        self.verifier: Verifier
         self.ca: ForwardingCa
         self.duties: LeaderDuties
         self.raft: RaftLoop
@@ -84,7 +92,7 @@ class ConsensusServer:
         self._expiry: Expiry
         self._full_disk: FullDisk
         self._kept_own_data = False
-        self._tasks = Tasks(lambda error: logger.error("a background task failed", exc_info=error))
+        self._tasks = Tasks(lambda error: self.raft.fail(error))
 
     # Lifecycle
 
@@ -94,19 +102,19 @@ class ConsensusServer:
         Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``).
         """
         config, clock, pool, logger = self.config, self._clock, self.connections.pool, self._logger
-        storage, machine, core = await open_stored(config, clock, self._random, self._raft_logger)
+        storage, machine, core, applier = await open_stored(config, clock, self._random, self._raft_logger)
         self._storage = storage
         self._writer = DiskWriter(
-            storage, asyncio.get_running_loop(), core.stored, self._storage_failed,
+            storage, asyncio.get_running_loop(), core.stored, lambda error: self.raft.fail(error),
             lambda full: self._full_disk.changed(full),
         )  # fmt: skip
-        self.snapshots = Snapshotter(storage, self._raft_logger, self._storage_failed, config.raft, clock)
+        self.snapshots = Snapshotter(storage, self._raft_logger, config.raft, clock)
         transport = self.connections.create_raft_transport(
             lambda payloads: self.raft.receive(payloads), self._raft_logger
         )
         self.raft = raft = RaftLoop(
             core, machine, self._writer, transport, self.snapshots, clock, self._raft_logger, config.tick_seconds,
-            ELECTION_TICKS, metrics=self.metrics,
+            ELECTION_TICKS, applier, self._failed, metrics=self.metrics,
         )  # fmt: skip
         self._full_disk = FullDisk(raft, pool, config.data_dir, self._tasks, self._raft_logger)
         self._expiry = Expiry(
@@ -134,17 +142,27 @@ class ConsensusServer:
                 primary, consensus, clock, logger.getChild("replication"),
                 acls=config.initial_management is not None, tokens=config.replicates_tokens,
             )  # fmt: skip
+        self.verifier = await self._open_verifier(logger.getChild("verification"))
         self.operators = Operators(
-            consensus, raft, clock, self.duties.autopilot_state, config.data_dir, self.duties.replication_status
-        )
+            consensus, raft, clock, self.duties.autopilot_state, config.data_dir, self.duties.replication_status,
+            self.verifier,
+        )  # fmt: skip
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
+
+    async def _open_verifier(self, logger: logging.Logger) -> Verifier:
+        files = QuarantineFiles(self._storage.path, self._storage.files)
+        repair = Repair(self.raft, self.snapshots, files, self.connections.pool, self._clock, self._tasks, logger)
+        repair.on_service = self._service_changed
+        await repair.open()
+        return Verifier(self.consensus, repair, self.config.raft_verification, self._clock, logger)
 
     async def start(self, discover: Discover | None = None) -> None:
         """Opens the server port and starts consensus. Raises ConfigError if the port is not available."""
         core, connections = self.raft.core, self.connections
         founds = await self.bootstrap.should_bootstrap_alone(discover)
-        for part in (ConsensusHandlers(self.consensus, self._expiry), self.operators, self.ca, self._full_disk):
+        handlers = ConsensusHandlers(self.consensus, self._expiry)
+        for part in (handlers, self.operators, self.verifier, self.ca, self._full_disk):
             part.register(connections.rpc)
         await connections.listen()
         self._writer.start()
@@ -159,13 +177,14 @@ class ConsensusServer:
             core.campaign()  # a single voter need not wait for an election timeout
         self.raft.start()
         self._tasks.start(self._tick_loop())
-        self._tasks.start(self.consensus.format_gate.watch())
+        self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
 
     def configure(self, config: ServerConfig) -> None:
         """Applies the reloadable settings."""
         core = self.raft.core
         core.config = msgspec.structs.replace(core.config, trailing_entries=config.raft.trailing_logs)
         self.snapshots.timing = config.raft
+        self.verifier.settings = config.raft_verification
         self.connections.listener.clients.maximum = config.limits.rpc_max_conns_per_client
 
     async def prepare_leave(self) -> None:
@@ -185,9 +204,11 @@ class ConsensusServer:
     async def stop(self) -> None:
         await self._tasks.stop()
         await self.operators.stop()
+        await self.verifier.stop()
         await self.ca.stop()
         self.raft.stop()
         await self.connections.close()
+        await asyncio.gather(self.verifier.stop(), self._tasks.stop())  # what the last requests of peers have started
         await self.snapshots.stop()
         await self._writer.stop()
         await asyncio.get_running_loop().run_in_executor(None, self._storage.close)
@@ -225,6 +246,14 @@ class ConsensusServer:
             )  # before the first node makes the state look old
         self.consensus.held_requests.wake()
 
+    def _service_changed(self) -> None:
+        """A quarantine has begun or ended. The leader's duties must not act on a wrong state."""
+        if not self.raft.out_of_service:
+            self._applied()
+        elif self._expiry.active:
+            self.duties.end()
+        self.consensus.held_requests.wake()
+
     def _secondary_recorded(self, result: bool | PyconsulError) -> None:
         if isinstance(result, PyconsulError):
             self._logger.warning("the new cluster was not recorded as a secondary one", extra=pairs(error=result))
@@ -259,6 +288,7 @@ class ConsensusServer:
             self._expiry.tick()
             withheld_votes.check()
             history.tick()
+            self.verifier.tick()
             self._warn_of_own_data()
 
     def _warn_of_own_data(self) -> None:
@@ -270,9 +300,12 @@ class ConsensusServer:
                 self._logger.warning(not_in_force(self.config))
             self._kept_own_data = keeps
 
-    def _storage_failed(self, error: Exception) -> None:
-        self._raft_logger.error("the log or a snapshot cannot be written or read, stopping", extra=pairs(error=error))
-        self._on_fatal(error)
+    def _failed(self, error: BaseException) -> None:
+        try:
+            what = DISK_FAILED if isinstance(error, StorageError) else REPLICATION_FAILED
+            self._raft_logger.error(what, extra=pairs(error=describe(error)))
+        finally:
+            self._on_fatal(error)
 
     def _describe_peer(self, server_id: str) -> tuple[str, str] | None:
         """The node name of a server and its Raft protocol version, if gossip knows them."""

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from pyconsul.errors import NoLeaderError
+from pyconsul.server.callbacks import call_back
 from pyconsul.system.clock import Clock, Random
 
 RETRY_SECONDS = 0.1
@@ -79,4 +80,4 @@ class _HeldRequest:
         if self.timer is not None:
             self.timer.cancel()
         self._held.pop(self, None)
-        self._retry()
+        call_back(self._retry)

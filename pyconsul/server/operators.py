@@ -11,6 +11,7 @@ from pyconsul.errors import CallerError, LeadershipLostError, NotLeaderError, Re
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.verification import Verification
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.config import RemoveServer
 from pyconsul.server import rpc_methods
@@ -18,6 +19,7 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import RemovePeerRequest
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
+from pyconsul.server.verification.verifier import Verifier
 from pyconsul.state.fsm.commands import AclBootstrap
 from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import Clock
@@ -45,12 +47,14 @@ class Operators:
         state: Callable[[], AutopilotState | None],
         data_dir: Path,
         replication: Callable[[], ReplicationStatus | None],
+        verifier: Verifier,
     ) -> None:
         self._consensus = consensus
         self._raft = raft
         self._clock = clock
         self._state = state
         self._replication = replication
+        self._verifier = verifier
         self._reset_file = TextFile(data_dir / RESET_FILE)
         self._replies = ReplyTasks()
         self.stop = self._replies.stop
@@ -81,6 +85,12 @@ class Operators:
         if leader_id and self._consensus.format_gate.format_of(leader_id) < rpc_methods.REPLICATION_STATUS.since:
             return None  # an older leader does not replicate
         return await self._consensus.at_leader(rpc_methods.REPLICATION_STATUS, None, here)
+
+    async def verify(self) -> Verification:
+        return await self._verifier.verify()
+
+    def last_verification(self) -> Verification | None:
+        return None if self._verifier.last is None else self._verifier.last.verification
 
     # RPC handlers
 

@@ -11,6 +11,7 @@ from heapq import heapify, heappop, heappush
 
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import ReadState
+from pyconsul.server.callbacks import call_back
 
 BEHIND_SECONDS_MAX = 15.0
 """A follower that is this far behind cannot store anything: its disk may be full."""
@@ -111,4 +112,4 @@ class ReadRounds:
 
 def _finish(waiters: Iterable[ReadDone], confirmed: bool) -> None:
     for done in waiters:
-        done(confirmed)
+        call_back(done, confirmed)

@@ -48,6 +48,8 @@ async def why_not_ready(server: ConsensusServer, node: str) -> str:
 
 def _known_reason(server: ConsensusServer) -> str:
     raft, core = server.raft, server.raft.core
+    if raft.out_of_service:
+        return f"Out of service: {raft.out_of_service}."
     if not server.consensus.leader_address():
         return NO_LEADER
     if raft.disk_full:

@@ -286,7 +286,8 @@ class SnapshotStore:
         with self._guard.final("sync", self.root):
             self._files.sync_dir(self.root)
         with self._lock:
-            retained = [*(one for one in self._retained if one[0] != path), (path, info)]
+            # One of the same index may hold the state that a repair replaces.
+            retained = [*(one for one in self._retained if one[1].meta.index != info.meta.index), (path, info)]
             retained.sort(key=lambda one: (one[1].meta.index, one[1].meta.term))
             self._retained = [
                 *(one for one in retained[:-KEEP] if one[1].meta.index in self._pinned),

@@ -44,6 +44,7 @@ from pyconsul.model.catalog import (
 )
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.session import Session
+from pyconsul.model.verification import AGREES, ServerVerdict, Verification
 from pyconsul.net.http.server import HttpServer
 from pyconsul.net.loop import loop_factory
 from pyconsul.server.backend import KeyringResponse, MemberInfo, RaftPeer, ReadMeta, ReadMode, result_of
@@ -201,6 +202,7 @@ class LocalOperators:
         self._node_id = node_id
         self._address = address
         self._since_ns = int(SystemClock().wall() * 1e9)
+        self._verification: Verification | None = None
 
     async def autopilot_state(self) -> AutopilotState | None:
         node = self._consensus.store.catalog.node(self._node_name)
@@ -224,6 +226,16 @@ class LocalOperators:
 
     async def transfer_leadership(self, to: str) -> None:
         raise CallerError("cannot find peer", 500)
+
+    async def verify(self) -> Verification:
+        """A single server is its own majority."""
+        verdict = ServerVerdict(self._node_id, self._node_name, AGREES)
+        at_ns = int(SystemClock().wall() * 1e9)
+        self._verification = Verification(self._consensus.machine.applied_index, at_ns, [verdict])
+        return self._verification
+
+    def last_verification(self) -> Verification | None:
+        return self._verification
 
 
 class LocalAgent:

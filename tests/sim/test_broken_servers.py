@@ -6,6 +6,7 @@ got wrong here once.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
@@ -24,6 +25,7 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.leadership import expiry, lock_delays, session_timers
 from pyconsul.server.replication import disk_writer, ticks
+from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tokens import TokenResolver
@@ -151,7 +153,14 @@ def a_failed_sync_is_ignored(patch: Patch) -> None:
 
 @bug
 def entries_of_a_newer_version_are_skipped(patch: Patch) -> None:
-    patch.setattr(RaftLoop, "_fail", lambda self, error: None)
+    apply = EntryApplier.apply
+
+    def careless(self: EntryApplier, machine: Any, entry: Any, *proposed: Any) -> Any:
+        with contextlib.suppress(StorageError):
+            return apply(self, machine, entry, *proposed)
+        return machine.skip(entry.index)
+
+    patch.setattr(EntryApplier, "apply", careless)
 
 
 # Time

@@ -59,9 +59,10 @@ Item = Batch | Callable[[], None] | None
 class DiskWriter:
     """Saves batches in order, and runs other jobs on the storage between them, in the same thread.
 
-    ``on_failure(error)`` is called once on the event loop if the disk fails for good; after that, nothing is reported
-    as done. ``on_full(full)`` is called when the disk becomes full, and when it has space again. Meanwhile, the current
-    batch is retried and later ones wait. ``on_large`` gets the large entries of a save, whose data are on disk only.
+    ``on_failure(error)`` is called on the event loop if a callback raises, or if the thread ends with an exception.
+    That is then in ``failure``, and nothing more is reported as done. ``on_full(full)`` is called when the disk becomes
+    full, and when it has space again. Meanwhile, the current batch is retried and later ones wait. ``on_large`` gets
+    the large entries of a save, whose data are on disk only.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class DiskWriter:
     ) -> None:
         self._storage = storage
         self._loop = loop
+        self.failure: Exception | None = None
         self.on_failure = on_failure
         self._on_large = on_large
         self._on_full = on_full
@@ -99,11 +101,11 @@ class DiskWriter:
         """As ``run``, for a job that frees space: it overtakes batches that wait on a full disk."""
         self._queue.put(CleanupJob(job))
 
-    async def finish(self, job: Callable[[], None]) -> None:
+    async def finish(self, job: Callable[[], object]) -> None:
         """Runs ``job`` and waits for it. Raises DiskFullError and DecodeError. Other errors are fatal."""
         finished: asyncio.Future[None] = self._loop.create_future()
 
-        def report(error: DiskFullError | DecodeError | None) -> None:
+        def resolve(error: DiskFullError | DecodeError | None) -> None:
             if finished.done():
                 return
             if error is None:
@@ -115,9 +117,9 @@ class DiskWriter:
             try:
                 job()
             except (DiskFullError, DecodeError) as error:
-                self._call(report, error)
+                self.report(resolve, error)
             else:
-                self._call(report, None)
+                self.report(resolve, None)
 
         self.run(run)
         await finished
@@ -157,20 +159,19 @@ class DiskWriter:
 
     def _run(self) -> None:
         queued: list[Item] = []
-        while not self._ended:
-            queued.append(self._queue.get())
-            self._take_all(queued)
-            try:
+        try:
+            while not self._ended:
+                queued.append(self._queue.get())
+                self._take_all(queued)
                 pause = self.work(queued)
                 while pause is not None:
                     if self._stopping.wait(pause):
                         raise StorageError("stopped while the disk was full")
                     self._take_all(queued)
                     pause = self.work(queued)
-            except Exception as error:
-                # Fatal: the state of the disk is unknown now.
-                self._call(self.on_failure, error)
-                return
+        except Exception as error:  # the state of the disk is unknown now
+            self.failure = error
+            self.report(self.on_failure, error)
 
     def _take_all(self, queued: list[Item]) -> None:
         with suppress(queue.Empty):
@@ -187,23 +188,30 @@ class DiskWriter:
             except DiskFullError:
                 if not self._full:
                     self._full = True
-                    self._call(self._on_full, True)
+                    self.report(self._on_full, True)
                 return False
         if self._full:
             self._full = False
-            self._call(self._on_full, False)
+            self.report(self._on_full, False)
         dones = [batch.done for batch in batches]
-        self._call(_call_all, dones)
+        self.report(_call_all, dones)
         if large:
-            self._call(self._on_large, large)
+            self.report(self._on_large, large)
         return True
 
-    def _call(self, function: Callable[..., None], *arguments: object) -> None:
+    def report(self, function: Callable[..., None], *arguments: object) -> None:
+        """From the thread: calls ``function`` on the event loop."""
         try:
-            self._loop.call_soon_threadsafe(function, *arguments)
+            self._loop.call_soon_threadsafe(self._call, function, arguments)
         except RuntimeError:
             # The loop is closed: the process is exiting.
             self._stopping.set()
+
+    def _call(self, function: Callable[..., None], arguments: Sequence[object]) -> None:
+        try:
+            function(*arguments)
+        except Exception as error:
+            self.on_failure(error)
 
 
 def _call_all(functions: list[Callable[[], None]]) -> None:

@@ -25,7 +25,7 @@ class Peers:
 
     def send(self, message: AnyMessage) -> None:
         """Messages to a peer without a known address are lost. Raises StorageError for entries that cannot be read."""
-        address = self._address_of(message.to)
+        address = self.address_of(message.to)
         if address is not None:
             self._transport.send(address, _encode(message))
 
@@ -38,7 +38,7 @@ class Peers:
 
     def at(self, address: str) -> list[str]:
         """IDs of the peers with this address."""
-        return [peer for peer in self._core.progress() if self._address_of(peer) == address]
+        return [peer for peer in self._core.progress() if self.address_of(peer) == address]
 
     def configuration_changed(self) -> None:
         servers = self._core.configuration.servers
@@ -61,7 +61,7 @@ class Peers:
         wanted.discard(self._configured.get(self._core.id, ""))
         self._transport.keep_only(wanted)
 
-    def _address_of(self, server_id: str) -> str | None:
+    def address_of(self, server_id: str) -> str | None:
         # Gossip knows first when a server has come back under another address; the configuration follows.
         known = self.known_addresses.get(server_id)
         if known is not None:

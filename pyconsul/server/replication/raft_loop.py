@@ -2,12 +2,15 @@
 
 All work of one event loop iteration is done as one batch. DiskWriter does the disk IO. The required order is described
 at ``Ready`` (raft/messages.py): whatever must wait for the disk is stored with the batch that is being saved.
+
+It is fail-stop: every entry point from the event loop passes an exception to ``RaftLoop.fail``.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import mmap
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Generic
@@ -21,12 +24,11 @@ from pyconsul.errors import (
     OverloadedError,
     PeerError,
     PyconsulError,
-    StorageError,
 )
 from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import (
-    NORMAL,
+    NOOP,
     AnyMessage,
     AppendRequest,
     Entry,
@@ -35,9 +37,10 @@ from pyconsul.raft.messages import (
     SoftState,
 )
 from pyconsul.raft.role import LEADER
+from pyconsul.server.callbacks import call_back
 from pyconsul.server.read_rounds import ReadDone, ReadRounds
 from pyconsul.server.replication import cascading_deletes
-from pyconsul.server.replication.apply import apply_entry
+from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
 from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.raft_metrics import RaftMetrics
@@ -68,6 +71,10 @@ PROGRESS_FROM = 50_000
 APPLY_SECONDS_MAX = 0.01
 """The longest time spent applying before yielding to the event loop. Answering those writes takes as long again."""
 
+FAILED = "this server is stopping after an error"
+RESERVE_BYTES = 4 << 20
+"""Address space that is never touched, and is freed so that a server without memory can still report why it stops."""
+
 
 def _discard_result(result: object) -> None:
     """Discards the result of a command that is proposed in addition to a caller's."""
@@ -87,7 +94,10 @@ class _Proposal(msgspec.Struct, Generic[R], eq=False):
 
 
 class RaftLoop:
-    """One running Raft server. ``machine`` is replaced when a snapshot is installed."""
+    """One running Raft server. ``machine`` is replaced when a snapshot is installed.
+
+    ``on_failure(error)`` is called once if it has stopped because of an error. The owner must end the server.
+    """
 
     def __init__(
         self,
@@ -100,6 +110,8 @@ class RaftLoop:
         logger: logging.Logger,
         tick_seconds: float,
         election_ticks: int,
+        applier: EntryApplier,
+        on_failure: Callable[[BaseException], None],
         metrics: Metrics | None = None,
     ) -> None:
         self.core = core
@@ -107,6 +119,13 @@ class RaftLoop:
         self.on_soft_state: Callable[[SoftState], None] = _ignore
         self.on_applied: Callable[[], None] = _nothing
         self.on_configuration: Callable[[], None] = _nothing
+        self.on_noop: Callable[[], None] = _nothing
+        """Called when the state is exactly at a no-op entry."""
+        self.out_of_service = ""
+        """Why the state must not be used for reads and writes; usually empty."""
+        self.applier = applier
+        self._on_failure = on_failure
+        self._reserve = mmap.mmap(-1, RESERVE_BYTES, access=mmap.ACCESS_COPY)
         self.encode: Callable[[Command[Any]], bytes] = encode
         """Encodes commands that are proposed in addition to that of a caller."""
         self.disk_full = False
@@ -146,7 +165,7 @@ class RaftLoop:
 
     def start(self) -> None:
         self._ticks.start()
-        self._tick_handle = self._loop.call_later(self._tick_seconds, self._tick)
+        self._tick_handle = self._loop.call_later(self._tick_seconds, self._run, self._tick)
         self.wake()
 
     def stop(self) -> None:
@@ -156,6 +175,24 @@ class RaftLoop:
             self._tick_handle.cancel()
         self._fail_pending(LeadershipLostError("raft is already shutdown"))
         self.reads.fail()
+
+    def fail(self, error: BaseException) -> None:
+        """Stops for good: after an unexpected exception, neither the state nor the core can be trusted."""
+        if self.has_failed:
+            return
+        self._stopped, self.out_of_service = True, FAILED
+        self._reserve.close()
+        self._on_failure(error)
+        self.stop()
+
+    def take_out_of_service(self, reason: str) -> None:
+        """Stops serving the state, but goes on replicating and voting. With an empty ``reason``, it serves again."""
+        if self.has_failed:
+            return
+        self.out_of_service = reason
+        if reason:
+            self.reads.fail()
+            self.machine.invalidate_reads()
 
     def resign(self) -> None:
         """Steps down and stops campaigning. For the last voter of a cluster, after it has left."""
@@ -172,14 +209,18 @@ class RaftLoop:
         return self.core.role is LEADER
 
     @property
+    def has_failed(self) -> bool:
+        return self.out_of_service is FAILED
+
+    @property
     def is_writing(self) -> bool:
         """Whether a write is pending."""
         return bool(self._pending or self._proposals)
 
     @property
     def leads_and_caught_up(self) -> bool:
-        """Whether this server leads and has applied all entries committed by earlier leaders."""
-        return self.is_leader and self._leader_term_applied == self.core.term
+        """Whether this server leads, is in service, and has applied all entries committed by earlier leaders."""
+        return self.is_leader and self._leader_term_applied == self.core.term and not self.out_of_service
 
     def check_leads(self, caught_up: bool = False) -> None:
         """Raises NotLeaderError; with ``caught_up`` also until a new leader has applied the entries of earlier
@@ -201,6 +242,7 @@ class RaftLoop:
             core.has_lease()
             and log.applied == log.commit
             and self._leader_term_applied == core.term
+            and not self.out_of_service
             and self._clock.monotonic() < self._ticks.late_from
         )
 
@@ -210,6 +252,9 @@ class RaftLoop:
         ``done`` is never called before this call returns. It gets the result, an ApplyError, LeadershipLostError (the
         command may or may not take effect), or NotLeaderError or OverloadedError (nothing was appended).
         """
+        if self.out_of_service:
+            self._loop.call_soon(done, NotLeaderError())
+            return
         if self.disk_full:
             self._loop.call_soon(done, OverloadedError(FULL_DISK))
             return
@@ -221,8 +266,8 @@ class RaftLoop:
                 self._proposals.append(_Proposal(part, self.encode(part), _discard_result))
         self._proposals.append(_Proposal(command, data, done))
         if not self._pump_scheduled:
+            self._loop.call_soon(self._run, self._pump)
             self._pump_scheduled = True
-            self._loop.call_soon(self._pump)
 
     def set_disk_full(self, full: bool) -> None:
         """While the disk is full, writes are rejected.
@@ -253,11 +298,19 @@ class RaftLoop:
         """Handles messages from peers. Raises DecodeError."""
         if self._stopped:
             return
+        try:
+            self._receive(payloads)
+        except DecodeError:
+            raise
+        except Exception as error:
+            self.fail(error)
+
+    def _receive(self, payloads: list[bytes]) -> None:
         core = self.core
         for payload in payloads:
             try:
                 message = _decode(payload)
-            except msgspec.MsgspecError as error:
+            except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
                 raise DecodeError(f"unreadable Raft message: {error}") from error
             if message.to != core.id:
                 continue  # an address that now belongs to another server; its own peers will learn that
@@ -275,15 +328,24 @@ class RaftLoop:
     def wake(self) -> None:
         """Processes the core's output at the end of this event loop iteration."""
         if not self._pump_scheduled:
+            self._loop.call_soon(self._run, self._pump)
             self._pump_scheduled = True
-            self._loop.call_soon(self._pump)
 
     # Internals
 
+    def _run(self, step: Callable[[], None]) -> None:
+        if not self._stopped:
+            try:
+                step()
+            except Exception as error:
+                self.fail(error)
+
     def _tick(self) -> None:
+        if self.writer.failure is not None:  # its thread may have been unable to report it
+            raise self.writer.failure
         now = self._clock.monotonic()
         ticks = self._ticks.count()
-        self._tick_handle = self._loop.call_later(self._tick_seconds, self._tick)
+        self._tick_handle = self._loop.call_later(self._tick_seconds, self._run, self._tick)
         core = self.core
         if ticks > 1 and self.is_leader:
             # A busy loop is a little late each time, a paused process a lot at once. The lease counts all of it: the
@@ -310,8 +372,6 @@ class RaftLoop:
 
     def _pump(self) -> None:
         self._pump_scheduled = False
-        if self._stopped:
-            return
         core = self.core
         if self._proposals:
             self._propose_all()
@@ -324,14 +384,11 @@ class RaftLoop:
             self.peers.configuration_changed()
             self.on_configuration()
         deadline = self._clock.monotonic() + APPLY_SECONDS_MAX
-        try:
-            while (ready := core.ready()) is not None:
-                self._handle(ready)
-                if self._clock.monotonic() > deadline:  # after a restart, the whole log may be committed
-                    self.wake()
-                    break
-        except StorageError as error:
-            self._fail(error)
+        while (ready := core.ready()) is not None:
+            self._handle(ready)
+            if self._clock.monotonic() > deadline:  # after a restart, the whole log may be committed
+                self.wake()
+                break
 
     def _propose_all(self) -> None:
         proposals, self._proposals = self._proposals, []
@@ -342,7 +399,7 @@ class RaftLoop:
             # During a leadership transfer a write waits for the next leader, as during an election.
             refusal = NotLeaderError() if core.transferring else error
             for proposal in proposals:
-                proposal.done(refusal)
+                call_back(proposal.done, refusal)
             return
         term = core.term
         pending = self._pending
@@ -397,9 +454,13 @@ class RaftLoop:
 
     def _lost(self, address: str) -> None:
         """The connection to a peer broke: the core probes the peer's log before it sends more."""
-        for peer in self.peers.at(address):
-            self.core.unreachable(peer)
-            self.wake()
+
+        def probe_again() -> None:
+            for peer in self.peers.at(address):
+                self.core.unreachable(peer)
+                self.wake()
+
+        self._run(probe_again)
 
     def _role_changed(self, soft: SoftState) -> None:
         self.times.role_changed(soft.role)
@@ -410,25 +471,20 @@ class RaftLoop:
             self._fail_pending(LeadershipLostError())
         self.on_soft_state(soft)
 
-    def _fail(self, error: StorageError) -> None:
-        """An entry cannot be read. Stops for good; the owner exits the process."""
-        self.stop()
-        self.writer.on_failure(error)
-
     def _fail_pending(self, error: PyconsulError) -> None:
         pending, self._pending = self._pending, {}
         for proposal in pending.values():
-            proposal.done(error)
+            call_back(proposal.done, error)
         proposals, self._proposals = self._proposals, []
         for proposal in proposals:
-            proposal.done(NotLeaderError())
+            call_back(proposal.done, NotLeaderError())
 
     def _apply(self) -> None:
         self._apply_scheduled = False
-        if self._stopped or not self._committed or self._snapshots.installing:
+        if not self._committed or self._snapshots.installing:
             return
         core = self.core
-        machine = self.machine
+        machine, apply = self.machine, self.applier.apply
         committed = self._committed
         pending = self._pending
         finished: list[_Proposal[Any]] = []
@@ -443,16 +499,14 @@ class RaftLoop:
             proposal = pending.pop(entry.index, None)
             if proposal is not None:
                 finished.append(proposal)
-                if proposal.term != entry.term:
+            if proposal is not None and proposal.term == entry.term:
+                proposal.outcome = apply(machine, entry, proposal.command, proposal.data)
+            else:
+                if proposal is not None:
                     proposal.outcome = LeadershipLostError()
-            try:
-                if entry.kind == NORMAL and proposal is not None and proposal.term == entry.term:
-                    proposal.outcome = machine.apply(entry.index, proposal.command, proposal.data)
-                else:
-                    apply_entry(machine, entry)
-            except StorageError as error:
-                self._fail(error)
-                return
+                apply(machine, entry)
+                if entry.kind == NOOP:
+                    self.on_noop()
             if self._clock.monotonic() > deadline:
                 self._log_progress(entry.index)
                 break
@@ -463,11 +517,15 @@ class RaftLoop:
         self.times.applied(began, machine.applied)
         self.on_applied()
         for proposal in finished:
-            proposal.done(proposal.outcome)
+            call_back(proposal.done, proposal.outcome)
+        self.resume_applying()
+
+    def resume_applying(self) -> None:
+        """Completes the reads that have waited for the state, and goes on with the committed entries."""
         self.reads.applied()
-        if committed and not self._apply_scheduled:
+        if self._committed and not self._apply_scheduled:
+            self._loop.call_soon(self._run, self._apply)
             self._apply_scheduled = True
-            self._loop.call_soon(self._apply)
         self.wake()
 
     def _log_progress(self, index: int) -> None:
@@ -479,13 +537,9 @@ class RaftLoop:
             self._logger.info("applying the log", extra=pairs(index=index, of=self.core.commit_index))
 
     def snapshot_restored(self, machine: StateMachine) -> None:
-        """A snapshot from the leader replaced the state. Continues with the entries after it."""
+        """Another server's snapshot replaced the state. Continues with the entries after it."""
         self.machine = machine
-        self.reads.applied()
-        if self._committed and not self._apply_scheduled:
-            self._apply_scheduled = True
-            self._loop.call_soon(self._apply)
-        self.wake()
+        self.resume_applying()
 
 
 def _ignore(soft: SoftState) -> None:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pyconsul.config.sections import RaftTiming
-from pyconsul.errors import DecodeError, DiskFullError, PyconsulError, StorageError
+from pyconsul.errors import DecodeError, DiskFullError, RetryError, StorageError
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
 from pyconsul.server.replication.snapshot_policy import is_due_by_bytes, is_due_by_entries
 from pyconsul.state.fsm.apply import StateMachine
@@ -40,28 +42,25 @@ RETAIN_SECONDS = 30.0
 
 
 class Snapshotter:
-    """Belongs to the RaftLoop passed to ``attach``. ``on_failure`` is called if the disk failed for good."""
+    """Belongs to the RaftLoop passed to ``attach``. Every unexpected exception stops that.
 
-    def __init__(
-        self,
-        storage: RaftStorage,
-        logger: logging.Logger,
-        on_failure: Callable[[Exception], None],
-        timing: RaftTiming,
-        clock: Clock,
-    ) -> None:
+    ``installing``: the state is being replaced, so no entries are applied.
+    """
+
+    def __init__(self, storage: RaftStorage, logger: logging.Logger, timing: RaftTiming, clock: Clock) -> None:
         self.installing = False
         self.timing = timing
         self._storage = storage
         self._logger = logger
-        self._on_failure = on_failure
         self._clock = clock
         self._sending: dict[str, tuple[int, float]] = {}  # receiver -> index, and the time of its last request
         self._sent: dict[str, int] = {}  # receiver -> index of the snapshot that it got completely
         self._raft: RaftLoop | None = None
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
         self._taking: asyncio.Task[None] | None = None
-        self._tasks = Tasks()
+        self._tasks = Tasks(lambda error: self.raft.fail(error))
+        self._wanted = 0  # a snapshot is due when this index is applied
+        self._dropped_to = 0  # ``EntryApplier.dropped_to`` at the last tick
         self._last_taken = 0.0
         self._checked_index = 0  # the applied index at the last tick
         self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
@@ -83,7 +82,10 @@ class Snapshotter:
     def tick(self, now: float) -> None:
         """Starts a snapshot if one is due (snapshot_policy.py)."""
         before, self._checked_index = self._checked_index, self.raft.core.applied_index
+        if self.raft.applier.dropped_to > self._dropped_to:
+            self._wanted = self._dropped_to = self.raft.applier.dropped_to
         if self._taking is None and not self.installing and self._is_due(now, before):
+            self._wanted = 0
             self._last_taken = now
             self._log_bytes_then = self.raft.core.log.bytes_added
             self._taking = self._tasks.start(self._take())
@@ -92,6 +94,8 @@ class Snapshotter:
         core = self.raft.core
         if self.raft.machine.store.restoring is not None:
             return False  # the new state is in the log only
+        if self.last_index < self._wanted <= core.applied_index:
+            return True
         ids = [server.id for server in core.configuration.servers]
         stagger = ids.index(core.id) / len(ids) if core.id in ids else 0.0
         newest = self._storage.snapshots.newest()
@@ -108,11 +112,10 @@ class Snapshotter:
 
     async def _take(self) -> None:
         try:
-            await self._write_snapshot()
+            if not self.raft.has_failed:  # since the tick, an entry may have been applied in part
+                await self._write_snapshot()
         except DiskFullError as error:
             self._logger.error("failed to take snapshot, disk is full", extra=pairs(error=error))
-        except StorageError as error:
-            self._on_failure(error)
         finally:
             self._taking = None
 
@@ -151,6 +154,8 @@ class Snapshotter:
         if retained is not None:
             # The follower that receives that snapshot needs the log after it.
             up_to = min(up_to, retained)
+        if raft.applier.dropped_to <= meta.index:
+            up_to = max(up_to, raft.applier.dropped_to)
         if up_to >= raft.core.first_index:
             raft.core.compact(up_to)
             self._compact(self._storage.compact_in_steps(up_to))
@@ -169,7 +174,8 @@ class Snapshotter:
     # Sending
 
     def send_chunk(self, request: ChunkRequest) -> None:
-        self._tasks.start(self._send_chunk(request))
+        if not self.raft.out_of_service:  # else its snapshots may be wrong, too
+            self._tasks.start(self._send_chunk(request))
 
     async def _send_chunk(self, request: ChunkRequest) -> None:
         raft = self.raft
@@ -191,7 +197,7 @@ class Snapshotter:
                 # The follower starts over: its disk was full, or the snapshot is corrupt.
                 await loop.run_in_executor(self._executor, snapshots.verify, meta.index)
             data = await loop.run_in_executor(self._executor, snapshots.read, meta.index, offset, CHUNK_BYTES)
-        except PyconsulError as error:
+        except (StorageError, RetryError) as error:
             self._logger.error("failed to read snapshot", extra=pairs(index=meta.index, error=error))
             return
         if not raft.is_leader or raft.core.term != request.term:
@@ -219,19 +225,21 @@ class Snapshotter:
 
         If a chunk cannot be stored, the core must learn that the snapshot failed.
         """
-        loop = asyncio.get_running_loop()
-        snapshots = self._storage.snapshots
+        if self.installing:  # by a repair, which uses the same file
+            self._failed(chunk.meta)
+            return
+        writer, snapshots = self.raft.writer, self._storage.snapshots
 
         def store() -> None:
             end = chunk.offset + len(chunk.data)
             try:
                 fits = snapshots.receive(chunk.meta, chunk.offset, chunk.data) == end
             except DiskFullError:
-                loop.call_soon_threadsafe(self._disk_full, chunk.meta)
+                writer.report(self._disk_full, chunk.meta)
                 return
-            loop.call_soon_threadsafe(self._stored, chunk, fits)
+            writer.report(self._stored, chunk, fits)
 
-        self.raft.writer.run(store)
+        writer.run(store)
 
     def _disk_full(self, meta: SnapshotMeta) -> None:
         self._logger.error("no space left on device: cannot store the leader's snapshot")
@@ -259,25 +267,87 @@ class Snapshotter:
             await raft.writer.finish(lambda: self._storage.snapshots.finish(meta))
             machine = await loop.run_in_executor(self._executor, restore_newest, self._storage, self._logger)
         except DiskFullError:
+            self.installing = False
             self._disk_full(meta)
             return
         except DecodeError as error:
+            self.installing = False
             self._logger.error("failed to install snapshot", extra=pairs(index=meta.index, error=error))
             self._failed(meta)
             return
-        except PyconsulError as error:
-            self._on_failure(error)
-            return
+        self.installing = False
+        self.last_index, self.last_term = meta.index, meta.term
+        raft.core.snapshot_installed(meta)
+        self._replace(machine)
+        self._logger.info("Installed remote snapshot", extra=pairs(index=meta.index))
+
+    # Repairing (server/verification/repair.py)
+
+    def covering(self, index: int) -> int:
+        """The index of a snapshot with this entry; 0 if there is none yet. Then one is taken as soon as possible."""
+        newest = self._storage.snapshots.newest()
+        if newest is not None and newest[0].index >= index:
+            return newest[0].index
+        self._wanted = index
+        return 0
+
+    async def read_part(self, to: str, index: int, offset: int) -> tuple[SnapshotMeta, bytes, int]:
+        """The snapshot's metadata, a chunk of its file, and the file's size. Raises RetryError or StorageError."""
+        snapshots = self._storage.snapshots
+        found = snapshots.info(index)
+        if found is None:
+            raise RetryError(f"there is no snapshot at index {index}")
+        self._sending[to] = (index, self._clock.monotonic())
+        self._retain()
+        loop = asyncio.get_running_loop()
+        data = await loop.run_in_executor(self._executor, snapshots.read, index, offset, CHUNK_BYTES)
+        return found[0], data, found[1]
+
+    @asynccontextmanager
+    async def paused(self) -> AsyncIterator[None]:
+        """Meanwhile no entry is applied, and no snapshot is taken, or accepted from the leader. Raises RetryError."""
+        incoming = self.raft.core.incoming
+        if self.installing or (incoming is not None and incoming.complete):
+            raise RetryError("a snapshot from the leader is being installed")
+        self.installing = True
+        try:
+            if self._taking is not None:
+                await asyncio.wait([self._taking])
+            yield
         finally:
             self.installing = False
-        old = raft.machine
-        self.last_index, self.last_term = meta.index, meta.term
+            self.raft.resume_applying()
+
+    async def store_part(self, meta: SnapshotMeta, offset: int, data: bytes) -> None:
+        """While ``paused``: stores a chunk of another server's snapshot. Raises DiskFullError."""
+        await self.raft.writer.finish(partial(self._storage.snapshots.receive, meta, offset, data))
+
+    async def replace_state(self, meta: SnapshotMeta) -> None:
+        """While ``paused``: continues from the stored snapshot, whose last entry must be committed and in the log.
+
+        Raises DiskFullError or DecodeError, with nothing changed.
+        """
+        raft = self.raft
+        await raft.writer.finish(partial(self._storage.snapshots.finish, meta))
+        try:
+            loop = asyncio.get_running_loop()
+            machine = await loop.run_in_executor(self._executor, restore_newest, self._storage, self._logger)
+            raft.core.applied(meta.index)
+            self._replace(machine)
+            self._saved(meta)
+        except Exception as error:  # the disk has the new state, and the next start loads it
+            raft.fail(error)
+            raise
+
+    # Both
+
+    def _replace(self, machine: StateMachine) -> None:
+        raft = self.raft
+        old = raft.machine.store
         self._log_bytes_then = raft.core.log.bytes_added
-        raft.core.snapshot_installed(meta)
         raft.snapshot_restored(machine)
-        old.store.watches.fire_all()
-        self._logger.info("Installed remote snapshot", extra=pairs(index=meta.index))
-        await self.dismantle(old.store)
+        old.watches.fire_all()
+        self._tasks.start(self.dismantle(old))
 
     async def dismantle(self, store: Store) -> None:
         """Frees the memory of a replaced state, in small steps."""

@@ -9,10 +9,12 @@ from typing import NamedTuple
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
 from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS, ServerConfig
+from pyconsul.server.replication.apply import EntryApplier, entry_id
 from pyconsul.server.replication.recovery import log_progress, open_storage
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.storage.skipped_entries import remember_skipped
 from pyconsul.system.clock import Clock, Random
 
 
@@ -22,6 +24,7 @@ class StoredState(NamedTuple):
     storage: RaftStorage
     machine: StateMachine
     core: Raft
+    applier: EntryApplier
 
 
 async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger) -> StoredState:
@@ -40,4 +43,9 @@ async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger
     )
     recovered = storage.recovered
     entries = [*recovered.trailing, *recovered.entries]
-    return StoredState(storage, machine, Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot))
+    core = Raft(raft_config, random, recovered.hard_state, entries, recovered.snapshot)
+    skipped = await loop.run_in_executor(None, remember_skipped, path, storage.files, config.raft_skip_entries)
+    # A server that needs a skipped entry gets the snapshot instead.
+    covered = (entry.index for entry in recovered.trailing if entry_id(entry) in skipped)
+    core.compact(max(covered, default=0))
+    return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index))

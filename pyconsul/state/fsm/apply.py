@@ -95,6 +95,12 @@ class StateMachine:
         invariant(index > self.store.applied_index, "an entry is applied twice", index=index)
         self.store.applied_index = index
 
+    def invalidate_reads(self) -> None:
+        """Ends all that readers derive from the state, as if it was replaced: caches, watches and subscriptions."""
+        store = self.store
+        store.epoch, store.first_index = object(), store.state_index
+        store.watches.fire_all()
+
     def drain_effects(self) -> list[Effect]:
         """Returns the side effects since the last call, in order. The server must handle them."""
         effects = self.store.effects

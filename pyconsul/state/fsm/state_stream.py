@@ -60,12 +60,12 @@ def write_snapshot(contents: Contents) -> Iterator[bytes]:
     version = FIRST_VERSION if contents.format <= SECOND else contents.format
     yield MAGIC + _frame(_HEAD, _encode(_Head(version, contents.index, contents.kv_index, counts)))
     for kind, rows in contents.rows.items():
-        for payload in _payloads(rows):
+        for payload in row_batches(rows):
             yield from _chunks(_frame(kind, payload)) if payload else (b"",)
     yield _frame(_END, _encode([]))
 
 
-def _payloads(rows: Iterable[Any]) -> Iterator[bytes]:
+def row_batches(rows: Iterable[Any]) -> Iterator[bytes]:
     """Arrays of rows. A row that is None ends a step, with an empty result."""
     encoded = bytearray()
     count = 0
@@ -107,7 +107,7 @@ def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Content
     head: _Head = _decoded(_head_decoder, payload, "head")
     if head.version > FORMAT:
         raise DecodeError(f"the state snapshot has data format {head.version}, this version of pyconsul reads {FORMAT}")
-    decoders = {kind: _rows_decoder(part.row_type) for kind, part in parts.items()}
+    decoders = {kind: rows_decoder(part.row_type) for kind, part in parts.items()}
     tables: dict[int, list[Any]] = {kind: [] for kind in parts}
     for kind, payload in frames:
         if kind == _END:
@@ -136,7 +136,7 @@ def _format_of(head: _Head) -> int:
 
 def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:
     """Rows of one kind in chunks, for ``decode_rows``. Compressed, because they go to the disks of all servers."""
-    return (zlib.compress(payload, _COMPRESSION_LEVEL) for payload in _payloads(rows))
+    return (zlib.compress(payload, _COMPRESSION_LEVEL) for payload in row_batches(rows))
 
 
 def decode_rows(payload: bytes, part: Part) -> list[Any]:
@@ -145,11 +145,11 @@ def decode_rows(payload: bytes, part: Part) -> list[Any]:
         plain = zlib.decompress(payload)
     except zlib.error as error:
         raise DecodeError(f"the state snapshot has an unreadable piece: {error}") from error
-    rows: list[Any] = _decoded(_rows_decoder(part.row_type), plain, "piece")
+    rows: list[Any] = _decoded(rows_decoder(part.row_type), plain, "piece")
     return rows
 
 
-def _rows_decoder(row_type: Any) -> msgspec.msgpack.Decoder[list[Any]]:
+def rows_decoder(row_type: Any) -> msgspec.msgpack.Decoder[list[Any]]:
     return msgspec.msgpack.Decoder(list[row_type])
 
 

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
+
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.raft.messages import ReadState
 from pyconsul.server.backend import ReadMeta, ReadMode
@@ -30,6 +32,7 @@ class Raft:
         self.is_leader = False
         self.lease_is_valid = False
         self.heard_from_leader = True
+        self.out_of_service = ""
         self.last_contact = 0.0
         self.reads = SimpleNamespace(begun=0)
         self.waiters: list[tuple[bool, Callable[[bool], None]]] = []
@@ -157,7 +160,7 @@ def driven() -> tuple[Core, SetClock, RaftLoop, list[str]]:
     snapshots = SimpleNamespace(attach=lambda loop: None)
     loop = RaftLoop(
         cast(Any, core), cast(Any, None), cast(Any, None), cast(Any, transport), cast(Any, snapshots), clock,
-        logging.getLogger("test"), 0.1, 10,
+        logging.getLogger("test"), 0.1, 10, cast(Any, None), lambda error: pytest.fail(repr(error)),
     )  # fmt: skip
     return core, clock, loop, []
 

@@ -112,6 +112,8 @@ raft_protocol = 3
 raft_snapshot_threshold = 1061
 raft_snapshot_interval = "62s"
 raft_trailing_logs = 1063
+raft_skip_entries = ["1207-4-96"]
+raft_verification { interval = "7m" repair = false }
 autopilot {
   cleanup_dead_servers = false
   last_contact_threshold = "66s"

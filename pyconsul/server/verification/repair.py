@@ -1,0 +1,238 @@
+"""Quarantines this server if its state differs from the majority's, and replaces that state by a snapshot of theirs.
+
+A quarantined server serves nothing, but still stores entries and votes. A repair changes neither its log nor its vote.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+from pyconsul.errors import PeerError, PyconsulError, RetryError, StorageError
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.raft.messages import SnapshotMeta
+from pyconsul.server.replication.failures import describe
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.snapshotter import Snapshotter
+from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.verification.messages import READ_SNAPSHOT, SnapshotPart, SnapshotRequest, ask
+from pyconsul.state.archive.container import ArchiveWriter, Meta
+from pyconsul.state.archive.state_writer import write_state
+from pyconsul.storage.quarantine import QuarantineFiles
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
+
+DIVERGED = "this server's state differs from that of the other servers (pyconsul operator raft verify)"
+TRANSFER_SECONDS_MAX = 10.0
+SNAPSHOT_SECONDS_MAX = 300.0
+"""How long the other server may need to take a snapshot."""
+CATCH_UP_SECONDS_MAX = 10.0
+POLL_SECONDS = 0.05
+
+
+class Repair:
+    """``on_service``: called when this server goes out of service, or back into it. ``on_done``: after a repair.
+
+    ``error``: why the last repair has failed. ``count``: the repairs since the start.
+    """
+
+    def __init__(
+        self, raft: RaftLoop, snapshots: Snapshotter, files: QuarantineFiles, pool: RpcPool, clock: Clock, tasks: Tasks,
+        logger: logging.Logger,
+    ) -> None:  # fmt: skip
+        self.is_quarantined = False
+        self.is_running = False
+        self.error = ""
+        self.count = 0
+        self.on_service: Callable[[], None] = lambda: None
+        self.on_done: Callable[[], None] = lambda: None
+        self._raft = raft
+        self._snapshots = snapshots
+        self._files = files
+        self._pool = pool
+        self._clock = clock
+        self._tasks = tasks
+        self._logger = logger
+        self._majority: Sequence[str] = ()
+        self._replies = ReplyTasks()
+        self.stop = self._replies.stop
+        self._in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
+
+    async def open(self) -> None:
+        """A quarantine outlasts a restart. Raises StorageError."""
+        if await self._in_thread(self._files.is_marked):
+            self._logger.error("this server stays out of service until its state is verified or repaired")
+            self.is_quarantined = True
+            self._raft.take_out_of_service(DIVERGED)
+
+    async def copies(self) -> list[str]:
+        """The files with former states."""
+        try:
+            return list(map(str, await self._in_thread(self._files.copies)))
+        except StorageError as error:
+            self._logger.warning("cannot list the copies of former states", extra=pairs(error=error))
+            return []
+
+    # Quarantine
+
+    def quarantine(self, majority: Sequence[str]) -> None:
+        """``majority``: the IDs of the servers whose state is right."""
+        self._majority = majority
+        if not self.is_quarantined:
+            self._logger.error("this server's state differs from the majority's: it is out of service")
+            self._set_quarantined(True)
+
+    def release(self) -> None:
+        """This server has the state of the majority."""
+        if self.is_quarantined:
+            self._logger.info("this server has the majority's state, and is in service again")
+            self.error = ""
+            self._set_quarantined(False)
+
+    def _set_quarantined(self, quarantined: bool) -> None:
+        def mark() -> None:
+            try:
+                self._files.set_marked(quarantined)
+            except StorageError as error:
+                self._logger.error("failed to record the quarantine for the next start", extra=pairs(error=error))
+
+        self.is_quarantined = quarantined
+        self._raft.take_out_of_service(DIVERGED if quarantined else "")
+        self._raft.writer.run(mark)
+        self.on_service()
+        self.tick()
+
+    def tick(self) -> None:
+        """A quarantined leader transfers leadership. It can be elected again, since it may have the longest log."""
+        core = self._raft.core
+        if not self.is_quarantined or core.transferring:
+            return
+        in_contact = [
+            peer.id
+            for peer in core.progress().values()
+            if peer.id in core.voters and core.ticks - peer.last_contact < core.config.election_ticks
+        ]
+        if successors := [each for each in in_contact if each in self._majority] or in_contact:
+            core.transfer_leadership(successors[core.random.randrange(len(successors))])
+            self._raft.wake()
+
+    # At the server that is repaired
+
+    def start(self) -> None:
+        """Replaces the state of this quarantined server by that of the majority."""
+        if not self.is_running:
+            self._tasks.start(self._run())
+            self.is_running = True
+
+    async def _run(self) -> None:
+        try:
+            await self._until(lambda: not self._raft.is_leader, TRANSFER_SECONDS_MAX, "leadership is transferred")
+            async with self._snapshots.paused():
+                copy = await self._save_copy()
+                self._logger.info("saved a copy of this server's state", extra=pairs(file=copy))
+                meta = await self._download()
+                await self._until_stored(meta)
+                await self._snapshots.replace_state(meta)
+        except PyconsulError as error:
+            if self._raft.has_failed:
+                raise
+            self.error = str(error)
+            self._logger.error("the repair has failed, and nothing was replaced", extra=pairs(error=error))
+        else:
+            self.count += 1
+            self._logger.warning("this server's state was replaced by the majority's", extra=pairs(index=meta.index))
+            self.release()
+            self.on_done()
+        finally:
+            self.is_running = False
+
+    async def _save_copy(self) -> Path:
+        """Writes the paused state as an archive, like ``snapshot save``. Raises StorageError."""
+        store = self._raft.machine.store
+        index = store.state_index
+
+        async def pieces() -> AsyncIterator[bytes]:
+            try:
+                for piece in write_state(store.freeze(), index):
+                    yield piece
+                    await asyncio.sleep(0)
+            except Exception as error:  # this state is known to be wrong, and may be so in any way
+                raise StorageError(f"the state cannot be saved: {describe(error)}") from None
+
+        meta = Meta(id=f"1-{index}-{int(self._clock.wall() * 1000)}", index=index, term=1)
+        meta.size = sum([len(piece) async for piece in pieces()])  # the archive begins with it
+        archive, file = ArchiveWriter(int(self._clock.wall())), await self._in_thread(self._files.begin_copy)
+        try:
+            await self._in_thread(file.write, archive.begin(meta))
+            async for piece in pieces():
+                await self._in_thread(file.write, await self._in_thread(archive.write, piece))
+            await self._in_thread(file.write, archive.end())
+            return await self._in_thread(self._files.keep_copy, file, index)
+        finally:
+            await self._in_thread(file.close)
+
+    async def _download(self) -> SnapshotMeta:
+        """Stores a snapshot that is at least as new as this server's state, from any server of the majority."""
+        core = self._raft.core
+        failure: PyconsulError = RetryError("no server of the majority is known")
+        for donor in sorted(self._majority, key=lambda id_: id_ == core.leader_id):  # the leader has enough to do
+            if address := self._raft.peers.address_of(donor):
+                try:
+                    return await self._download_from(address)
+                except (RetryError, PeerError) as error:
+                    self._logger.warning("failed to get a snapshot", extra=pairs(peer=address, error=error))
+                    failure = error
+        raise failure
+
+    async def _download_from(self, address: str) -> SnapshotMeta:
+        core = self._raft.core
+        deadline = self._clock.monotonic() + SNAPSHOT_SECONDS_MAX
+        index, offset = core.applied_index, 0
+        while True:
+            part = await ask(self._pool, address, READ_SNAPSHOT, SnapshotRequest(core.id, index, offset))
+            if part is None:
+                if self._clock.monotonic() >= deadline:
+                    raise RetryError(f"{address} has taken no snapshot within {SNAPSHOT_SECONDS_MAX:g} s")
+                await asyncio.sleep(POLL_SECONDS)
+                continue
+            if part.meta.index < index or not part.data:
+                raise PeerError(f"{address} has sent something else than the snapshot at index {index}")
+            await self._snapshots.store_part(part.meta, offset, part.data)
+            index, offset = part.meta.index, offset + len(part.data)
+            if offset >= part.total:
+                return part.meta
+
+    async def _until_stored(self, meta: SnapshotMeta) -> None:
+        """Once the snapshot's last entry is committed and on this disk, the log goes on from it as it is."""
+        log = self._raft.core.log
+        await self._until(lambda: min(log.applying, log.stable) >= meta.index, CATCH_UP_SECONDS_MAX, "it catches up")
+        if log.term(meta.index) != meta.term:
+            raise PeerError(f"the snapshot at index {meta.index} is not of this server's log")
+
+    async def _until(self, condition: Callable[[], bool], seconds_max: float, what: str) -> None:
+        deadline = self._clock.monotonic() + seconds_max
+        while not condition():
+            if self._clock.monotonic() >= deadline:
+                raise RetryError(f"this server has waited in vain for {seconds_max:g} s until {what}")
+            await asyncio.sleep(POLL_SECONDS)
+
+    # At a server of the majority
+
+    def register(self, server: RpcServer) -> None:
+        server.register(READ_SNAPSHOT, self._on_read_snapshot)
+
+    def _on_read_snapshot(self, request: SnapshotRequest, reply: Reply) -> None:
+        self._replies.start(self._read_snapshot(request), reply)
+
+    async def _read_snapshot(self, request: SnapshotRequest) -> SnapshotPart | None:
+        if self._raft.out_of_service:
+            raise RetryError(self._raft.out_of_service)
+        index = request.index if request.offset else self._snapshots.covering(request.index)
+        if not index:
+            return None
+        return SnapshotPart(*await self._snapshots.read_part(request.sender, index, request.offset))

@@ -1,0 +1,273 @@
+"""Schedules verifications, runs them at the leader, and acts on their outcome at every server.
+
+A verification writes only no-op entries, which every version applies. So it needs no new data format.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+from pyconsul.config.sections import RaftVerification
+from pyconsul.errors import NotLeaderError, NotYetError, OverloadedError, PyconsulError, RetryError, RpcError
+from pyconsul.formats import FORMAT
+from pyconsul.model.verification import AGREES, DIFFERS, Verification
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.server.consensus import Consensus
+from pyconsul.server.rpc_replies import ReplyTasks, send_reply
+from pyconsul.server.verification.checkpoints import Checkpoints
+from pyconsul.server.verification.comparison import Comparison, Replica, conclude
+from pyconsul.server.verification.messages import (
+    CHECKPOINT,
+    CONCLUDE,
+    PREPARE,
+    START,
+    VERIFY,
+    Outcome,
+    ReplicaStatus,
+    ask,
+)
+from pyconsul.server.verification.repair import Repair
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
+from pyconsul.version import VERSION
+
+RELEASE = f"{VERSION}/{FORMAT}"
+
+FIRST_SECONDS = 30.0
+"""After its start, a server asks for a verification this soon: it has just read its state from the disk."""
+RETRY_SECONDS = 5.0
+"""After a difference or a failure, the next verification follows this soon, and then ever later."""
+RETRY_SECONDS_MAX = 300.0
+CPU_SHARE_MAX = 1 / 200
+"""For a very large state the interval grows, so that hashing takes at most this share of a core."""
+FOLLOWER_FACTOR = 1.2
+"""Followers wait longer than the leader, so they ask only if it has not verified by itself."""
+
+REACH_SECONDS_MAX = 10.0
+HASH_SECONDS_MAX = 300.0
+POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.01, 0.5
+
+
+class Verifier:
+    """``last``: the newest outcome that this server has heard of. ``settings``: may be replaced."""
+
+    def __init__(
+        self, consensus: Consensus, repair: Repair, settings: RaftVerification, clock: Clock, logger: logging.Logger
+    ) -> None:
+        self.last: Outcome | None = None
+        self.settings = settings
+        self.repair = repair
+        self._consensus = consensus
+        self._raft = consensus.raft
+        self._clock = clock
+        # These tasks only read, and the next verification follows after one that has failed.
+        self._tasks = Tasks(lambda error: logger.error("a verification has failed", exc_info=error))
+        self._checkpoints = Checkpoints(self._raft, clock, self._tasks, logger)
+        self._logger = logger
+        self._running = asyncio.Lock()
+        self._replies = ReplyTasks()
+        self._since = clock.monotonic()
+        """When the last verification has ended, or was asked for."""
+        self._retry_seconds = RETRY_SECONDS if repair.is_quarantined else 0.0
+        """The wait for the next verification if something is wrong, else 0."""
+        repair.on_done = self._request
+
+    async def stop(self) -> None:
+        await self._tasks.stop()
+        await self._replies.stop()
+        await self.repair.stop()
+
+    async def verify(self) -> Verification:
+        """Has the leader run a new verification. Raises like ``Consensus.at_leader``, and NotYetError."""
+        if self._has_old_leader():
+            raise NotYetError("the leader has to be upgraded first: versions before 0.4.0 cannot verify their state")
+        return await self._consensus.at_leader(VERIFY, None, self._verify_here)
+
+    def _has_old_leader(self) -> bool:
+        leader = self._raft.core.leader_id
+        return bool(leader) and self._consensus.format_gate.format_of(leader) < VERIFY.since
+
+    # The schedule
+
+    def tick(self) -> None:
+        """Call it periodically."""
+        self.repair.tick()
+        wait = self._wait_seconds() * (1 if self._raft.is_leader else FOLLOWER_FACTOR)
+        is_due = wait and self._clock.monotonic() - self._since >= wait
+        if is_due and self._raft.core.leader_id and not self._has_old_leader():
+            self._request()
+
+    def _wait_seconds(self) -> float:
+        """Between two verifications; 0: none follows."""
+        interval = self.settings.interval_seconds
+        if self._retry_seconds and (interval or self.repair.is_quarantined):
+            return min(self._retry_seconds, interval or RETRY_SECONDS_MAX)
+        if not interval or len(self._raft.core.configuration.servers) < 2:
+            return 0.0
+        if self.last is None:
+            return min(interval, FIRST_SECONDS)
+        return max(interval, self._checkpoints.seconds / CPU_SHARE_MAX)
+
+    def _request(self) -> None:
+        self._since = self._clock.monotonic()
+        self._retry_seconds = self._retry_seconds or RETRY_SECONDS  # until there is an outcome
+        self._tasks.start(self._start_at_leader())
+
+    async def _start_at_leader(self) -> None:
+        try:
+            await self._consensus.at_leader(START, None, self._start_here)
+        except PyconsulError as error:
+            self._logger.warning("failed to start a verification", extra=pairs(error=error))
+
+    async def _start_here(self) -> None:
+        if not self._raft.is_leader:
+            raise NotLeaderError
+        if not self._running.locked():
+            self._tasks.start(self._verify_unattended())
+
+    async def _verify_unattended(self) -> None:
+        try:
+            await self._verify_here()
+        except PyconsulError as error:
+            self._logger.warning("a verification was interrupted", extra=pairs(error=error))
+
+    # At the leader
+
+    async def _verify_here(self) -> Verification:
+        async with self._running:
+            first = second = await self._compare()
+            if first.differing:
+                names = [each.node for each in first.replicas if each.id in first.differing]
+                self._logger.warning("servers differ, comparing again", extra=pairs(index=first.index, servers=names))
+                second = await self._compare()
+            outcome = conclude(first, second, self.last, int(self._clock.wall() * 1e9))
+            others = [each for each in second.replicas if each.status is not None and each.id != self._raft.core.id]
+            await asyncio.gather(*(self._send_outcome(each, outcome) for each in others))
+            self._concluded(outcome)
+            return outcome.verification
+
+    async def _compare(self) -> Comparison:
+        """Raises NotLeaderError or another RetryError."""
+        core = self._raft.core
+        if not self._raft.is_leader:
+            raise NotLeaderError
+        replicas = [
+            Replica(each.id, (self._consensus.describe_peer(each.id) or (each.address,))[0], each.voter)
+            for each in core.configuration.servers
+        ]
+        after = core.last_index
+        await asyncio.gather(*(self._prepare(each, after) for each in replicas))
+        try:
+            index = core.propose_noop()
+        except OverloadedError as error:  # leadership is being transferred
+            raise NotLeaderError from error
+        self._raft.wake()
+        term = core.term
+        await asyncio.gather(*(self._collect(each, index) for each in replicas if not each.why_not))
+        if core.term != term:  # the entry at that index may be another one
+            raise NotLeaderError
+        if core.commit_index < index:
+            raise RetryError("the servers cannot be compared while no entries are committed")
+        return Comparison(index, replicas)
+
+    async def _prepare(self, replica: Replica, after: int) -> None:
+        if self._consensus.format_gate.format_of(replica.id) < PREPARE.since:
+            replica.why_not = "it runs a version before 0.4.0"
+            return
+        try:
+            if replica.id == self._raft.core.id:
+                replica.status = await self._prepare_here(after)
+            else:
+                replica.status = await ask(self._consensus.pool, self._address(replica), PREPARE, after)
+        except RpcError as error:
+            replica.why_not = f"it does not reply: {error}"
+        else:
+            replica.why_not = "it is being repaired" if replica.status.is_repairing else ""
+
+    async def _collect(self, replica: Replica, index: int) -> None:
+        """Polls for the hashes at ``index``."""
+        began, pause = self._clock.monotonic(), POLL_SECONDS_MIN
+        while replica.tables is None and not replica.why_not:
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, POLL_SECONDS_MAX)
+            try:
+                if replica.id == self._raft.core.id:
+                    checkpoint = self._checkpoints.current
+                else:
+                    checkpoint = await ask(self._consensus.pool, self._address(replica), CHECKPOINT, None)
+            except RpcError as error:
+                replica.why_not = f"it does not reply: {error}"
+                return
+            waited = self._clock.monotonic() - began
+            if checkpoint.index != index:
+                if checkpoint.index or waited >= REACH_SECONDS_MAX:
+                    replica.why_not = f"it has not applied entry {index} in time"
+            elif checkpoint.tables is not None:
+                replica.tables = checkpoint.tables
+            elif checkpoint.error or waited >= HASH_SECONDS_MAX:
+                replica.why_not = checkpoint.error or "it has not hashed its state in time"
+
+    async def _send_outcome(self, replica: Replica, outcome: Outcome) -> None:
+        try:
+            await ask(self._consensus.pool, self._address(replica), CONCLUDE, outcome)
+        except RpcError as error:  # if it differs, the next verification follows soon
+            self._logger.warning("failed to send a verification's outcome", extra=pairs(to=replica.node, error=error))
+
+    def _address(self, replica: Replica) -> str:
+        address = self._raft.peers.address_of(replica.id)
+        if address is None:
+            raise RpcError("it has been removed", sent=False)
+        return address
+
+    # At every server
+
+    def register(self, server: RpcServer) -> None:
+        server.register(VERIFY, lambda _, reply: self._replies.start(self._verify_here(), reply))
+        server.register(START, lambda _, reply: self._replies.start(self._start_here(), reply))
+        server.register(PREPARE, lambda after, reply: self._replies.start(self._prepare_here(after), reply))
+        server.register(CHECKPOINT, lambda _, reply: send_reply(reply, self._checkpoints.current))
+        server.register(CONCLUDE, self._on_conclude)
+        self.repair.register(server)
+
+    async def _prepare_here(self, after: int) -> ReplicaStatus:
+        self._checkpoints.prepare(after)
+        repair = self.repair
+        copies = await repair.copies()
+        return ReplicaStatus(
+            RELEASE, repair.is_quarantined, repair.is_running, self.settings.repair, repair.error, copies
+        )
+
+    def _on_conclude(self, outcome: Outcome, reply: Reply) -> None:
+        self._concluded(outcome)
+        send_reply(reply, None)
+
+    def _concluded(self, outcome: Outcome) -> None:
+        verification, own, repair = outcome.verification, self._raft.core.id, self.repair
+        if self.last is not None and verification.index <= self.last.verification.index:
+            return  # repeated, or overtaken
+        self.last, self._since = outcome, self._clock.monotonic()
+        self._log(verification)
+        if self._checkpoints.is_of_present_state(verification.index) and not repair.is_running:
+            if own in outcome.majority:
+                repair.release()
+            elif own in outcome.outvoted:
+                repair.quarantine(outcome.majority)
+                if own == outcome.repair and self.settings.repair:
+                    repair.start()
+        if verification.status == DIFFERS or repair.is_quarantined:
+            self._retry_seconds = min(2 * self._retry_seconds, RETRY_SECONDS_MAX) or RETRY_SECONDS
+        else:
+            self._retry_seconds = 0.0
+
+    def _log(self, verification: Verification) -> None:
+        index = verification.index
+        if verification.status == AGREES:
+            self._logger.info("verified: all servers have the same state", extra=pairs(index=index))
+        for each in verification.servers:
+            if each.status == DIFFERS:
+                fields = pairs(server=each.node, index=index, tables=",".join(each.tables), action=each.detail)
+                self._logger.error("the state of a server differs", extra=fields)
+            elif each.status != AGREES:
+                self._logger.warning("a server was not verified", extra=pairs(server=each.node, reason=each.detail))

@@ -1,0 +1,99 @@
+"""The files of a server whose state differs from the majority's: a marker until its repair, and copies of the state.
+
+No error of these files stops the server. All methods block, and raise StorageError.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from pyconsul.storage.files import Files, Guard, replace_file, write_all
+from pyconsul.storage.large_files import SYNC_BYTES
+
+MARKER = "quarantine"
+MARKER_TEXT = b"This server's state differs from the majority's. It serves nothing until this is resolved.\n"
+COPIES = "diverged"
+COPY = re.compile(r"state-(\d+)\.snap")
+PARTIAL = "state.tmp"
+COPIES_MAX = 3
+
+
+class QuarantineFiles:
+    """``directory``: that of the log. Whoever moves the log away to start afresh removes the marker with it."""
+
+    def __init__(self, directory: Path, files: Files) -> None:
+        self._directory = directory
+        self._copies = directory / COPIES
+        self._files = files
+
+    def is_marked(self) -> bool:
+        return MARKER in self._names(self._directory)
+
+    def set_marked(self, marked: bool) -> None:
+        path = self._directory / MARKER
+        if marked:
+            replace_file(self._files, Guard(), path, MARKER_TEXT)
+        elif self.is_marked():
+            with Guard().change("remove", path):
+                self._files.remove(path)
+                self._files.sync_dir(self._directory)
+
+    def copies(self) -> list[Path]:
+        """The oldest first."""
+        names = self._names(self._copies) if COPIES in self._names(self._directory) else []
+        found = sorted((int(match[1]), name) for name in names if (match := COPY.fullmatch(name)))
+        return [self._copies / name for _, name in found]
+
+    def begin_copy(self) -> CopyWriter:
+        path = self._copies / PARTIAL
+        with Guard().change("create", path):
+            self._files.make_dir(self._copies)
+            if PARTIAL in self._files.names(self._copies):  # a crash has left it
+                self._files.remove(path)
+            return CopyWriter(self._files, path)
+
+    def keep_copy(self, writer: CopyWriter, index: int) -> Path:
+        """Completes the copy of the state at ``index``. Of the earlier ones, the first and the newest stay."""
+        path = self._copies / f"state-{index}.snap"
+        writer.commit(path)
+        for old in self.copies()[1 : 1 - COPIES_MAX]:
+            with Guard().change("remove", old):
+                self._files.remove(old)
+        return path
+
+    def _names(self, path: Path) -> list[str]:
+        with Guard().reading(path):
+            return self._files.names(path)
+
+
+class CopyWriter:
+    """Writes a file under a temporary name. ``close`` removes it, unless it was committed."""
+
+    def __init__(self, files: Files, path: Path) -> None:
+        self._files = files
+        self._path = path
+        self._handle = files.create(path)
+        self._size = self._synced = 0
+        self._is_committed = False
+
+    def write(self, data: bytes) -> None:
+        with Guard().change("write to", self._path):
+            write_all(self._files, self._handle, data, self._size)
+            self._size += len(data)
+            if self._size - self._synced >= SYNC_BYTES:  # one large sync would delay those of the log
+                self._files.sync(self._handle)
+                self._synced = self._size
+
+    def commit(self, path: Path) -> None:
+        with Guard().change("write to", path):
+            self._files.sync(self._handle)
+            self._files.rename(self._path, path)
+            self._is_committed = True
+            self._files.sync_dir(path.parent)
+
+    def close(self) -> None:
+        with Guard().change("remove", self._path):
+            self._files.close(self._handle)
+            if not self._is_committed:
+                self._files.remove(self._path)

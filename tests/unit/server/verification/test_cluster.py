@@ -1,0 +1,195 @@
+"""Verification and repair, with servers that have real sockets and disks."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from pyconsul.config.sections import RaftVerification
+from pyconsul.config.setting import default
+from pyconsul.errors import NoLeaderError, NotYetError
+from pyconsul.formats import FOURTH
+from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED, ServerVerdict, Verification
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.readiness import why_not_ready
+from pyconsul.server.replication import snapshotter
+from pyconsul.server.verification import comparison
+from pyconsul.state.archive.container import ArchiveReader, state_in
+from pyconsul.state.fsm.commands import KVSet
+from tests.unit.server.small_cluster import Cluster, until
+
+NO_REPAIR = default(RaftVerification, repair=False)
+
+
+async def three(cluster: Cluster) -> tuple[ConsensusServer, ConsensusServer, ConsensusServer]:
+    """The leader and two followers, all with the key ``k``."""
+    for number in range(3):
+        await cluster.start(number)
+    await cluster.voters(3)
+    leader = await cluster.leader()
+    await leader.consensus.write(KVSet(b"k", b"right"))
+    await until(lambda: all(value(each) == b"right" for each in cluster.running), "the key")
+    one, other = (each for each in cluster.running if each is not leader)
+    return leader, one, other
+
+
+def value(server: ConsensusServer, key: bytes = b"k") -> bytes | None:
+    entry = server.consensus.store.kv.get(key)
+    return entry.value if entry is not None else None
+
+
+def corrupt(server: ConsensusServer, wrong: bytes = b"wrong") -> None:
+    msgspec.structs.force_setattr(server.consensus.store.kv.get(b"k"), "value", wrong)
+
+
+def verdict(verification: Verification, server: ConsensusServer) -> ServerVerdict:
+    return next(each for each in verification.servers if each.id == server.config.node_id)
+
+
+async def repaired(server: ConsensusServer) -> None:
+    await until(lambda: server.verifier.repair.count == 1, "the repair")
+
+
+async def test_equal_servers_agree_and_only_a_noop_is_logged(cluster: Cluster) -> None:
+    leader, follower, _ = await three(cluster)
+    number = leader.consensus.store.format
+    found = await follower.operators.verify()
+    assert [each.status for each in found.servers] == [AGREES] * 3
+    assert leader.raft.core.log.batch(found.index, 1, 1)[0].data == b""
+    assert leader.consensus.store.format == number
+    assert all(each.operators.last_verification() == found for each in cluster.running)
+
+
+async def test_a_follower_that_differs_saves_a_copy_and_takes_the_majoritys_state(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 100)
+    leader, follower, _ = await three(cluster)
+    corrupt(follower)
+    term, vote = follower.raft.core.term, follower.raft.core.vote
+    found = verdict(await leader.operators.verify(), follower)
+    assert (found.status, found.tables, found.in_service) == (DIFFERS, ["keys"], False)
+    written = 0
+    while follower.verifier.repair.count == 0:
+        written += 1
+        await leader.consensus.write(KVSet(b"during/%d" % written, b"x"))
+    await follower.consensus.read(ReadMode.CONSISTENT)
+    assert value(follower) == b"right" and len(follower.consensus.store.kv) == 1 + written
+    assert (follower.raft.core.term, follower.raft.core.vote) == (term, vote)
+    after = await leader.operators.verify()
+    assert after.status == AGREES
+    [copy] = map(Path, verdict(after, follower).copies)
+    with copy.open("rb") as file:
+        assert b"wrong" in b"".join(state_in(file, ArchiveReader()))
+    assert copy.stat().st_mode & 0o077 == 0
+
+
+async def test_a_repaired_server_restarts_with_the_majoritys_state(cluster: Cluster) -> None:
+    leader, follower, _ = await three(cluster)
+    corrupt(follower)
+    await leader.operators.verify()
+    await repaired(follower)
+    number = cluster.servers.index(follower)
+    await cluster.stop(number)
+    again = await cluster.start(number)
+    assert value(again) == b"right" and not again.raft.out_of_service
+
+
+async def test_a_leader_that_differs_transfers_leadership_and_is_repaired(cluster: Cluster) -> None:
+    leader, follower, _ = await three(cluster)
+    corrupt(leader)
+    assert verdict(await follower.operators.verify(), leader).status == DIFFERS
+    await repaired(leader)
+    assert value(leader) == b"right" and await cluster.leader() is not leader
+
+
+async def test_without_a_majority_nothing_is_replaced_and_all_serve(cluster: Cluster) -> None:
+    leader, one, other = await three(cluster)
+    corrupt(one)
+    corrupt(other, b"otherwise wrong")
+    found = await leader.operators.verify()
+    assert {(each.status, *each.tables, each.detail, each.in_service) for each in found.servers} == {
+        (DIFFERS, "keys", comparison.NO_MAJORITY, True)
+    }
+    assert not any(each.raft.out_of_service for each in cluster.running)
+
+
+async def test_with_repair_off_a_server_serves_nothing_also_after_a_restart_but_stores_entries(
+    cluster: Cluster,
+) -> None:
+    cluster.configure(raft_verification=NO_REPAIR)
+    leader, follower, other = await three(cluster)
+    corrupt(follower)
+    assert verdict(await leader.operators.verify(), follower).detail == comparison.REPAIR_OFF
+    assert value(follower) == b"wrong"
+    assert "differs" in await why_not_ready(follower, "")
+    follower.consensus.held_requests.give_up()
+    for mode in ReadMode:
+        with pytest.raises(NoLeaderError, match=r"^No cluster leader: this server's state differs"):
+            await follower.consensus.read(mode)
+    with pytest.raises(NoLeaderError, match="differs"):
+        await follower.consensus.write(KVSet(b"refused", b""))
+    with pytest.raises(NoLeaderError, match="differs"):
+        follower.consensus.store_in_service()
+
+    await cluster.stop(cluster.servers.index(other))
+    assert await leader.consensus.write(KVSet(b"needs its vote", b""))
+    number = cluster.servers.index(follower)
+    await cluster.stop(number)
+    follower = await cluster.start(number)
+    assert follower.raft.out_of_service
+    # Only its memory was wrong. With the leader, it is a majority.
+    await (await cluster.leader()).operators.verify()
+    await follower.consensus.read(ReadMode.DEFAULT)
+    assert value(follower) == b"right" and value(follower, b"refused") is None
+
+
+async def test_if_the_copy_fails_nothing_is_replaced_until_it_succeeds(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, follower, _ = await three(cluster)
+    corrupt(follower)
+
+    def full(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr("pyconsul.storage.quarantine.write_all", full)
+        await leader.operators.verify()
+        await until(lambda: bool(follower.verifier.repair.error), "the failure")
+    assert value(follower) == b"wrong" and follower.raft.out_of_service
+    assert list((follower.config.data_dir / "raft" / "diverged").iterdir()) == []
+    assert "No space left" in verdict(await leader.operators.verify(), follower).detail
+    await repaired(follower)
+    assert value(follower) == b"right"
+
+
+async def test_servers_verify_by_themselves(cluster: Cluster) -> None:
+    cluster.configure(raft_verification=default(RaftVerification, interval_seconds=0.2))
+    _, follower, _ = await three(cluster)
+    corrupt(follower)
+    await repaired(follower)
+
+
+async def test_a_server_that_is_down_or_older_is_unverified_and_no_alarm(cluster: Cluster) -> None:
+    leader, one, other = await three(cluster)
+    corrupt(one)
+    cluster.announce(cluster.servers.index(one), format=str(FOURTH))
+    found = await leader.operators.verify()
+    assert found.status == UNVERIFIED and "before 0.4.0" in verdict(found, one).detail
+    assert verdict(found, other).status == AGREES
+    await cluster.stop(cluster.servers.index(other))
+    found = await leader.operators.verify()
+    assert {each.status for each in found.servers} == {UNVERIFIED}
+    assert "does not reply" in verdict(found, other).detail
+
+
+async def test_an_older_leader_is_not_asked_to_verify(cluster: Cluster) -> None:
+    leader, follower, _ = await three(cluster)
+    cluster.announce(cluster.servers.index(leader), format=str(FOURTH))
+    with pytest.raises(NotYetError, match="upgraded first"):
+        await follower.operators.verify()
