@@ -366,7 +366,7 @@ def a_damaged_snapshot_ends_its_receiver(patch: Patch) -> None:
 
         def run() -> None:
             job()
-            self._call(finished.set_result, None)
+            self.report(finished.set_result, None)
 
         self.run(run)
         return finished

@@ -85,6 +85,6 @@ class SimAgent(ServerAgent):
         try:
             await self.stop()
         except StorageError as error:
-            self._owner.storage_failed(error)
+            self._owner.failed(error)
         else:
             self._owner.ended()

@@ -7,6 +7,7 @@ from functools import partial
 from pyconsul.raft.core import Role
 from tests.sim.runtime import IO, Crash, Process, Runtime
 from tests.sim.servers.convergence import calm_down, check_agreement
+from tests.sim.servers.defects import Defects
 from tests.sim.servers.fake_gossip import Hearsay
 from tests.sim.servers.fakes import surroundings
 from tests.sim.servers.fault_model import HEARSAY, SECONDS, Setting
@@ -47,6 +48,7 @@ class Cluster:
         self.token_users = TokenUsers(self, self.clients)
         self.operator = Operator(self)
         self.nemesis = Nemesis(self)
+        self.defects = Defects(self)
 
     def log(self, who: Node | None, text: str) -> None:
         if self.story is not None:
@@ -73,12 +75,13 @@ class Cluster:
 
     def run(self) -> None:
         """Faults for a while, then quiet: the cluster must come to an agreement. Raises Violation."""
-        with surroundings(self):
+        with surroundings(self), self.defects.installed():
             self.begin()
             self.runtime.run(self.setting.quiet_from)
             calm_down(self)
             self.runtime.run(self.runtime.now + self.setting.quiet_seconds)
             check_agreement(self)
+            self.defects.check()
             self.checker.linearizable()
             self.checker.count("lease checked", self.checker.leases_checked)
 

@@ -38,6 +38,7 @@ def calm_down(cluster: Cluster) -> None:
     for each in cluster.leading():
         each.damage_snapshot()
     cluster.operator.hand_over_in_vain()
+    cluster.defects.stop_verifying(setting.quiet_seconds - 2.0)
     runtime.push(setting.quiet_seconds - REPAIR_SECONDS, IO, partial(_repair_one, cluster))
     for number, each in enumerate(cluster.nodes.values()):
         runtime.push(setting.quiet_seconds - 4.0, IO, partial(_last_renewal, cluster, each))

@@ -200,7 +200,8 @@ class SimDiskWriter(DiskWriter):
         try:
             pause = self.work(self._working)
         except Exception as error:
-            self._loop.call_soon_threadsafe(self.on_failure, error)
+            self.failure = error
+            self.report(self.on_failure, error)
             return
         if pause is not None and self._stopping.is_set():
             self._running = False

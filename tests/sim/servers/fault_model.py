@@ -4,11 +4,11 @@ In the fault model: messages and requests lost, late, doubled and in another ord
 pairs; processes killed and machines without power, at any step and right before and after any file operation, which
 leaves any part of what was not synced; write errors, sync errors, full disks, slow disks; processes that stand still,
 event loops that are late all the time; clocks of which each runs at its own speed, wall clocks that jump; members that
-leave and come back, servers demoted, removed and added, leadership handed over; a server of an older version; all of it
-at once.
+leave and come back, servers demoted, removed and added, leadership handed over; a server of an older version;
+unexpected exceptions, and one replica whose memory is corrupted (defects.py); all of it at once.
 
-Not in the model: bits that flip (but for one in a snapshot, at the end), disks that lie about a sync, servers that lie,
-monotonic clocks more than 5 % wrong.
+Not in the model: bits that flip on a disk (but for one in a snapshot, at the end), disks that lie about a sync, servers
+that lie, monotonic clocks more than 5 % wrong.
 """
 
 from __future__ import annotations
@@ -32,6 +32,8 @@ FAULTS = (
     "clock",
     "member",
     "slow",
+    "exception",
+    "corruption",
 )
 SECONDS = 14.0
 QUIET_SECONDS = 16.0
@@ -41,6 +43,8 @@ HEARSAY_EVERY = 4
 """Of so many seeds one has hearsay, which is faster and tells of every death at once."""
 ACCESS_EVERY = 5
 """Of so many seeds one has access control, and clients whose tokens change (token_clients.py)."""
+DEFECTS_EVERY = 3
+"""Of so many seeds one has defects, and servers that verify each other."""
 SPEEDS = [1.0, 4.0, 4.0, 10.0]
 """How many times faster than on a LAN gossip does everything. At Consul's periods a failure is noticed after 4 to 24 s
 and a healed partition after 30 to 60 s, when a short run has ended; so most runs have shorter ones, some the real."""
@@ -94,6 +98,9 @@ class Setting:
         self.die_by_power = True
         self.quiet_from = seconds
         self.access_control = seed % ACCESS_EVERY == 2
+        self.has_defects = seed % DEFECTS_EVERY == 1
+        self.defect_random = random.Random(f"defects of {seed}")
+        self.verification_seconds = self.defect_random.choice([0.3, 1.0]) if self.has_defects else 0.0
         # The server of an older version, which does not know transactions.
         self.old = random.Random(f"versions of {seed}").choice(["", "", "s1", "s2", "s3"])
         self._set_gossip(seed, gossip)

@@ -10,12 +10,14 @@ from msgspec import structs
 
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import NORMAL, AnyMessage, Entry, Ready
+from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.effects import SessionEnded
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import without_header
 from pyconsul.state.store import Store
 from tests.sim.runtime import Runtime, Violation
+from tests.sim.servers.defects import is_corrupted
 from tests.sim.votes import Votes
 from tests.support.linearizability import Operation, explained
 
@@ -149,7 +151,7 @@ class Checker:
         if index != server.raft.core.applied_index:
             raise Violation(f"{node.name} has applied {index}, its core says {server.raft.core.applied_index}")
         digest = hashlib.sha256(b"".join(machine.snapshot())).digest()
-        if self.hashes.setdefault(index, digest) != digest:
+        if not is_corrupted(store) and self.hashes.setdefault(index, digest) != digest:
             raise Violation(f"state machine safety: the state of {node.name} differs at {index}")
         self.count("states compared")
         check_locks(store)
@@ -172,6 +174,8 @@ class Checker:
     def read(self, mode: str, node: Node, floor: int, applied: int) -> None:
         """A read was answered from a state of index ``applied``; ``floor`` had been seen when it was asked."""
         self.count(f"{mode} reads")
+        if node.server is not None and node.raft.out_of_service and node.server.consensus.read_now(ReadMode(mode)):
+            raise Violation(f"{node.name} serves a {mode} read although {node.raft.out_of_service}")
         if mode == "stale":
             return
         if applied < floor:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyconsul.config.sections import RaftTiming
+from pyconsul.config.sections import RaftTiming, RaftVerification
 from pyconsul.config.setting import default
 from pyconsul.errors import CorruptionError, PyconsulError, StorageError
 from pyconsul.raft.core import Role
@@ -17,6 +17,7 @@ from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.sim.runtime import IO, Crash, Process, SimFiles, Violation, io_error, os_error
+from tests.sim.servers.defects import Injected
 from tests.sim.servers.log import LOGGER
 from tests.sim.servers.sockets import Sockets
 
@@ -81,17 +82,18 @@ class Node:
                 RaftTiming, snapshot_threshold=setting.snapshot_threshold, snapshot_interval_seconds=0.5,
                 trailing_logs=setting.trailing,
             ),
+            raft_verification=default(RaftVerification, interval_seconds=setting.verification_seconds),
             autopilot={"ServerStabilizationTime": setting.stabilization, "LastContactThreshold": "500ms"},
             initial_management="" if setting.access_control else None,
         )  # fmt: skip
 
         async def live() -> None:
-            server = ConsensusServer(config, process, runtime.random, LOGGER, self.storage_failed)
+            server = ConsensusServer(config, process, runtime.random, LOGGER, self.failed)
             try:
                 await server.open()
             except CorruptionError as error:
                 raise Violation(f"{self.name} does not start after a crash: {error}") from error
-            except PyconsulError as error:
+            except (PyconsulError, Injected) as error:
                 cluster.log(self, f"does not start: {error}")
                 self.die(False)
                 return
@@ -169,16 +171,18 @@ class Node:
         self.files.lose(DATA / self.name / "raft")
         self.cluster.log(self, "has lost its log")
 
-    def storage_failed(self, error: Exception) -> None:
+    def failed(self, error: BaseException) -> None:
         """The process ends, soon."""
-        if not isinstance(error, StorageError):
-            raise Violation(f"{self.name} ends although its disk is fine: {error}") from error
+        if not isinstance(error, StorageError) and self.process not in self.cluster.defects.doomed:
+            violation = Violation(f"{self.name} ends although nothing is wrong with it: {error!r}")
+            violation.__cause__ = error if not isinstance(error, Violation) else None
+            self.cluster.runtime.failures.append(error if isinstance(error, Violation) else violation)
         if "start the newer version" in str(error):
             self.old = False
         process = self.process
         assert process is not None
         self.cluster.log(self, f"ends: {error}")
-        self.cluster.checker.count("ended by its disk")
+        self.cluster.checker.count("ended by an error")
 
         def end() -> None:
             if not process.dead:
