@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
+from itertools import chain
 from typing import Any
 
 import msgspec
@@ -11,6 +12,7 @@ import msgspec
 from pyconsul.state import store as parts
 from pyconsul.state.fsm.state_stream import row_batches, rows_decoder
 from pyconsul.state.store import Store
+from pyconsul.state.table import Table
 
 TABLES = {
     parts.KEYS: "keys",
@@ -35,8 +37,9 @@ TABLES = {
 }
 """The names by which operators know the parts of the state."""
 
-_PLAIN = (parts.KEYS, parts.TOMBSTONES, parts.HISTORY)
-"""Parts whose rows have only one encoding: they have no floats."""
+_LATER_INDEXES = ("connect/", "nodes lost")
+"""Names in the index table that snapshots of format 1 lack, while a replay of the same entries makes them. They only
+decide when a blocking query wakes."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -49,23 +52,43 @@ class StateDigests:
 
     def __init__(self, store: Store) -> None:
         self.tables: dict[str, bytes] = {}
-        self._types = {kind: part.row_type for kind, part in store.parts.items()}
-        self._rows: dict[int, Iterable[Any]] = {
-            kind: part.freeze() for kind, part in store.parts.items() if kind != parts.HISTORY
-        }
-        self._rows[parts.HISTORY] = [store.history.on, *sorted(store.history.excluded)]
-        self._kv_index = store.kv.stored_index
+        self._hashing = {kind: _hashing(store, kind) for kind in store.parts}
 
     def steps(self) -> Iterator[None]:
-        """Each step takes about a millisecond. Entries may be applied between them."""
-        while self._rows:
-            kind, rows = self._rows.popitem()
-            digest = hashlib.sha256(_encode(self._kv_index) if kind == parts.KEYS else b"")
-            decode = rows_decoder(self._types[kind]).decode
-            for batch in row_batches(rows):
-                if kind in _PLAIN:
-                    digest.update(batch)
-                else:  # the leader stores a command's own objects, in which an int may stand for an equal float
-                    digest.update(b"".join(map(_encode, decode(batch))))
-                yield
-            self.tables[TABLES[kind]] = digest.digest()
+        """Each step takes a few milliseconds at most. Entries may be applied between them."""
+        while self._hashing:
+            kind, hashing = self._hashing.popitem()
+            self.tables[TABLES[kind]] = yield from hashing
+
+
+def _hashing(store: Store, kind: int) -> Generator[None, None, bytes]:
+    """Freezes the part's rows now, in the cheapest way that it has. The generator hashes them."""
+    part = store.parts[kind]
+    if kind == parts.KEYS:
+        return _in_order(chain([store.kv.stored_index], part.freeze()))
+    if kind == parts.HISTORY:
+        return _in_order([store.history.on, *sorted(store.history.excluded)])
+    if kind == parts.INDEX_TABLE:
+        return _in_order(row for row in part.freeze() if not row[0].startswith(_LATER_INDEXES))
+    return _in_any_order(part.unsorted_values() if isinstance(part, Table) else part.freeze(), part.row_type)
+
+
+def _in_order(rows: Iterable[Any]) -> Generator[None, None, bytes]:
+    digest = hashlib.sha256()
+    for batch in row_batches(rows):
+        digest.update(batch)
+        yield
+    return digest.digest()
+
+
+def _in_any_order(rows: Iterable[Any], row_type: Any) -> Generator[None, None, bytes]:
+    """The sum of the rows' hashes.
+
+    Rows are hashed as a snapshot would restore them: the leader stores a command's own objects, in which an int may
+    stand for the float that its followers have decoded.
+    """
+    total, decode = 0, rows_decoder(row_type).decode
+    for batch in row_batches(rows):
+        total += sum(int.from_bytes(hashlib.sha256(_encode(row)).digest()) for row in decode(batch))
+        yield
+    return hashlib.sha256(b"%x" % total).digest()

@@ -1,0 +1,189 @@
+"""Real servers with bugs in their state machine: they stop or are repaired, rather than serve wrong data."""
+
+from __future__ import annotations
+
+import re
+import resource
+import shutil
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+
+import dns.message
+import dns.query
+import dns.rcode
+import pytest
+
+from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AgentProcess, Cluster, run_command, wait_for
+from tests.releases.released import RELEASES
+from tests.support import event_stream
+from tests.support.acl_cluster import FLAGS, MANAGEMENT, asked
+
+pytestmark = pytest.mark.slow
+
+BUGGY = (sys.executable, str(Path(__file__).with_name("buggy_agent.py")))
+PATIENT = ("-hcl", "performance { raft_multiplier = 4 } autopilot { cleanup_dead_servers = false }")
+DIFFERS = b"No cluster leader: this server's state differs"
+
+
+def forgetful(agent: AgentProcess) -> Path:
+    return agent.folder / f"{agent.name}-forgets"
+
+
+def with_bugs(agent: AgentProcess, *environment: str) -> None:
+    agent.command = ["env", f"FORGETFUL={forgetful(agent)}", *environment, *BUGGY, "agent"]
+
+
+def verify(agent: AgentProcess) -> tuple[int, str]:
+    done = run_command("operator", "raft", "verify", f"-token={agent.token}", address=agent.address)
+    return done.returncode, done.stdout + done.stderr
+
+
+def catch_up(cluster: Cluster, agent: AgentProcess) -> None:
+    """By a transaction, which a forgetful server applies."""
+    written = asked(cluster.leader(), "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "mark", "Value": "MQ=="}}])
+    index = written["Results"][0]["KV"]["ModifyIndex"]
+    wait_for("it has caught up", lambda: asked(agent, "GET", "/v1/kv/mark?stale")[0]["ModifyIndex"] >= index)
+
+
+def start(agents: list[AgentProcess], *arguments: str) -> None:
+    """With further arguments for this start only."""
+    for agent in agents:
+        usual, agent.arguments = agent.arguments, [*agent.arguments, *arguments]
+        agent.start(wait=False)
+        agent.arguments = usual
+
+
+def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_name(tmp_path: Path) -> None:
+    with Cluster(tmp_path, extra=PATIENT) as cluster:
+        agents = cluster.agents
+        for agent in agents:
+            with_bugs(agent)
+            agent.arguments += [word for each in agents for word in ("-retry-join", each.address)]
+        cluster.start()
+        leader = cluster.leader()
+        leader.kv_put("before", b"1")
+        with suppress(OSError, HTTPException):
+            leader.request("PUT", "/v1/kv/poison", b"a password")
+        assert leader.wait_exit() == 1
+        [setting] = set(re.findall(r'raft_skip_entries = \[\\?"([\d-]+)', leader.log()))
+
+        def all_have_stopped_at_it() -> bool:
+            """A server that does not know that the entry is committed stops once there is a leader again."""
+            start([agent for agent in agents if not agent.running])
+            return all(setting in agent.log() for agent in agents)
+
+        wait_for("every server has stopped at the entry", all_have_stopped_at_it, 120)
+        assert "KVSet" in leader.log() and not any("a password" in agent.log() for agent in agents)
+
+        for agent in agents:
+            agent.close()
+        start(agents, "-hcl", f'raft_skip_entries = ["{setting}"]')
+        cluster.wait_until_whole()
+        cluster.leader().kv_put("after", b"2")
+        for agent in agents:
+            wait_for(f"{agent.name} has taken a snapshot", lambda log=agent.log: "snapshot complete" in log())
+
+        # Without the setting, and with a server that needs everything.
+        for agent in agents:
+            agent.kill9()
+        shutil.rmtree(agents[0].data_dir / "raft")
+        start(agents)
+        cluster.wait_until_whole()
+        for agent in agents:
+            wait_for(f"{agent.name} serves", lambda at=agent: at.kv_get("after") == b"2")
+            assert asked(agent, "GET", "/v1/kv/?keys&consistent") == ["after", "before"]
+        assert verify(agents[0])[0] == 0
+
+
+def test_a_follower_without_memory_stops_and_recovers_every_write(tmp_path: Path) -> None:
+    with Cluster(tmp_path, extra=PATIENT) as cluster:
+        cluster.start()
+        leader, [follower, _] = cluster.leader(), cluster.followers()
+        resource.prlimit(follower.pid, resource.RLIMIT_DATA, (1, resource.RLIM_INFINITY))
+        written = 0
+        while follower.running:
+            assert written < 100_000, "the follower runs on without memory"
+            keys = [f"k/{written + number}" for number in range(64)]
+            asked(leader, "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": key, "Value": "MQ=="}} for key in keys])
+            written += len(keys)
+        assert follower.exit_code() != 0
+        follower.start()
+        wait_for("it has every key", lambda: len(asked(follower, "GET", "/v1/kv/k/?keys&consistent")) == written)
+        assert verify(follower)[0] == 0
+
+
+def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_upgrade(tmp_path: Path) -> None:
+    release = next(each for each in RELEASES if each.version == "0.3.0")
+    release.program(tmp_path / "release")
+    snapshots = ("-hcl", 'raft_snapshot_threshold = 20 raft_snapshot_interval = "1ms"')
+    with Cluster(tmp_path, extra=(*FLAGS[1:], *PATIENT, *snapshots), token=MANAGEMENT) as cluster:
+        for agent in cluster.agents:
+            with_bugs(agent, f"SOURCES={tmp_path / 'release'}")
+        cluster.start()
+        leader, [follower, _] = cluster.leader(), cluster.followers()
+        token = asked(leader, "PUT", "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})
+        forgetful(follower).touch()
+        asked(leader, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
+        for number in range(100):
+            leader.kv_put(f"lost/{number}", b"acknowledged")
+        catch_up(cluster, follower)
+        wait_for("a snapshot has the wrong state", lambda: follower.log().count("snapshot complete") >= 2)
+        assert follower.request("GET", "/v1/kv/lost/0?consistent", token=token["SecretID"]).status == 404
+
+        for agent in cluster.agents:
+            agent.command = [*PYCONSUL, "agent"]
+            agent.restart()
+            cluster.wait_until_whole()
+        wait_for("it is repaired by itself", lambda: "state was replaced by the majority's" in follower.log(), 120)
+        assert re.search(r"tables=\S*acl-tokens\S*keys", follower.log())
+        assert len(asked(follower, "GET", "/v1/kv/lost/?keys&consistent")) == 100
+        assert follower.request("GET", "/v1/kv/lost/0", token=token["SecretID"]).status == 403
+        assert verify(follower)[0] == 0
+        [copy] = (follower.data_dir / "raft" / "diverged").iterdir()
+        assert run_command("snapshot", "inspect", str(copy)).returncode == 0
+
+        # Neither verification nor repair has closed the way back.
+        forgetful(follower).unlink()
+        with_bugs(follower, f"SOURCES={tmp_path / 'release'}")
+        follower.restart()
+        wait_for("the release serves", lambda: follower.kv_get("lost/0") == b"acknowledged")
+    cluster.assert_no_tracebacks()
+
+
+def test_a_quarantined_server_serves_its_state_by_no_route(tmp_path: Path) -> None:
+    settings = 'raft_verification { repair = false interval = "0s" } performance { rpc_hold_timeout = "3s" }'
+    with Cluster(tmp_path, extra=(*PATIENT, "-hcl", settings)) as cluster, ThreadPoolExecutor() as pool:
+        for agent in cluster.agents:
+            with_bugs(agent)
+        cluster.start()
+        leader, [follower, _] = cluster.leader(), cluster.followers()
+        leader.kv_put("k", b"old")
+        wait_for("it has the key", lambda: follower.kv_get("k", "stale") == b"old")
+        forgetful(follower).touch()
+        leader.kv_put("k", b"new")
+        catch_up(cluster, follower)
+        index = follower.request("GET", "/v1/kv/k").headers["x-consul-index"]
+        blocked = pool.submit(follower.request, "GET", f"/v1/kv/k?index={index}&wait=5m", timeout_s=60)
+        connection = HTTPConnection(follower.address, HTTP_PORT, timeout=60)
+        connection.request("GET", "/v1/stream?kv=k")
+        stream = event_stream.events(connection.getresponse())
+        next(event for event in stream if event.id)
+
+        code, said = verify(leader)
+        assert code == 2 and follower.name in said and "keys" in said
+        paths = ["kv/k", "kv/k?stale", "kv/k?consistent", "catalog/nodes?stale", "snapshot?stale", "stream?kv=k&stale"]
+        requests = [pool.submit(follower.request, "GET", f"/v1/{path}") for path in paths]
+        requests += [pool.submit(follower.request, "PUT", "/v1/kv/other"), blocked]
+        question = dns.message.make_query(f"{leader.name}.node.consul", "A")
+        assert dns.query.udp(question, follower.address, 30, 8600).rcode() == dns.rcode.SERVFAIL
+        for request in requests:
+            assert request.result().status == 500 and DIFFERS in request.result().body
+        assert [event.name for event in stream if event.name] == ["end"]
+        connection.close()
+        ready = follower.request("GET", "/v1/status/ready")
+        assert ready.status != 200 and b"differs" in ready.body
+        assert leader.kv_get("k") == b"new"
+    cluster.assert_no_tracebacks()
