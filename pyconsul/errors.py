@@ -19,6 +19,7 @@ PyconsulError
 │   ├── DiskFullError
 │   └── LockedError
 └── InvariantError         a bug: an invariant was violated
+    └── LogConflictError   no bug, as a rule: a recovery by hand has left servers with different committed entries
 """
 
 from __future__ import annotations
@@ -123,3 +124,7 @@ class LockedError(StorageError):
 
 class InvariantError(PyconsulError):
     """An invariant was violated. Going on would be worse than stopping."""
+
+
+class LogConflictError(InvariantError):
+    """The leader's log contradicts an entry that is committed on this server. The text names cause and remedy."""

@@ -153,7 +153,7 @@ def decode_configuration(data: bytes) -> Configuration:
     """Raises DecodeError."""
     try:
         return _decoder.decode(data)
-    except msgspec.MsgspecError as error:
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise DecodeError(f"a Raft configuration entry cannot be read: {error}") from error
 
 

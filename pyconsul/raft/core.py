@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from pyconsul.errors import CallerError, NotLeaderError, OverloadedError
+from pyconsul.errors import CallerError, NotLeaderError, OverloadedError, PeerError
 from pyconsul.raft import on_append, on_config, on_read, on_snapshot, on_vote
 from pyconsul.raft.config import (
     Change,
@@ -187,6 +187,15 @@ class Raft:
         return self.log.end < self.forgotten
 
     @property
+    def is_unconfirmed(self) -> bool:
+        """Whether the log ends with the snapshot of a recovery, which no leader has continued or replaced yet.
+
+        The leader may contradict it, so not even stale reads may be served from it.
+        """
+        log = self.log
+        return 0 < log.offset == log.last_index == self.configurations.index and log.offset_term < self.term
+
+    @property
     def transferring(self) -> bool:
         return self.transfer is not None
 
@@ -274,15 +283,21 @@ class Raft:
             peer.last_contact += ticks
 
     def step(self, message: AnyMessage) -> None:
-        """Handles a message. Raises PeerError if it violates the protocol; then nothing has changed."""
-        if message.term > self.term:
-            if not self._enter_term(message):
-                return
-        elif message.term < self.term:
+        """Handles a message. Raises PeerError if it violates the protocol; then nothing has changed.
+
+        The server must stop after LogConflictError, and after the InvariantError for a second leader in one term.
+        """
+        if message.sender in ("", self.id):
+            raise PeerError(f"a message has the sender {message.sender!r}, which is no other server")
+        if message.term < self.term:
             self._reply_to_stale_term(message)
             return
-        handler = _HANDLERS[type(message)]
-        handler(self, message)
+        if type(message) is AppendRequest:
+            on_append.check_request(message)
+        elif type(message) is SnapshotChunk:
+            on_snapshot.check_chunk(message)
+        if message.term == self.term or self._enter_term(message):
+            _HANDLERS[type(message)](self, message)
 
     def _enter_term(self, message: AnyMessage) -> bool:
         """Handles a message from a later term. Returns False if the message must be ignored."""
@@ -448,7 +463,7 @@ class Raft:
     def snapshot_installed(self, meta: SnapshotMeta) -> bool:
         """A received snapshot is stored, and the state machine was restored from it.
 
-        Returns False if the log does not continue from it; then the log on disk is useless.
+        Returns False if the log does not continue from it; then the log on disk is useless. Raises LogConflictError.
         """
         return on_snapshot.installed(self, meta)
 

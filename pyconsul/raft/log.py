@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
+from pyconsul.errors import LogConflictError
 from pyconsul.raft.messages import Entry, Position, SnapshotMeta
 from pyconsul.system.invariant import invariant
 
@@ -24,6 +25,15 @@ _term_of = attrgetter("term")
 
 def data_bytes(entries: Iterable[Entry]) -> int:
     return sum([len(entry.data) for entry in entries])
+
+
+def _conflict(leaders: Position, own: Position) -> LogConflictError:
+    return LogConflictError(
+        f"this server's log contradicts the leader's: the leader has entry {leaders[1]} of term {leaders[0]}, which "
+        f"rules out this server's committed entry {own[1]} of term {own[0]}. This happens after a recovery with "
+        "peers.json, if the new leader lacked entries of this server. Move the folder raft out of this server's data "
+        "directory and start it again: it gets its data from the leader"
+    )
 
 
 class Log:
@@ -87,6 +97,18 @@ class Log:
     def up_to_date(self, last_index: int, last_term: int) -> bool:
         """Whether a log that ends like this is at least as complete as this one (Raft dissertation, section 3.6.1)."""
         return (last_term, last_index) >= self.end
+
+    def check_against_leader(self, index: int, term: int) -> None:
+        """Raises LogConflictError if a log with this entry cannot contain all that is committed here.
+
+        A leader's log does contain it (Raft dissertation, section 3.6), unless a recovery has declared entries
+        committed that the leader lacks. Outside of the committed entries in memory, the nearest one is the evidence:
+        terms never decrease along a log.
+        """
+        nearest = self.commit if index > self.commit else max(index, self.offset)
+        own = self.known_term(nearest)
+        if (index >= nearest and term < own) or (index <= nearest and term > own):
+            raise _conflict((term, index), (own, nearest))
 
     # ---- growing and shrinking
 
@@ -155,7 +177,11 @@ class Log:
         return index - len(tail)
 
     def install(self, meta: SnapshotMeta) -> bool:
-        """The state machine was replaced by the snapshot's. Returns True if the entries after it continue from it."""
+        """The state machine was replaced by the snapshot's. Returns True if the entries after it continue from it.
+
+        Raises LogConflictError.
+        """
+        self.check_against_leader(meta.index, meta.term)
         kept = self.term(meta.index) == meta.term
         if kept:
             del self.entries[: meta.index - self.offset]

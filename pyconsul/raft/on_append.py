@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from pyconsul.errors import OverloadedError, PeerError
 from pyconsul.raft import on_config, on_read, on_snapshot
-from pyconsul.raft.config import configurations_in
+from pyconsul.raft.config import configurations_in, decode_configuration
 from pyconsul.raft.log import data_bytes
-from pyconsul.raft.messages import ANYTHING, AppendReply, AppendRequest, Entry
+from pyconsul.raft.messages import ANYTHING, CONFIG, AppendReply, AppendRequest, Entry
 from pyconsul.raft.progress import Progress, SendState
 
 if TYPE_CHECKING:
@@ -137,15 +137,19 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
     entries = message.entries
     prev_index = message.prev_index
     last = prev_index + len(entries)
-    _check(message)
-    configurations = configurations_in(entries)
     raft.heard_from_leader(message.sender)
     log = raft.log
+    log.check_against_leader(prev_index, message.prev_term)
+    if prev_index < log.commit:
+        for entry in entries[: log.commit - prev_index]:
+            log.check_against_leader(entry.index, entry.term)
     if prev_index < log.offset:
-        # The beginning is in a snapshot here, so it is committed and the leader has the same.
+        # The beginning is in a snapshot here, so it is committed.
         entries = entries[log.offset - prev_index :]
-        prev_index = log.offset
-        last = max(last, prev_index)
+        if log.offset <= message.commit or log.offset_term == message.term:
+            # Acknowledging all of the snapshot saves messages. But after a recovery the leader may have other entries
+            # there, and must not commit them on the strength of this reply.
+            last = max(last, log.offset)
     elif log.term(prev_index) != message.prev_term:
         _reject(raft, message)
         return
@@ -158,10 +162,9 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
                 if raft.configurations.truncate(fresh[0].index):
                     on_config.members_changed(raft)
             log.append(fresh)
-            for index, configuration in configurations:
-                if index >= fresh[0].index:
-                    raft.configurations.append(index, configuration)
-                    on_config.members_changed(raft)
+            for index, configuration in configurations_in(fresh):
+                raft.configurations.append(index, configuration)
+                on_config.members_changed(raft)
     if raft.forgotten == ANYTHING and (message.prev_index or message.entries):
         # The leader sends these to an empty log only once it knows that it is empty. Whatever it committed with this
         # server's earlier acknowledgements lies before this commit index.
@@ -187,14 +190,18 @@ def _reply_now(raft: Raft, reply: AppendReply) -> None:
     (raft.messages if is_durable else raft.messages_after_sync).append(reply)
 
 
-def _check(message: AppendRequest) -> None:
+def check_request(message: AppendRequest) -> None:
     """Rejects entries that could not be replayed after a restart. Raises PeerError."""
     index, term = message.prev_index, message.prev_term
+    if term and not index:
+        raise PeerError(f"{message.sender} sent term {term} for the position before the first entry")
     for entry in message.entries:
         index += 1
         if entry.index != index or entry.term < term:
             raise PeerError(f"{message.sender} sent entries that do not follow each other after {message.prev_index}")
         term = entry.term
+        if entry.kind == CONFIG:
+            decode_configuration(bytes(entry.data))
     if term > message.term:
         raise PeerError(f"{message.sender} sent entries of term {term} in term {message.term}")
 

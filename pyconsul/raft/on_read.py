@@ -183,6 +183,9 @@ def on_read_index_request(raft: Raft, message: ReadIndexRequest) -> None:
 
 def on_read_index_reply(raft: Raft, message: ReadIndexReply) -> None:
     _, contexts = raft.follower_reads.inflight.pop(message.context, (0, []))
+    if contexts and message.index:
+        # A read index is an entry of the leader's own term. It may arrive before any entry was compared.
+        raft.log.check_against_leader(message.index, message.term)
     raft.read_states += [ReadState(context, message.index) for context in contexts]
 
 

@@ -13,6 +13,7 @@ from pyconsul.raft import on_append, on_config
 from pyconsul.raft.config import Configurations, configurations_in
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta, SnapshotReply
 from pyconsul.raft.progress import Progress, SendState
+from pyconsul.raft.role import Role
 from pyconsul.system.invariant import invariant
 
 if TYPE_CHECKING:
@@ -84,10 +85,10 @@ def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
     peer = raft.peers.get(message.sender)
     if peer is None:
         return
+    if message.installed and message.index > raft.log.commit:
+        raise PeerError(f"{message.sender} installed a snapshot that cannot exist: {message}")
     peer.last_contact = raft.ticks
     if message.installed:
-        if message.index > raft.log.commit:
-            raise PeerError(f"{message.sender} installed a snapshot that cannot exist: {message}")
         advanced = peer.matched(message.index, 0)
         if peer.state is SendState.SNAPSHOT and peer.match >= peer.snapshot_index:
             peer.end_snapshot()
@@ -112,14 +113,25 @@ def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
 # ---- the follower's side
 
 
-def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
+def check_chunk(message: SnapshotChunk) -> None:
+    """Rejects a chunk that is no part of a possible snapshot. Raises PeerError."""
+    meta = message.meta
     end = message.offset + len(message.data)
     if end > message.total or message.done != (end == message.total):
         raise PeerError(f"{message.sender} sent a chunk outside of its snapshot: {message.offset} of {message.total}")
-    if message.meta.term > message.term:
-        raise PeerError(f"{message.sender} sent a snapshot of term {message.meta.term} in term {message.term}")
+    if meta.term > message.term:
+        raise PeerError(f"{message.sender} sent a snapshot of term {meta.term} in term {message.term}")
+    if not meta.index or meta.configuration_index > meta.index:
+        raise PeerError(
+            f"{message.sender} sent a snapshot up to entry {meta.index} "
+            f"with the configuration of entry {meta.configuration_index}"
+        )
+
+
+def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
     raft.heard_from_leader(message.sender)
     meta = message.meta
+    raft.log.check_against_leader(meta.index, meta.term)
     if meta.index <= raft.log.commit:
         raft.messages_after_sync.append(SnapshotReply(raft.id, message.sender, raft.term, meta.index, 0, True))
         return
@@ -136,7 +148,7 @@ def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
         return  # the driver has not fetched the last one yet; the leader will repeat this one
     if message.offset == incoming.next_offset:
         raft.snapshot_chunk = message
-        incoming.next_offset = end
+        incoming.next_offset += len(message.data)
         incoming.complete = message.done
     if not incoming.complete:
         _reply_with_offset(raft, incoming)
@@ -157,6 +169,8 @@ def installed(raft: Raft, meta: SnapshotMeta) -> bool:
     raft.incoming = None
     raft.retry = Backoff()
     kept = raft.log.install(meta)
+    if not kept and raft.role is not Role.FOLLOWER:
+        raft.become_follower(raft.term, "")  # it stood for election with a log that it no longer has
     raft.configurations = Configurations(meta.configuration_index, meta.configuration)
     for index, configuration in configurations_in(raft.log.entries):
         raft.configurations.append(index, configuration)
