@@ -10,6 +10,7 @@ import msgspec
 
 from pyconsul.errors import StorageError
 from pyconsul.storage.files import Files, Guard
+from pyconsul.storage.log_end import LogEnd, read_log_end
 from pyconsul.storage.recovery import Replay, read_file, segment_names
 from pyconsul.storage.segment import (
     COMMIT_BYTES,
@@ -83,10 +84,16 @@ def inspect(path: Path | str, files: Files | None = None) -> Iterator[Found]:
     path = Path(path)
     files = Files() if files is None else files
     guard = Guard()
+    known_end = read_log_end(path, files, guard)  # first: a running agent makes the log longer meanwhile
     with guard.reading(path):
         names = segment_names(files.names(path))
     # The same replay as at startup, so that both agree on what is torn and what is corrupt.
     replay = Replay(path, files)
+    if not names:
+        try:
+            replay.check_end(known_end)
+        except StorageError as error:
+            yield ProblemFound(path, 0, str(error))
     for name in names:
         segment = path / name
         with guard.reading(segment):
@@ -94,17 +101,21 @@ def inspect(path: Path | str, files: Files | None = None) -> Iterator[Found]:
         if data is None:
             yield ProblemFound(segment, MAX_FILE_BYTES, "no segment is that large")
             continue
-        problem = _check_segment(replay, segment, data, name == names[-1])
+        problem = _check_segment(replay, segment, data, name == names[-1], known_end)
         yield from _records(segment, data, problem)
         if problem is not None and not problem.torn:
             replay = Replay(path, files)
     yield from _snapshots(path / "snapshots", files, guard)
 
 
-def _check_segment(replay: Replay, path: Path, data: bytes, is_last: bool) -> ProblemFound | None:
+def _check_segment(
+    replay: Replay, path: Path, data: bytes, is_last: bool, known_end: LogEnd | None
+) -> ProblemFound | None:
     """The problem that recovery would find in the segment, if any. Does not keep its entries."""
     try:
         replay.read(path, data, is_last, lambda done: None)
+        if is_last:
+            replay.check_end(known_end)
     except StorageError as error:
         return ProblemFound(path, replay.end, str(error))
     replay.forget_entries()

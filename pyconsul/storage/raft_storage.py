@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Protocol
 
 import msgspec
-from msgspec import structs
 
 from pyconsul.errors import CorruptionError, LockedError, StorageError
-from pyconsul.raft.messages import NOTHING, Entry, HardState, SnapshotMeta
+from pyconsul.raft.messages import Entry, HardState, SnapshotMeta
+from pyconsul.storage import log_end
 from pyconsul.storage.files import PID_BYTES, Files, Guard, Progress, read_part
 from pyconsul.storage.history_files import HistoryFiles
 from pyconsul.storage.recovery import TEMPORARY, Replay, remedy, replay, segment_names
@@ -39,6 +39,7 @@ class Recovered(msgspec.Struct):
     ``entries`` follow the snapshot (or begin at index 1). ``trailing`` are the entries before them that are still
     stored, the last of them at the snapshot's index; they help slow followers and are empty otherwise. ``torn_bytes``:
     length of a torn write that was truncated. ``damaged``: a corrupt snapshot file that was skipped.
+    ``accepted_loss``: the operator has allowed this start with a truncated log.
     """
 
     hard_state: HardState
@@ -47,6 +48,7 @@ class Recovered(msgspec.Struct):
     torn_bytes: int = 0
     trailing: list[Entry] = msgspec.field(default_factory=list)
     damaged: Path | None = None
+    accepted_loss: bool = False
 
 
 class RaftStorage:
@@ -127,15 +129,16 @@ class RaftStorage:
         self.recovered = Recovered(self.recovered.hard_state, [], self.recovered.snapshot, self.recovered.torn_bytes)
         yield from self._wal.compact_in_steps(index)
 
-    def discard_log(self) -> None:
+    def discard_log(self, term: int = 0) -> None:
         """Discards the whole log in favour of the newest snapshot, so that no old entry is replicated any more.
 
-        Also clears ``HardState.forgotten``. Raises StorageError.
+        Also clears ``HardState.forgotten``, and enters ``term`` if that is a later one. Raises StorageError.
         """
         newest = self.snapshots.newest()
         assert newest is not None
         self._wal.reset(newest[0].index, newest[0].term)
-        self._wal.append(structs.replace(self._wal.hard_state, forgotten=NOTHING), ())
+        state = self._wal.hard_state
+        self._wal.append(HardState(max(term, state.term), state.vote if term <= state.term else "", state.commit), ())
 
     def close(self) -> None:
         """Releases the lock. Idempotent. Raises StorageError."""
@@ -181,15 +184,20 @@ class RaftStorage:
                 progress(before + done, total)
 
         found = replay(self.path, self._files, self._guard, partial(report, 0))
-        if names and not found.segments:
+        if names and not found.segments and not found.accepts_loss:
+            advice = remedy(self.path, truncated=True)
             raise CorruptionError(
-                f"{self.path} holds snapshots but no log, so it is unknown how this server voted; {remedy(self.path)}"
+                f"{self.path} holds snapshots but no log, so it is unknown how this server voted; {advice}"
             )
         valid, damaged = self._verified(found, snapshots_path, names, partial(report, log_bytes))
         meta = valid[-1][1].meta if valid else None
         recovered = _join(found, meta)
-        recovered.damaged = damaged
+        recovered.damaged, recovered.accepted_loss = damaged, found.accepts_loss
+        if found.accepts_loss:
+            self._remove(log_end.NAME, *([found.stump.name] if found.stump else []))
         self._wal = Wal(self.path, self._files, self._guard, found, segment_bytes)
+        if found.accepts_loss:
+            self._remove(log_end.ACCEPT_LOSS)  # only now: until here, a crash leads to the same start again
         self.snapshots = SnapshotStore(snapshots_path, self._files, self._guard, valid, self._snapshot_installed)
         if meta is not None:
             self._snapshot_installed(meta)
@@ -240,6 +248,14 @@ class RaftStorage:
         if info.meta.index < found.base_index or not _matches_snapshot(found, info.meta):
             raise error
         return [(older, info)], path
+
+    def _remove(self, *names: str) -> None:
+        """Removes those of these files that exist, for good."""
+        with self._guard.final("remove files from", self.path):
+            for name in self._files.names(self.path):
+                if name in names:
+                    self._files.remove(self.path / name)
+            self._files.sync_dir(self.path)
 
     def _remove_temporaries(self, path: Path) -> None:
         """Removes temporary files that a crash has left."""

@@ -15,6 +15,7 @@ from pyconsul.errors import CorruptionError, StorageError
 from pyconsul.raft.messages import NORMAL, NUMBER_MAX, Data, Entry, HardState
 from pyconsul.storage import stored_data
 from pyconsul.storage.files import Files, Guard, read_all
+from pyconsul.storage.log_end import ACCEPT_LOSS, LogEnd, read_log_end
 from pyconsul.storage.segment import (
     CONTINUE,
     ENTRY,
@@ -28,6 +29,7 @@ from pyconsul.storage.segment import (
     UnknownVersion,
     decode_header,
     decode_vote,
+    ends_before_first_commit,
     read_batches,
     was_followed,
     written_bytes,
@@ -47,12 +49,17 @@ class Segment(msgspec.Struct):
     last: int = 0
 
 
-def remedy(root: Path) -> str:
-    """The operator's instructions for a corrupt data directory."""
-    return (
+def remedy(root: Path, truncated: bool = False) -> str:
+    """The operator's instructions for a corrupt data directory. ``truncated``: only the end of the log is lost."""
+    text = (
         f"restore this server: stop it, move the directory {root} away and start it again: "
-        "it gets its data from the leader (a server that is alone needs a backup)"
+        "it gets its data from the leader (a server that is alone needs a backup"
     )
+    if truncated:
+        text += (
+            f"; or it starts with what is left, without its last writes, if you create the file {root / ACCEPT_LOSS}"
+        )
+    return text + ")"
 
 
 def segment_names(names: list[str]) -> list[str]:
@@ -65,11 +72,17 @@ class Replay:
 
     ``entries`` are those after ``base_index``, whose term is ``base_term`` (possibly UNKNOWN). ``sequence`` is the
     number of the next batch and ``end`` its offset in the last segment. ``torn_bytes`` were found after ``end``.
-    ``has_base``: a CONTINUE or RESET frame was seen, so ``base_index`` is valid.
+    ``has_base``: a CONTINUE or RESET frame was seen, so ``base_index`` is valid. ``filled``: the number after the last
+    batch that is not empty. ``known_end``: what ``log-end`` says. ``stump``: a last segment without a usable
+    batch, which is left out with ``accepts_loss``.
     """
 
-    def __init__(self, root: Path, files: Files) -> None:
+    def __init__(self, root: Path, files: Files, accepts_loss: bool = False) -> None:
         self.root = root
+        self.known_end: LogEnd | None = None
+        self.accepts_loss = accepts_loss
+        self.stump: Path | None = None
+        self.filled = 0
         self._files = files
         self.hard_state = HardState()
         self.entries: list[Entry] = []
@@ -82,7 +95,23 @@ class Replay:
         self.torn_bytes = 0
 
     def corruption(self, path: Path, offset: int, reason: str) -> CorruptionError:
-        return CorruptionError(f"{path} is damaged at byte {offset}: {reason}; {remedy(self.root)}")
+        advice = remedy(self.root, truncated=path == self.stump)
+        return CorruptionError(f"{path} is damaged at byte {offset}: {reason}; {advice}")
+
+    def check_end(self, known: LogEnd | None) -> None:
+        """Raises CorruptionError if the log, replayed to its end, lacks batches that were on disk."""
+        self.known_end = known
+        last = self.segments[-1].path if self.segments else None
+        if known is None or self.sequence >= known.batches:
+            return
+        if last is not None and last.name not in known.segments:
+            return  # another log, which an older version has begun in this directory
+        if last is not None and last.name == known.segments[-1]:
+            problem = f"{last} is damaged at byte {self.end}: the log is truncated"
+        else:
+            problem = f"{self.root / known.segments[-1]} is missing, so it is unknown how this server voted"
+        lost = f"batches {self.sequence} to {known.batches - 1} were on disk, and are gone"
+        raise CorruptionError(f"{problem} ({lost}); {remedy(self.root, truncated=True)}")
 
     @property
     def last_index(self) -> int:
@@ -104,6 +133,10 @@ class Replay:
 
     def read(self, path: Path, data: bytes, is_last: bool, progress: Callable[[int], None]) -> None:
         """Replays one segment file. Raises CorruptionError; StorageError when a newer version wrote it."""
+        if is_last and ends_before_first_commit(data):
+            self.stump = path
+            if self.accepts_loss:
+                return
         try:
             header = decode_header(data)
         except UnknownVersion as version:
@@ -126,6 +159,8 @@ class Replay:
             for batch in read_batches(data, header):
                 self._apply(segment, batch)
                 self.sequence = batch.sequence + 1
+                if batch.frames:
+                    self.filled = self.sequence
                 self.end = batch.end
                 if batch.end - reported >= PROGRESS_EVERY_BYTES:
                     reported = batch.end
@@ -228,9 +263,10 @@ def replay(root: Path, files: Files, guard: Guard, progress: Callable[[int], Non
 
     Raises CorruptionError, StorageError.
     """
-    result = Replay(root, files)
     with guard.reading(root):
-        names = segment_names(files.names(root))
+        present = files.names(root)
+    result = Replay(root, files, ACCEPT_LOSS in present)
+    names = segment_names(present)
     done = 0
     for name in names:
         path = root / name
@@ -241,6 +277,8 @@ def replay(root: Path, files: Files, guard: Guard, progress: Callable[[int], Non
         result.read(path, data, name == names[-1], partial(_report, progress, done))
         done += len(data)
         progress(done)
+    if not result.accepts_loss:
+        result.check_end(read_log_end(root, files, guard))
     return result
 
 

@@ -214,6 +214,18 @@ def read_batches(data: bytes, header: SegmentHeader) -> Iterator[Batch]:
         sequence += 1
 
 
+def ends_before_first_commit(data: bytes) -> bool:
+    """Whether a segment was cut or zeroed within its header or its first batch, so that nothing of it is usable."""
+    try:
+        header = decode_header(data)
+    except Damage as damage:
+        return written_bytes(data) < HEADER_BYTES and not isinstance(damage, UnknownVersion)
+    try:
+        return next(read_batches(data, header), None) is None
+    except Damage as damage:
+        return not was_followed(data, header, damage)
+
+
 def was_followed(data: bytes, header: SegmentHeader, damage: Damage) -> bool:
     """Whether the batch that ``damage`` lies in was followed by another one, and had thus been synced.
 

@@ -13,6 +13,7 @@ from pyconsul.errors import DiskFullError
 from pyconsul.raft.messages import NORMAL, Entry, HardState
 from pyconsul.storage import stored_data
 from pyconsul.storage.files import Files, Guard, write_all
+from pyconsul.storage.log_end import LogEnd
 from pyconsul.storage.recovery import TEMPORARY, Replay, Segment, supersede
 from pyconsul.storage.segment import (
     COMMIT_FRAME_BYTES,
@@ -58,6 +59,8 @@ class Wal:
         self._files = files
         self._guard = guard
         self._sequence = found.sequence
+        self._filled = found.filled  # the number after the last batch that is not empty
+        self._known_end = found.known_end
         self._end = found.end
         self._reserved = found.end
         self._reset: tuple[int, int] | None = None  # (index, term)
@@ -82,6 +85,15 @@ class Wal:
         with self._guard.final("sync", self.root):
             self._files.sync_dir(self.root)
         self._protect_last_batch(0)
+        self._record_end()
+
+    def _record_end(self) -> None:
+        """Writes ``log-end``. On a full disk the older one stays, which is still true. Raises StorageError."""
+        end = LogEnd(self._filled, tuple(segment.path.name for segment in self.segments))
+        if end != self._known_end:
+            with contextlib.suppress(DiskFullError):
+                end.write(self.root, self._files, self._guard)
+                self._known_end = end
 
     def _protect_last_batch(self, flags: int) -> None:
         """Appends an empty batch, so that corruption of the previous batch can be distinguished from a torn write.
@@ -178,6 +190,7 @@ class Wal:
         try:
             if self._guard.failed is None:
                 self._protect_last_batch(FLAG_CLOSED)
+                self._record_end()
         finally:
             handle, self._handle = self._handle, CLOSED
             self._files.close(handle)
@@ -207,6 +220,8 @@ class Wal:
             self._files.sync(self._handle)
         self._end += len(batch)
         self._sequence += 1
+        if len(batch) > COMMIT_FRAME_BYTES:
+            self._filled = self._sequence
         if position is not None:
             self._reset_is_written()
 
@@ -250,9 +265,11 @@ class Wal:
         self._handle = handle
         self._end = self._reserved = len(data)
         self._sequence += 1
+        self._filled = self._sequence
         self.segments.append(Segment(path, header))
         if self._reset is not None:
             self._reset_is_written()
+        self._record_end()
 
 
 def create_file(files: Files, guard: Guard, path: Path, data: bytes) -> int:

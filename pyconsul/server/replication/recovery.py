@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from zlib import crc32
 
 from pyconsul.errors import ConfigError, DiskFullError
+from pyconsul.raft.config import encode_configuration
 from pyconsul.raft.messages import Configuration, SnapshotMeta
 from pyconsul.server.replication.apply import apply_entry
 from pyconsul.server.replication.snapshotter import restore_newest
@@ -19,6 +21,9 @@ from pyconsul.storage.peers_file import PeersFile
 from pyconsul.storage.raft_storage import RaftStorage, Recovered
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+
+TERM_GAP = 1000
+"""A recovery skips at least this many terms."""
 
 
 def open_storage(open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str) -> RaftStorage:
@@ -66,6 +71,8 @@ def log_progress(clock: Clock, logger: logging.Logger) -> Callable[[int, int], N
 
 
 def _log_damage(recovered: Recovered, logger: logging.Logger) -> None:
+    if recovered.accepted_loss:
+        logger.warning("found and deleted the file accept-loss: starting with what is left of the log")
     if recovered.torn_bytes:
         logger.warning("removed an incomplete write from the end of the log", extra=pairs(bytes=recovered.torn_bytes))
     if recovered.damaged is not None:
@@ -92,7 +99,18 @@ def _recover(storage: RaftStorage, configuration: Configuration, peers: PeersFil
     if snapshot is not None and snapshot.index == last_index:
         # The snapshot with the old configuration has the same index. Only the newest two are kept: this pushes it out.
         _write(storage, machine, meta)
-    storage.discard_log()  # a server that lags behind would find the old configuration in it
+    # A server that lags behind would find the old configuration in the log.
+    storage.discard_log(_term_after_recovery(max(recovered.hard_state.term, last_term), configuration))
+
+
+def _term_after_recovery(term: int, configuration: Configuration) -> int:
+    """A term well beyond all that the lost majority may have used without this server.
+
+    Otherwise a new leader's entries could have the term of other entries on a server that starts later. Raft would take
+    them for equal, or elect that server. Servers with the same ``peers.json`` usually get the same term, so that a late
+    one deposes no leader; a recovery with another list gets another one.
+    """
+    return (term // TERM_GAP + 2) * TERM_GAP + crc32(encode_configuration(configuration)) % TERM_GAP
 
 
 def _write(storage: RaftStorage, machine: StateMachine, meta: SnapshotMeta) -> None:

@@ -22,7 +22,7 @@ from pyconsul.raft.messages import (
     SnapshotMeta,
 )
 from pyconsul.server.replication.apply import apply_entry
-from pyconsul.server.replication.recovery import open_storage
+from pyconsul.server.replication.recovery import TERM_GAP, open_storage
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
@@ -70,8 +70,8 @@ def recovered(path: Path) -> tuple[SnapshotMeta | None, bytes | None]:
     storage = open_storage(opener(path), LOGGER, "a")
     try:
         assert storage.recovered.entries == []
-        assert storage.recovered.hard_state.term == 2
-        assert storage.recovered.hard_state.vote == "a"
+        assert storage.recovered.hard_state.term >= 2 + TERM_GAP
+        assert storage.recovered.hard_state.vote == ""
         entry = restore_newest(storage, LOGGER).store.kv.get(b"key")
         return storage.recovered.snapshot, None if entry is None else entry.value
     finally:
@@ -180,3 +180,31 @@ def test_what_counts_then_is_this_log_whatever_the_server_forgot(path: Path) -> 
     storage = open_storage(opener(path), LOGGER, "a")
     assert storage.recovered.hard_state.forgotten == NOTHING
     storage.close()
+
+
+def term_after_recovery(folder: Path, term: int, peers: str) -> int:
+    storage = RaftStorage.open(folder)
+    storage.save(HardState(term, "a", 3), entries())
+    storage.close()
+    (folder / "peers.json").write_text(peers)
+    storage = open_storage(opener(folder), LOGGER, "a")
+    storage.close()
+    return storage.recovered.hard_state.term
+
+
+@pytest.mark.parametrize("term", [2, TERM_GAP - 1, TERM_GAP, 7 * TERM_GAP + 5])
+def test_a_recovery_skips_the_terms_that_the_lost_majority_may_have_used(tmp_path: Path, term: int) -> None:
+    assert term + TERM_GAP <= term_after_recovery(tmp_path, term, PEERS) < term + 3 * TERM_GAP
+
+
+def test_the_term_after_a_recovery_is_the_same_for_one_list_of_servers_and_differs_for_another(tmp_path: Path) -> None:
+    first = term_after_recovery(tmp_path / "first", 2, PEERS)
+    assert term_after_recovery(tmp_path / "late", 7, PEERS) == first
+    longer = PEERS.replace("]", ', {"id": "b", "address": "10.0.0.2:8300"}]')
+    assert term_after_recovery(tmp_path / "other", 2, longer) != first
+
+
+def test_a_start_with_what_is_left_of_a_truncated_log_is_logged(path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    (path / "accept-loss").touch()
+    open_storage(opener(path), LOGGER, "a").close()
+    assert "starting with what is left of the log" in caplog.text
