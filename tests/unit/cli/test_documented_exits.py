@@ -1,0 +1,62 @@
+"""Exit codes and refusals that the documentation promises for commands, and that no other test asks for."""
+
+from __future__ import annotations
+
+import base64
+import json
+from pathlib import Path
+
+import pytest
+
+from pyconsul.raft.messages import NORMAL, Entry, HardState
+from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.testing.local_thread import running_local_server
+from pyconsul.testing.processes import run_command
+from tests.unit.cli.conftest import Run
+
+
+def test_debug_wal_exits_with_1_if_the_log_is_damaged(run: Run, tmp_path: Path) -> None:
+    storage = RaftStorage.open(tmp_path / "raft")
+    storage.save(HardState(1), [Entry(1, 1, NORMAL, b"intact")])
+    storage.close()
+    assert run("debug", "wal", str(tmp_path))[0] == 0
+    [segment] = (tmp_path / "raft").glob("*.wal")
+    segment.write_bytes(segment.read_bytes().replace(b"intact", b"broken"))
+    code, out, _ = run("debug", "wal", str(tmp_path))
+    assert code == 1 and f"damaged: {segment}" in out
+
+
+def test_kv_import_stops_at_the_first_error_and_keeps_what_it_has_written(run: Run) -> None:
+    values = {"before": b"x", "large": bytes(600_000), "after": b"x"}
+    export = json.dumps([{"key": key, "value": base64.b64encode(value).decode()} for key, value in values.items()])
+    with running_local_server() as address:
+        environ = {"CONSUL_HTTP_ADDR": address}
+        code, _, err = run("kv", "import", "-", stdin=export.encode(), environ=environ)
+        assert code == 1 and "for key large" in err
+        assert run("kv", "get", "-keys", environ=environ)[1] == "before\n"
+
+
+def test_docker_network_status_exits_with_2_and_names_the_remedy(run: Run, tmp_path: Path) -> None:
+    with running_local_server() as address:
+        sockets = f"-socket={tmp_path / 'plugin'}", f"-engine={tmp_path / 'engine'}"
+        code, out, _ = run("docker-network", "status", *sockets, environ={"CONSUL_HTTP_ADDR": address})
+    assert code == 2 and "The plugin does not run on this host" in out and "systemctl start" in out
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        ('server = true connect { ca_provider = "vault" }', 'unknown CA provider "vault"'),
+        ("server = true auto_encrypt { tls = true }", "auto_encrypt.tls"),
+        ("server = true tls { internal_rpc { verify_incoming = true } }", "VerifyIncoming"),
+        ("server = true tls { internal_rpc { verify_outgoing = true } }", "VerifyOutgoing"),
+    ],
+)
+@pytest.mark.slow
+def test_validate_and_agent_refuse_a_setting_that_cannot_work(run: Run, tmp_path: Path, text: str, why: str) -> None:
+    file = tmp_path / "agent.hcl"
+    file.write_text(f'data_dir = "{tmp_path}" bind_addr = "127.0.0.1" {text}')
+    code, out, err = run("validate", str(file))
+    assert code == 1 and why in out + err
+    ended = run_command("agent", f"-config-file={file}")
+    assert ended.returncode == 1 and why in ended.stdout + ended.stderr
