@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 from pyconsul.errors import ConfigError
-from pyconsul.system.clock import Clock
+from pyconsul.system.clock import Clock, GracePeriod
 from pyconsul.system.descriptors import from_reserve
 from pyconsul.system.oserrors import go_error
 
@@ -36,6 +36,7 @@ class LogFile:
         self._max_bytes = max_bytes if max_bytes > 0 else math.inf
         self._max_seconds = max_seconds if max_seconds > 0 else math.inf
         self._max_files = max_files
+        self._misdated = GracePeriod[Path](clock)
         self.path = ""
         self._handle = -1
         self._bytes = 0
@@ -79,19 +80,27 @@ class LogFile:
         self._prune()
 
     def _prune(self) -> None:
+        """Files that are dated in the future stay for a grace period: they are the newest if the clock is behind."""
         if self._max_files == 0:
             return
         keep = max(self._max_files, 0)
-        old = [path for path in self.files() if path != Path(self.path)]
+        future, past = self._future_and_past()
+        old = [*(self._misdated.overdue(future) if keep else future), *past]
+        old = [path for path in old if path != Path(self.path)]
         for path in old[: max(0, len(old) - keep)]:
             path.unlink(missing_ok=True)
 
     def files(self) -> list[Path]:
         """All files of this log, oldest first. Timestamps in the future, from a wrong clock, sort first."""
+        future, past = self._future_and_past()
+        return future + past
+
+    def _future_and_past(self) -> tuple[list[Path], list[Path]]:
         start, end, now = f"{self._stem}-", self._extension, self._clock.wall() * 1e9 + FUTURE_NS
-        found: list[tuple[bool, int, Path]] = []
+        found: list[tuple[int, Path]] = []
         for path in from_reserve(lambda: list(Path(self._folder or ".").iterdir())):
             middle = path.name.removeprefix(start).removesuffix(end)
             if path.name == f"{start}{middle}{end}" and middle.isdecimal():
-                found.append((int(middle) <= now, int(middle), path))
-        return [path for *_, path in sorted(found)]
+                found.append((int(middle), path))
+        found.sort()
+        return [path for at, path in found if at > now], [path for at, path in found if at <= now]

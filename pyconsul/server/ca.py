@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -19,7 +20,7 @@ from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.server.spiffe import SERVICE, Host, SpiffeId
 from pyconsul.state.fsm.commands import AuthoritySet, TombstoneReap
-from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.clock import Clock, GracePeriod, random_uuid
 from pyconsul.system.log import pairs
 
 if TYPE_CHECKING:
@@ -35,7 +36,7 @@ RENEW_AFTER = 0.9
 CHECK_SECONDS = 3600.0
 """How often the leader checks for roots to rotate or prune."""
 DUE_SECONDS = 3000.0
-"""How long a root must be due before it is rotated: the clock may be wrong for a while after a start."""
+"""How long a root must be due before it is rotated or pruned: the clock may be wrong for a while after a start."""
 
 
 class CaApi(Protocol):
@@ -79,8 +80,10 @@ class CertificateAuthority:
         self._config = normalize_names(config)
         self.eager = bool(config)
         """Whether the first root is created without waiting for a request."""
-        self._due = "", 0.0
-        """The root that is due for rotation, and since when."""
+        self._rotation = GracePeriod[str](clock, DUE_SECONDS)
+        self._pruning = GracePeriod[str](clock, DUE_SECONDS)
+        self._retired_at: dict[str, float] = {}
+        """The monotonic time at which this server retired a root, by its ID: ``Root.retired`` may be too early."""
         self._changing = asyncio.Lock()
 
     @property
@@ -102,7 +105,13 @@ class CertificateAuthority:
             await self._rotate_if_due()
             await self._prune_retired()
 
+        self._reset_grace_periods()
         await Retry(self._logger, "the certificate authority waits").repeat(check, CHECK_SECONDS)
+
+    def _reset_grace_periods(self) -> None:
+        """What this server saw in an earlier term as the leader does not count."""
+        self._rotation.reset()
+        self._pruning.reset()
 
     async def begin(self) -> None:
         async with self._changing:
@@ -119,11 +128,8 @@ class CertificateAuthority:
     async def _rotate_if_due(self) -> None:
         """Rotates a root that is about to expire, or that was created while the clock was wrong."""
         async with self._changing:
-            old, now = self._current, self._clock.monotonic()
-            root_id = old.roots[0].id if old is not None and self._is_due(old) else ""
-            if root_id != self._due[0]:
-                self._due = root_id, now
-            elif old is not None and root_id and now - self._due[1] >= DUE_SECONDS:
+            old = self._current
+            if old is not None and self._rotation.overdue([old.roots[0].id] if self._is_due(old) else []):
                 await self._configure(old.config, force_rotation=True)
                 self._logger.info("the root certificate has been replaced by another one")
 
@@ -196,8 +202,13 @@ class CertificateAuthority:
 
     def _in_use(self, ca: CaState) -> list[Root]:
         """A retired root is kept for two leaf TTLs: after that, none of its leaves is in use."""
-        oldest = self._clock.wall() - 2 * read_settings(ca.config).leaf_seconds
-        return [root for root in ca.roots if not root.retired or root.retired > oldest]
+        kept_s, wall, monotonic = 2 * read_settings(ca.config).leaf_seconds, self._clock.wall(), self._clock.monotonic()
+        unused = self._pruning.overdue(
+            root.id
+            for root in ca.roots
+            if root.retired and min(wall - root.retired, monotonic - self._retired_at.get(root.id, -math.inf)) >= kept_s
+        )
+        return [root for root in ca.roots if root.id not in unused]
 
     async def _prune_retired(self) -> None:
         old = self._current
@@ -208,6 +219,8 @@ class CertificateAuthority:
             await self._write(msgspec.structs.replace(old, roots=roots), old)
 
     async def _write(self, new: CaState, old: CaState | None) -> None:
+        if old is not None and old.roots[0].id != new.roots[0].id:
+            self._retired_at[old.roots[0].id] = self._clock.monotonic()
         if not await self._consensus.write(AuthoritySet(new, old.modify_index if old else 0)):
             raise RetryError("the certificate authority was changed by somebody else meanwhile: try again")
 

@@ -5,10 +5,14 @@ from __future__ import annotations
 import random as _random
 import time as _time
 import uuid
-from collections.abc import Sequence
-from typing import Protocol, TypeVar
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Generic, Protocol, TypeVar
 
 T = TypeVar("T")
+K = TypeVar("K", bound=Hashable)
+
+GRACE_SECONDS = 3600.0
+"""How long the wall clock may be wrong without consequences that cannot be undone."""
 
 
 class Clock(Protocol):
@@ -45,6 +49,28 @@ class SystemClock:
     # No wrappers: these are called for every request.
     monotonic = staticmethod(_time.monotonic)
     wall = staticmethod(_time.time)
+
+
+class GracePeriod(Generic[K]):
+    """Delays what the wall clock says is due, until it has said so at every check for a while of monotonic time.
+
+    Every action that follows from the wall clock and cannot be undone goes through one.
+    """
+
+    def __init__(self, clock: Clock, seconds: float = GRACE_SECONDS) -> None:
+        self._clock = clock
+        self._seconds = seconds
+        self._due_since: dict[K, float] = {}
+
+    def overdue(self, due: Iterable[K]) -> list[K]:
+        """Takes all that is due now, and returns those whose grace period is over. All others are forgotten."""
+        now = self._clock.monotonic()
+        self._due_since = {key: self._due_since.get(key, now) for key in due}
+        return [key for key, since in self._due_since.items() if now - since >= self._seconds]
+
+    def reset(self) -> None:
+        """Call it when the checks resume after a pause, in which the wall clock may have been right."""
+        self._due_since = {}
 
 
 def system_random() -> Random:

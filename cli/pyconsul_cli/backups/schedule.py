@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
+from pyconsul.system.clock import GracePeriod
+
 FORMAT = "consul-%Y%m%dT%H%M%SZ.snap"
 OVERDUE_INTERVALS = 2
 """The number of intervals without a good snapshot after which the check is critical."""
@@ -42,9 +44,12 @@ def is_overdue(good_at: float, interval_s: float, now: float) -> bool:
     return now - good_at > OVERDUE_INTERVALS * interval_s
 
 
-def beyond_retention(names: Iterable[str], retain: int, now: float) -> list[str]:
-    """The oldest snapshots beyond ``retain``; 0 keeps all."""
-    by_age = sorted(
-        snapshot_names(names), key=lambda name: (taken_at(name) or 0) <= now
-    )  # those dated in the future go first
+def beyond_retention(names: Iterable[str], retain: int, newest: str, misdated: GracePeriod[str]) -> list[str]:
+    """The oldest snapshots beyond ``retain``; 0 keeps all. ``newest``: the one that was just taken.
+
+    If others have a later date, either the clock was ahead then, or it is behind now and they are the best ones. They
+    are not counted during their grace period, and go first after it.
+    """
+    found = snapshot_names(names)
+    by_age = [*misdated.overdue(name for name in found if name > newest), *(name for name in found if name <= newest)]
     return by_age[:-retain] if retain else []

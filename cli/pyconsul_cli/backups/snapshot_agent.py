@@ -12,6 +12,7 @@ from pyconsul.client.client import AsyncClient
 from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.times import format_time
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
+from pyconsul.system.clock import GracePeriod, SystemClock
 from pyconsul_cli.backups.save import SavedSnapshot, save_snapshot
 from pyconsul_cli.backups.schedule import (
     OVERDUE_INTERVALS,
@@ -42,6 +43,7 @@ class SnapshotAgent:
         self._context = context
         self._interval_s = interval_s
         self._retain = flags.integer("retain")
+        self._misdated = GracePeriod[str](SystemClock())
         self._lock_key = flags.string("lock-key")
         self._deregister_after = flags.string("deregister-after")
         self._storage: Storage = storage_from_flags(context)
@@ -54,7 +56,7 @@ class SnapshotAgent:
             taken = save_snapshot(self._blocking, self._storage, progress)
         self._log("INFO", f"Saved snapshot: name={taken.name} index={taken.index} size={format_size(taken.size)}")
         try:
-            for name in beyond_retention(self._storage.names(), self._retain, time.time()):
+            for name in beyond_retention(self._storage.names(), self._retain, taken.name, self._misdated):
                 self._storage.delete(name)
                 self._log("INFO", f"Deleted old snapshot: name={name}")
         except CommandError as error:  # the new one is saved

@@ -15,13 +15,11 @@ from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.state.acl import TOKENS, AclTables
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet
-from pyconsul.system.clock import Clock, random_uuid
+from pyconsul.system.clock import Clock, GracePeriod, random_uuid
 from pyconsul.system.log import pairs
 
 REAP_SECONDS = 60.0
 """How often it checks for expired tokens."""
-GRACE_SECONDS = 3600.0
-"""Expired tokens are unusable but not deleted for this long: the clock may be wrong."""
 DELETE_BATCH = 1000
 
 
@@ -44,8 +42,8 @@ class AclDuties:
         self._logger = logger
         self._initial_secret = initial_secret
         self._is_secondary = is_secondary
-        self._expired: dict[str, float] = {}
-        """When each token was first seen expired, by secret."""
+        self._deletion = GracePeriod[str](clock)
+        """Of expired tokens, by secret. They are unusable meanwhile."""
 
     @property
     def _acl(self) -> AclTables:
@@ -97,11 +95,8 @@ class AclDuties:
 
     async def delete_expired(self) -> None:
         """Deletes expired tokens in batches, so that other requests are not delayed."""
-        now = self._clock.monotonic()
         over = self._acl.expired(int(self._clock.wall() * 1e9))
-        found = [token.secret for token in over if token.local or not self._is_secondary]
-        self._expired = {secret: self._expired.get(secret, now) for secret in found}
-        expired = [secret for secret, since in self._expired.items() if now - since >= GRACE_SECONDS]
+        expired = self._deletion.overdue(token.secret for token in over if token.local or not self._is_secondary)
         for at in range(0, len(expired), DELETE_BATCH):
             await self._consensus.write(AclDelete(TOKENS, expired[at : at + DELETE_BATCH]))
         if expired:

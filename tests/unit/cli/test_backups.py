@@ -14,7 +14,9 @@ from typing import ClassVar
 
 import pytest
 
+from pyconsul.system.clock import GRACE_SECONDS, GracePeriod
 from pyconsul.system.pem import use_pem
+from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.memory_server import server
 from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_s
 from pyconsul_cli.backups.storage import Folder
@@ -37,9 +39,18 @@ def test_names_tell_what_is_due_and_what_is_too_much() -> None:
     assert wait_s(names, DAY, 9 * DAY) == wait_s(others, DAY, 0) == 0
     assert wait_s(names, DAY, 2.5 * DAY) == 0.5 * DAY, "one from the future delays nothing"
     assert [is_overdue(DAY, DAY, now * DAY) for now in (1, 2.5, 3.5)] == [False, False, True]
-    assert beyond_retention([*names, *others], 2, 4 * DAY) == [names[1]]
-    assert beyond_retention(names, 0, 4 * DAY) == beyond_retention(names, 3, 4 * DAY) == []
-    assert beyond_retention(names, 2, 2.5 * DAY) == [names[0]], "one from the future is not the newest"
+    grace = GracePeriod[str](SetClock())
+    assert beyond_retention([*names, *others], 2, names[0], grace) == [names[1]]
+    assert beyond_retention(names, 0, names[0], grace) == beyond_retention(names, 3, names[0], grace) == []
+
+
+def test_a_clock_that_is_behind_deletes_no_later_snapshot_before_the_grace_period_is_over() -> None:
+    clock = SetClock()
+    grace = GracePeriod[str](clock)
+    oldest, just_taken, later = (name_at(day * DAY) for day in (1, 2, 3))
+    assert beyond_retention([oldest, just_taken, later], 2, just_taken, grace) == []
+    clock.now += GRACE_SECONDS
+    assert beyond_retention([oldest, just_taken, later], 2, just_taken, grace) == [later]
 
 
 def test_old_snapshots_that_cannot_be_deleted_do_not_spoil_the_new_one(

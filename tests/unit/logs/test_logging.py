@@ -21,6 +21,7 @@ from pyconsul.logs import agent_log as agent_logging
 from pyconsul.logs.agent_log import MONITOR_LINES_MAX, AgentLog
 from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import TRACE, json_line, level_name, parse_level, text_line
+from pyconsul.system.clock import GRACE_SECONDS
 from pyconsul.testing.clocks import SetClock
 
 ROOT = "agent-under-test"
@@ -344,7 +345,7 @@ def test_old_files_go(tmp_path: Path, max_files: int, left: int) -> None:
     assert (tmp_path / "my-not.txt").exists()
 
 
-def test_files_of_a_time_when_the_clock_was_wrong_go_first(tmp_path: Path) -> None:
+def test_log_files_dated_in_the_future_are_deleted_first_after_a_grace_period(tmp_path: Path) -> None:
     for year_ns in (60 * 10**9, 2177452800 * 10**9):
         (tmp_path / f"my-{year_ns}.txt").touch()
     clock = SetClock(1795426244.5)
@@ -352,8 +353,11 @@ def test_files_of_a_time_when_the_clock_was_wrong_go_first(tmp_path: Path) -> No
     for number in range(3):
         file.write(f"{number}\n".encode())
         clock.now += 1
+    assert [path.read_bytes() for path in file.files()] == [b"", b"0\n", b"1\n", b"2\n"], "the clock may be behind"
+    clock.now += GRACE_SECONDS
+    file.write(b"3\n")
     file.close()
-    assert [path.read_bytes() for path in file.files()] == [b"0\n", b"1\n", b"2\n"]
+    assert [path.read_bytes() for path in file.files()] == [b"1\n", b"2\n", b"3\n"]
 
 
 def test_two_files_in_one_instant_have_two_names(tmp_path: Path) -> None:

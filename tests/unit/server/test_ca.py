@@ -100,20 +100,65 @@ async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong
     duty.cancel()
 
 
-async def test_a_retired_root_goes_when_nobody_shows_its_certificates(setting: Setting) -> None:
-    authority, consensus, clock = setting
-    await authority.configure("consul", {"PrivateKeyBits": 384})
-    for days, left in ((5.9, 2), (6.1, 1)):
-        clock.now = NOW + days * DAY
-        duty = asyncio.create_task(authority.lead())
-        fired = asyncio.Event()
-        if left == 1:
-            consensus.store.watches.table("ca", fired.set)
-            await fired.wait()
-        else:
-            await asyncio.sleep(0)
-        duty.cancel()
-        assert len(current(consensus).roots) == left
+class SteppedClock(SetClock):
+    """Its wall clock is wrong by ``error_s``."""
+
+    error_s = 0.0
+
+    def wall(self) -> float:
+        return self.now + self.error_s
+
+
+class Leader:
+    """A CA whose periodic check runs when a test says so."""
+
+    def __init__(self) -> None:
+        self.clock = SteppedClock(NOW)
+        self.consensus = LocalConsensus(self.clock, "n", "", "")
+        self.authority = CertificateAuthority(self.consensus, self.clock, logging.getLogger("test"), "dc1", {})
+
+    async def rotate(self) -> None:
+        await self.authority.begin()
+        await self.authority.configure("consul", {"PrivateKeyBits": 384})
+
+    async def roots_after(self, seconds: float) -> int:
+        self.clock.now += seconds
+        await self.authority._prune_retired()
+        return len(current(self.consensus).roots)
+
+
+async def test_a_retired_root_is_pruned_after_two_leaf_ttls_and_a_grace_period() -> None:
+    leader = Leader()
+    await leader.rotate()
+    assert [await leader.roots_after(seconds) for seconds in (5.9 * DAY, 0.2 * DAY, DUE_SECONDS)] == [2, 2, 1]
+
+
+async def test_a_new_leader_whose_clock_is_briefly_ahead_prunes_no_root() -> None:
+    leader = Leader()
+    await leader.rotate()
+    leader.authority = CertificateAuthority(leader.consensus, leader.clock, logging.getLogger("test"), "dc1", {})
+    for error_s in (40 * DAY, 0, 40 * DAY):
+        leader.clock.error_s = error_s
+        assert await leader.roots_after(DUE_SECONDS) == 2
+
+
+async def test_a_root_that_was_retired_while_the_clock_was_behind_is_kept_for_two_leaf_ttls() -> None:
+    leader = Leader()
+    leader.clock.error_s = -40 * DAY
+    await leader.rotate()
+    leader.clock.error_s = 0
+    assert [await leader.roots_after(days * DAY) for days in (1, 4.9, 0.2, 1)] == [2, 2, 2, 1]
+
+
+async def test_the_grace_period_of_a_root_begins_anew_with_each_term_as_leader() -> None:
+    leader = Leader()
+    await leader.rotate()
+    await leader.roots_after(7 * DAY)
+    leader.clock.now += DUE_SECONDS
+    duty = asyncio.create_task(leader.authority.lead())
+    await asyncio.sleep(0)  # its first check
+    assert await leader.roots_after(0) == 2
+    duty.cancel()
 
 
 @pytest.mark.parametrize(
