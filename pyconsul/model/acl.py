@@ -50,10 +50,15 @@ def _links(ids: Iterable[str]) -> list[dict[str, str]]:
     return [{"ID": id_, "Name": ""} for id_ in ids]
 
 
+def _linked_ids(links: Any) -> list[str]:
+    """Each ID once."""
+    return list(dict.fromkeys(TEXT.read(an_object(as_json(link)).get("ID")) for link in a_list(links)))
+
+
 LINKS = list_of(nested(Field("ID", "id", TEXT), Field("Name", "name", TEXT)))._replace(
     serialize=_links,
     to_msgpack=_links,
-    from_msgpack=lambda value: [TEXT.read(an_object(as_json(link)).get("ID")) for link in a_list(value)],
+    from_msgpack=_linked_ids,
 )
 """The IDs of policies or roles."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any, TypeVar
 
@@ -10,6 +11,7 @@ import msgspec
 
 from pyconsul.acl.identities import node_policy, service_policy
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
+from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
 from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
 from pyconsul.state.journal import Journal
@@ -31,11 +33,15 @@ _EXPIRY_STEP_NS = 60 * 10**9
 
 
 class AclTables:
-    """Policy and role names are case-insensitive."""
+    """Policy and role names are case-insensitive.
+
+    ``pins_repeated_links``: whether the data format is before the fifth, with the rule of ``_check_links``.
+    """
 
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
         self._watches = watches
         self._index_table = index_table
+        self.pins_repeated_links = True
         self.policies: Table[str, Policy] = Table(journal, Policy, _id, name=_name)
         self.roles: Table[str, Role] = Table(journal, Role, _id, name=_name, policy=lambda role: role.policies)
         self.tokens: Table[str, Token] = Table(
@@ -121,15 +127,25 @@ class AclTables:
         elif isinstance(record, BindingRule) and record.auth_method not in self.auth_methods:
             raise ApplyError(f'No such auth method with name "{record.auth_method}"')
         old = table.get(table.key_of(record))
+        self._check_links(table, old)
         record = msgspec.structs.replace(record, create_index=old.create_index if old else index, modify_index=index)
         table.put(record)
         self._bump_index(index, name)
         return record
 
     def delete(self, index: int, name: str, keys: Iterable[str]) -> None:
-        """Deletes records of a table, ignoring missing ones. An auth method cascades to its rules and tokens."""
-        table = self.tables[name]
-        gone = [key for key in keys if table.delete(key) is not None]
+        """Deletes records of a table, ignoring missing ones. An auth method cascades to its rules and tokens.
+
+        Raises ApplyError, perhaps after some of the records.
+        """
+        table = self.tables.get(name)
+        if table is None:
+            raise ApplyError(f"no ACL table is named {quote(name)}")
+        gone = []
+        for key in keys:
+            self._check_links(table, table.get(key))
+            if table.delete(key) is not None:
+                gone.append(key)
         if gone:
             self._bump_index(index, name)
         if table is self.auth_methods:
@@ -150,6 +166,23 @@ class AclTables:
         if any(other.id != record.id for other in table.find("name", record.name.lower())):
             kind = type(record).__name__
             raise ApplyError(f'Invalid {kind}: A {kind} with Name "{record.name}" already exists')
+
+    def _check_links(self, table: Table[str, Any], old: AclRecord | None) -> None:
+        """Refuses to change a record that has a link twice, if no other record of its table has that link.
+
+        Versions before 0.4.0 restored such records from snapshots, and then failed to apply their changes. Their logs
+        must lead to the same state here.
+        """
+        if not self.pins_repeated_links or not isinstance(old, Token | Role):
+            return
+        for index, links in ("policy", old.policies), ("role", old.roles if isinstance(old, Token) else []):
+            if len(set(links)) < len(links) and any(
+                count > 1 and len(table.keys_with(index, link)) == 1 for link, count in Counter(links).items()
+            ):
+                raise ApplyError(
+                    f"this {type(old).__name__.lower()} links to a {index} twice, and cannot be changed before data "
+                    "format 5. To remove the repeated link now, save a snapshot and restore it"
+                )
 
     def _check_ids(self, token: Token) -> None:
         """A UUID is the secret or the accessor of one token only."""

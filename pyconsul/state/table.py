@@ -149,10 +149,11 @@ class Table(Generic[K, V]):
             index = self._indexes[name]
             if old is not None:
                 for value in function(old):
-                    keys = index[value]
-                    keys.discard(key)
-                    if not keys:
-                        del index[value]
+                    keys = index.get(value)
+                    if keys is not None:  # a row may have a value twice
+                        keys.discard(key)
+                        if not keys:
+                            del index[value]
             if new is not None:
                 for value in function(new):
                     index.setdefault(value, set()).add(key)

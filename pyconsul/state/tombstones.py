@@ -34,7 +34,10 @@ class TombstoneView:
 
 
 class Tombstones:
-    """``_by_age`` lists (index, name), oldest first. It may contain names that a later delete has replaced."""
+    """``_by_age`` lists (index, name), oldest first. ``_replaced`` counts, by name, its items that a later delete has
+    replaced. Snapshots omit those, so they must have no effect, even if a restored snapshot has put the indexes out of
+    order.
+    """
 
     row_type = tuple[bytes, int]
 
@@ -42,6 +45,7 @@ class Tombstones:
         self._journal = journal
         self._index_of: SortedMap[int] = SortedMap(int)
         self._by_age: deque[tuple[int, bytes]] = deque()
+        self._replaced: dict[bytes, int] = {}
 
     def __len__(self) -> int:
         return len(self._index_of)
@@ -57,9 +61,12 @@ class Tombstones:
         return self._by_age[0][0] if self._by_age else 0
 
     def add(self, name: bytes, index: int) -> None:
-        """Adds a tombstone. ``index`` must not be smaller than in earlier calls."""
+        """Adds a tombstone. It is not reaped before those of earlier calls, even if its index is smaller."""
+        old = self._index_of.get(name)
         if self._journal.record:
-            self._journal.add(self._undo, name, self._index_of.get(name))
+            self._journal.add(self._undo, name, old)
+        if old is not None:
+            self._replaced[name] = self._replaced.get(name, 0) + 1
         self._index_of.put(name, index)
         self._by_age.append((index, name))
 
@@ -76,12 +83,21 @@ class Tombstones:
     def reap(self, index: int) -> int:
         """Removes all tombstones up to ``index``. Returns how many."""
         dropped = 0
-        while self._by_age and self._by_age[0][0] <= index:
-            at, name = self._by_age.popleft()
-            if self._index_of.get(name) == at:
+        while self._by_age:
+            at, name = self._by_age[0]
+            if name in self._replaced:
+                self._forget_replaced(name)
+            elif at <= index:
                 self._index_of.remove(name, oldest=True)
                 dropped += 1
+            else:
+                break
+            self._by_age.popleft()
         return dropped
+
+    def _forget_replaced(self, name: bytes) -> None:
+        if left := self._replaced.pop(name) - 1:
+            self._replaced[name] = left
 
     def freeze(self) -> TombstoneView:
         return TombstoneView(list(self._by_age), len(self._index_of))
@@ -89,6 +105,7 @@ class Tombstones:
     def load(self, rows: Sequence[tuple[bytes, int]]) -> None:
         self._index_of = SortedMap(int, rows)
         self._by_age = deque((index, name) for name, index in reversed(rows))
+        self._replaced = {}
 
     def extend(self, rows: Iterable[tuple[bytes, int]]) -> None:
         for name, index in rows:
@@ -100,3 +117,4 @@ class Tombstones:
             self._index_of.remove(name)
         else:
             self._index_of.put_back(name, old)
+            self._forget_replaced(name)
