@@ -8,6 +8,7 @@ from functools import partial
 from pyconsul.errors import CallerError, DecodeError, NotLeaderError
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server import rpc_methods
+from pyconsul.server.command_checks import KEY_WRITES, check_command
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.rpc_replies import send_reply
@@ -34,9 +35,15 @@ class ConsensusHandlers:
         consensus, done = self._consensus, partial(send_reply, reply)
         try:
             command = commands.decode(argument)
-        except DecodeError:
+        except (DecodeError, RecursionError):
             done(CallerError("the leader has an older version, which does not know this command", 500))
             return
+        if type(command) not in KEY_WRITES:
+            try:
+                check_command(command)
+            except CallerError as error:
+                done(error)
+                return
         # An older server that is not a Raft peer may encode it in another layout.
         data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
         consensus.propose_for(command, data, done)

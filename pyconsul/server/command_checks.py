@@ -1,0 +1,116 @@
+"""The checks that a command passes before it is logged. Every server stops at an entry that it cannot apply."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache
+from typing import Any, get_args
+
+import msgspec
+
+from pyconsul.codec import go_json
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.formats import FORMAT
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.fsm.state_stream import decode_rows
+from pyconsul.state.store import HISTORY, Store
+from pyconsul.state.table import Part
+
+KEY_WRITES = frozenset({c.KVSet, c.KVCas, c.KVLock, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree})
+"""The commands that need no checks: their fields are bytes, strings and numbers that the API has parsed."""
+
+RESTORED_INDEX_MAX = 2**63 - 1
+"""Later indexes count on from that of a restored snapshot, and must fit into 64 bits."""
+
+DEPTH_MAX = go_json.DEPTH_MAX + 20
+"""The deepest nesting in a command: that of a JSON body, and the records around it. Decoding and comparing recurse, so
+whether they succeed with much deeper values depends on the stack and on the version of Python.
+"""
+
+_TOO_DEEP = f"it is nested more than {DEPTH_MAX} levels deep"
+_SCALARS = frozenset({str, bytes, int, float, bool, type(None)})
+
+
+def as_logged(data: bytes) -> Any:
+    """Decodes and checks an encoded command. Raises CallerError.
+
+    The leader must apply the result, as its followers do: the object that was encoded may differ from it, by an integer
+    for a float or a tuple for a list, or share a dict that changes later.
+    """
+    try:
+        command = c.decode(data)
+    except DecodeError as error:
+        raise _refused(str(error.__cause__)) from error
+    except RecursionError as error:
+        raise _refused(_TOO_DEEP) from error
+    check_command(command)
+    return command
+
+
+def check_command(command: c.Command[Any]) -> None:
+    """Raises CallerError if a server could not apply this decoded command, or not save the state that it leads to."""
+    if type(command) is c.FormatSet and command.number > FORMAT:
+        raise _refused(f"the leader does not read data format {command.number}")
+    if type(command) is c.RestoreEnd and command.index > RESTORED_INDEX_MAX:
+        raise _refused(f"the index of the snapshot is above {RESTORED_INDEX_MAX}")
+    _check_untyped(_restored_rows(command) if type(command) is c.RestorePiece else [command])
+
+
+def _restored_rows(piece: c.RestorePiece) -> list[Any]:
+    """The rows of a piece, if they have untyped fields. Raises CallerError for a piece that is unreadable."""
+    part = _restorable_parts().get(piece.kind)
+    if part is None:
+        raise _refused(f"a restore has no rows of kind {piece.kind}")
+    try:
+        rows = decode_rows(piece.rows, part)
+    except DecodeError as error:
+        raise _refused(str(error)) from error
+    except RecursionError as error:
+        raise _refused(_TOO_DEEP) from error
+    return rows if _is_untyped(part.row_type) else []
+
+
+@cache
+def _restorable_parts() -> dict[int, Part]:
+    """The history of keys begins anew at a restore."""
+    return {kind: part for kind, part in Store().parts.items() if kind != HISTORY}
+
+
+def _check_untyped(values: Sequence[Any]) -> None:
+    """Raises CallerError unless all untyped fields hold scalars, lists and maps, to a limited depth."""
+    for _ in range(DEPTH_MAX):
+        inner: list[Any] = []
+        for value in values:
+            kind = type(value)
+            if kind in _SCALARS:
+                continue
+            if kind is list:
+                inner += value
+            elif kind is dict:
+                inner += (*value, *value.values())
+            elif isinstance(value, msgspec.Struct):
+                for name in _untyped_fields(kind):
+                    inner.append(getattr(value, name))
+            else:
+                raise _refused(f"it has a value of type {kind.__name__}")
+        if not inner:
+            return
+        values = inner
+    raise _refused(_TOO_DEEP)
+
+
+@cache
+def _untyped_fields(record: type[msgspec.Struct]) -> tuple[str, ...]:
+    return tuple(field.name for field in msgspec.structs.fields(record) if _is_untyped(field.type))
+
+
+@cache
+def _is_untyped(kind: Any) -> bool:
+    """Whether ``Any`` occurs anywhere in this type."""
+    if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
+        return bool(_untyped_fields(kind))
+    return kind is Any or any(map(_is_untyped, get_args(kind)))
+
+
+def _refused(why: str) -> CallerError:
+    return CallerError(f"the write cannot be stored: {why}")
