@@ -81,7 +81,7 @@ def _check_untyped(values: Sequence[Any]) -> None:
     for _ in range(DEPTH_MAX):
         inner: list[Any] = []
         for value in values:
-            kind = type(value)
+            kind: Any = type(value)
             if kind in _SCALARS:
                 continue
             if kind is list:
@@ -100,7 +100,7 @@ def _check_untyped(values: Sequence[Any]) -> None:
 
 
 @cache
-def _untyped_fields(record: type[msgspec.Struct]) -> tuple[str, ...]:
+def _untyped_fields(record: Any) -> tuple[str, ...]:
     return tuple(field.name for field in msgspec.structs.fields(record) if _is_untyped(field.type))
 
 
