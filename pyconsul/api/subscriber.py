@@ -113,3 +113,5 @@ class Subscriber(msgspec.Struct, frozen=True):
     index: int
     stream: Stream
     on_end: Callable[[Exception], None]
+    timeline: str | None = None
+    """That of ``index`` (state/timeline.py). Empty: it does not know it. None: it takes no notice of timelines."""

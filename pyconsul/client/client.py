@@ -110,10 +110,11 @@ class AsyncClient:
 
     def follow(
         self, kv: str | Sequence[str] = (), services: str | Sequence[str] = (), *, index: int = 0, stale: bool = False,
-        addresses: str | Sequence[str] = (),
+        addresses: str | Sequence[str] = (), timeline: str = "",
     ) -> AsyncGenerator[StreamEvent, None]:  # fmt: skip
         """Yields the keys with the prefixes ``kv`` and the instances of ``services``, then every change, in order and
-        once. With ``index``, it yields only the changes after that index, or else a reset.
+        once. With ``index``, it yields only the changes after that index, or else a reset. Give the ``timeline`` of
+        the same event, too: then the index of a cluster that was rebuilt or recovered since is not taken for its own.
 
         Once connected, it reconnects and resumes through outages of any length, and the logger ``pyconsul`` warns.
         ``addresses``: further agents of the datacenter to change to, with the same token and TLS settings. ``stale``:
@@ -125,7 +126,8 @@ class AsyncClient:
             raise ValueError('name what to follow: kv="app/", services="web", or kv="" for all keys')
         for address in _several(addresses):
             Settings(address)  # a wrong one fails now, not in an outage
-        return self._streams.follow([*query, *([("stale", "")] if stale else [])], index, event_of, _several(addresses))
+        query += [("stale", "")] if stale else []
+        return self._streams.follow(query, index, event_of, _several(addresses), timeline)
 
     async def fire(self, event: str, payload: Value = b"") -> None:
         """Sends a user event to all agents."""

@@ -6,6 +6,7 @@ import json
 import math
 import random
 from collections.abc import AsyncGenerator, Callable, Sequence
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from pyconsul.client.http.client import Answer
@@ -15,7 +16,8 @@ from pyconsul.client.remedies import with_notes
 from pyconsul.client.requests import MISSING, PAUSE_FIRST_S, PAUSE_MAX_S, Requests, is_retryable, status_error
 from pyconsul.client.services import Instance, instance_of
 from pyconsul.client.sse import Message, Parser
-from pyconsul.client.transport import Call, Query, Stream
+from pyconsul.client.transport import Query, Stream
+from pyconsul.codec.timeline import NO_TIMELINE
 
 T = TypeVar("T")
 Decode = Callable[[str, dict[str, Any]], T]
@@ -24,7 +26,7 @@ Decode = Callable[[str, dict[str, Any]], T]
 SILENCE_S = 25.0
 """Agents send a heartbeat every 10 s. A connection that is silent for this long counts as lost."""
 EVENT_STREAM = "text/event-stream"
-KINDS = (b"snapshot", b"end-of-snapshot", b"change", b"reset")
+KINDS = (b"snapshot", b"end-of-snapshot", b"change", b"reset", b"timeline")
 NO_STREAM = (
     b"this agent or its server, Consul or an older pyconsul, has no /v1/stream. Upgrade it, or use a watch, which "
     b"may skip values"
@@ -40,14 +42,7 @@ class InstanceChange(NamedTuple):
     instance: Instance | None
 
 
-class StreamEvent(NamedTuple):
-    """An event of ``follow``. ``kind``: ``snapshot`` (a part of the current state), ``end-of-snapshot``, ``change``
-    (one write or transaction), or ``reset`` (discard all you have, for this ``reason``; a snapshot follows).
-
-    ``index``: where a later ``follow`` can continue; 0 until a snapshot is complete. Apply ``keys`` and
-    ``instances`` in their order.
-    """
-
+class _EventFields(NamedTuple):
     kind: str
     index: int  # type: ignore[assignment]  # hides the method of tuples
     keys: list[Change]
@@ -55,8 +50,20 @@ class StreamEvent(NamedTuple):
     reason: str = ""
 
 
+class StreamEvent(_EventFields):
+    """An event of ``follow``. ``kind``: ``snapshot`` (a part of the current state), ``end-of-snapshot``, ``change``
+    (one write or transaction), or ``reset`` (discard all you have, for this ``reason``; a snapshot follows).
+
+    ``index`` and the attribute ``timeline``: where a later ``follow`` can continue; 0 and empty until a snapshot is
+    complete. Apply ``keys`` and ``instances`` in their order.
+    """
+
+    timeline: str = ""  # no item of the tuple: programs unpack it
+
+
 def event_of(kind: str, data: dict[str, Any]) -> StreamEvent:
     event = StreamEvent(kind, index_of(kind, data), [], [], data.get("Reason", ""))
+    event.timeline = data.get("Timeline", "")
     for change in data.get("Changes") or ():
         put = change["Op"] == "put"
         if not put and change["Op"] != "delete":
@@ -91,6 +98,44 @@ def decoded(message: Message, decode: Decode[T]) -> T | None:
         raise AnswerError(f"the stream has a malformed {kind} event: {error!r}") from error
 
 
+class _Position:
+    """Where a stream resumes. ``last_id``: empty before the first event. ``timeline``: empty while it is not known."""
+
+    def __init__(self, index: int, timeline: str) -> None:
+        self.last_id = str(index) if index else ""
+        self.timeline = timeline
+
+    def accepts(self, first: Message) -> bool:
+        """Checks the first message of a response. If it is False, the next request asks for a reset.
+
+        A server that knows timelines begins a resumed stream with its own. An older one accepts any index, although
+        it cannot belong to a cluster with a timeline.
+        """
+        if self.last_id not in ("", "0") and first.event not in (b"timeline", b"reset", b"end"):
+            if self.timeline not in ("", NO_TIMELINE):
+                self.last_id = "0"
+                return False
+            self.timeline = NO_TIMELINE
+        return True
+
+    def advance(self, message: Message, decode: Decode[T]) -> T | None:
+        """The message's event, if it is one for the caller. Raises StatusError for ``end``, and AnswerError."""
+        event = decoded(message, partial(self._decode, decode))
+        if message.id is not None:
+            self.last_id = message.id.decode()
+        return event
+
+    def _decode(self, decode: Decode[T], kind: str, data: dict[str, Any]) -> T | None:
+        if kind in ("end-of-snapshot", "timeline"):
+            timeline = data.get("Timeline", NO_TIMELINE)
+            if not (timeline.isascii() and timeline):
+                raise ValueError(f"invalid timeline {timeline[:40]!r}")
+            self.timeline = timeline
+        if kind in ("end-of-snapshot", "change"):
+            data["Timeline"] = self.timeline
+        return None if kind == "timeline" else decode(kind, data)
+
+
 class Streams:
     """The streams of one client."""
 
@@ -106,33 +151,35 @@ class Streams:
             stream.abort()
 
     def follow(
-        self, query: Query, index: int, decode: Decode[T], addresses: Sequence[str] = ()
+        self, query: Query, index: int, decode: Decode[T], addresses: Sequence[str] = (), timeline: str = ""
     ) -> AsyncGenerator[T, None]:
-        """``addresses``: of further agents, beside the transport's own."""
+        """``addresses``: of further agents, beside the transport's own. ``timeline``: that of ``index``, if known."""
         closings = self._closings
-        call = self._requests.call("GET", "/v1/stream", query)
-        return self._events(call, str(index) if index else "", decode, addresses, lambda: self._closings != closings)
+        return self._events(query, _Position(index, timeline), decode, addresses, lambda: self._closings != closings)
 
     async def _events(
-        self, call: Call, last_id: str, decode: Decode[T], addresses: Sequence[str], closed: Callable[[], bool]
+        self, query: Query, position: _Position, decode: Decode[T], addresses: Sequence[str], closed: Callable[[], bool]
     ) -> AsyncGenerator[T, None]:
         retry = _Retry(self._requests, ["", *addresses])
         while not closed():
             try:
-                headers = [("Accept", EVENT_STREAM), *([("Last-Event-ID", last_id)] if last_id else [])]
+                call = self._requests.call("GET", "/v1/stream", [*query, ("timeline", position.timeline)])
+                last_id = [("Last-Event-ID", position.last_id)] if position.last_id else []
+                headers = [("Accept", EVENT_STREAM), *last_id]
                 stream = await self._requests.transport.open(call, headers, retry.address, SILENCE_S)
                 self._open.add(stream)
                 try:
                     _require_events(stream.head)
                     retry.connected(stream.url)
-                    parser = Parser()
+                    parser, is_first = Parser(), True
                     while not closed() and (chunk := await stream.read()) is not None:
                         for message in parser.feed(chunk):
                             if closed():
                                 return
-                            event = decoded(message, decode)
-                            last_id = last_id if message.id is None else message.id.decode()
-                            if event is not None:
+                            if is_first and not position.accepts(message):
+                                raise RequestError(f'Get "{stream.url}": this is another cluster', sent=True)
+                            is_first = False
+                            if (event := position.advance(message, decode)) is not None:
                                 yield event
                     raise RequestError(f'Get "{stream.url}": the agent ended the stream', sent=True)
                 finally:

@@ -122,6 +122,12 @@ class FormatGate:
         """The data format that all servers read."""
         return min((self.format_of(each.id) for each in self._raft.core.configuration.servers), default=FORMAT)
 
+    def oldest_if_known(self) -> int | None:
+        """As ``oldest``, but None while gossip has not told of one of the other servers."""
+        core = self._raft.core
+        is_known = all(each.id == core.id or each.id in self._servers for each in core.configuration.servers)
+        return self.oldest() if is_known else None
+
     def refresh(self) -> None:
         """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft

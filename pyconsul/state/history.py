@@ -17,6 +17,7 @@ from pyconsul.model.kv import KVEntry
 from pyconsul.state import history_rows
 from pyconsul.state.history_pages import (
     PAGE_BYTES,
+    VALUE_MAX,
     DeletedTree,
     Page,
     Segment,
@@ -50,6 +51,8 @@ PAGES_AT_ONCE = 4
 """Pages that are compressed or purged in one step, one to three milliseconds each."""
 SKIPPED_AT_ONCE = 500
 """Pages whose summary a sweep looks at in one step."""
+COALESCED_KEYS_MAX = 16_384
+"""The keys for which ``keeps`` knows exactly which values were coalesced away."""
 
 
 class TreeDelete:
@@ -76,6 +79,8 @@ class History:
     def __init__(self) -> None:
         self.stores_gaps = False
         """Whether the data format has a place for them."""
+        self.rewind_ms_max = FOREVER
+        """A change that is stamped this much before the last one is not rapid: the clock was set back. By format."""
         self.forgotten_up_to = 0
         """The largest index up to which anything was forgotten. It is not saved."""
         self.clear()
@@ -105,6 +110,10 @@ class History:
         """The current command has added to ``pages``."""
         self._closed_bytes = 0
         self._open_bytes = 0
+        self._coalesced: dict[bytes, int] = {}
+        """By key, the modify index of the last value that was coalesced away; the newest last. It is not saved."""
+        self._coalesced_up_to = 0
+        """The same for all keys that had to leave ``_coalesced``."""
 
     @property
     def size(self) -> int:
@@ -116,6 +125,16 @@ class History:
         self.clear()
         self.on, self.since, self.since_at, self.now = True, index, at, at
         self.exclude(index, at, excluded)
+
+    def keeps(self, entry: KVEntry) -> bool:
+        """Whether it is certain to have the value of an entry that was written since ``load``, and replaced since."""
+        key, index = entry.key, entry.modify_index
+        return (
+            self.on
+            and len(entry.value) <= VALUE_MAX
+            and index > max(self.since, self.forgotten_up_to, self._coalesced.get(key, self._coalesced_up_to))
+            and not any(index <= gap.up_to and key.startswith(gap.prefix) for gap in self.gaps)
+        )
 
     # Changes
 
@@ -142,14 +161,17 @@ class History:
             if excluded and key.startswith(excluded):
                 continue
             last = opened.get(key)
+            is_rapid = False
             if last is not None:
                 if last.index == index:  # a transaction has changed it twice
                     last.gone = new is None
+                    self._note_coalesced(old)
                     continue
+                is_rapid = -self.rewind_ms_max < at - last.at < QUICK_MS
                 if (
                     last.pace >= PACE_MAX
                     and (new is not None or old.create_index >= last.first_index)  # type: ignore[union-attr]
-                    and (at - last.at < QUICK_MS or (old is not None and old.session))
+                    and (is_rapid or (old is not None and old.session))
                     and at - last.first_at < RUN_MS
                 ):
                     last.index = index
@@ -157,14 +179,25 @@ class History:
                     last.by = by
                     last.count += 1
                     last.gone = new is None
+                    self._note_coalesced(old)
                     if new is None and last.size < 0 and last.pace == LOCK_PACE:
                         self._remove_open(last)  # a lock key that was created and deleted again
                     continue
-            self._add(key, last, change_of(old, key, index, at, by, _pace(last, at, old, new), new is None))
+            pace = _pace(last if is_rapid else None, old, new)
+            self._add(key, last, change_of(old, key, index, at, by, pace, new is None))
         self.notes.clear()
         if self._is_sealed:
             self._is_sealed = False
             self._pack()
+
+    def _note_coalesced(self, old: KVEntry | None) -> None:
+        if old is not None and old.value:
+            coalesced = self._coalesced
+            coalesced.pop(old.key, None)
+            coalesced[old.key] = old.modify_index
+            if len(coalesced) > COALESCED_KEYS_MAX:
+                oldest = list(islice(coalesced, len(coalesced) // 4))
+                self._coalesced_up_to = max(self._coalesced_up_to, *map(coalesced.pop, oldest))
 
     def _add(self, key: bytes, last: Change | None, change: Change) -> None:
         if last is not None:
@@ -402,7 +435,8 @@ def is_small(entries: Slice[KVEntry]) -> bool:
     )
 
 
-def _pace(last: Change | None, at: int, old: KVEntry | None, new: KVEntry | None) -> int:
+def _pace(last: Change | None, old: KVEntry | None, new: KVEntry | None) -> int:
+    """``last``: the change of the key that this one follows rapidly, if any."""
     if (old is not None and old.session) or (new is not None and new.session):
         return LOCK_PACE
-    return min(last.pace + 1, PACE_MAX) if last is not None and at - last.at < QUICK_MS else 1
+    return min(last.pace + 1, PACE_MAX) if last is not None else 1

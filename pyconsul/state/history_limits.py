@@ -18,13 +18,23 @@ PAGES_READ_MAX = 2
 """Per check, of the pages that hold both expired and newer changes."""
 
 
-def expired(history: History, oldest_at: int) -> Gap | None:
-    """The changes before this time, if there are any."""
+def expired(history: History, oldest_at: int, now: int, index_max: int) -> Gap | None:
+    """The changes before the time ``oldest_at`` and up to ``index_max``, if there are any.
+
+    A wrong clock may have stamped some. So none counts that follows a change which has not expired, unless the time of
+    that one is after ``now``.
+    """
+    if oldest_at <= history.since_at <= now:
+        return None
     partly = (each for each in history.pages if each.oldest_at < oldest_at <= each.at and each.oldest > history.since)
     read = (next(each.batches(), []) for each in nsmallest(PAGES_READ_MAX, partly, key=attrgetter("oldest")))
     changes: Iterable[Segment | Change] = chain(history.pages, history.closed, history.open.values(), *read)
-    old = [(each.index, each.at) for each in changes if each.at < oldest_at and each.index > history.since]
-    old += [(gap.up_to, gap.at) for gap in history.gaps if gap.at < oldest_at]
+    stamps = [(each.index, each.at) for each in changes if each.index > history.since]
+    stamps += [(gap.up_to, gap.at) for gap in history.gaps]
+    kept = [index for index, at in stamps if oldest_at <= at <= now]
+    kept += [page.oldest for page in history.pages if oldest_at <= page.oldest_at <= now]
+    end = min([index_max + 1, *kept])
+    old = [(index, at) for index, at in stamps if at < oldest_at and index < end]
     return Gap(b"", *max(old), DROPPED) if old else None
 
 

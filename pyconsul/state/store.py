@@ -11,7 +11,8 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.errors import ApplyError
-from pyconsul.formats import FIRST, FOURTH, SECOND
+from pyconsul.formats import FIFTH, FIRST, FOURTH, SECOND
+from pyconsul.model.history import FOREVER
 from pyconsul.model.txn import TxnOp, TxnResult
 from pyconsul.state import txn
 from pyconsul.state.acl import AclTables
@@ -22,7 +23,7 @@ from pyconsul.state.config_entries import ConfigEntries
 from pyconsul.state.effects import Effect, RestoreAborted, StateReplaced
 from pyconsul.state.first_release import FirstReleaseRegistration, FirstReleaseRunner
 from pyconsul.state.foreign import ForeignRecords
-from pyconsul.state.history import History
+from pyconsul.state.history import QUICK_MS, History
 from pyconsul.state.journal import Journal
 from pyconsul.state.kv import KVTable
 from pyconsul.state.locks import Locks
@@ -30,6 +31,7 @@ from pyconsul.state.prepared_queries import PreparedQueries
 from pyconsul.state.registration import Registration
 from pyconsul.state.sessions import SessionTable
 from pyconsul.state.table import IndexTable, Part
+from pyconsul.state.timeline import RECOVERED, Timeline
 from pyconsul.state.watch import Watches
 
 T = TypeVar("T")
@@ -38,7 +40,7 @@ KEYS, TOMBSTONES, SESSIONS, NODES, SERVICES, CHECKS, COORDINATES, INDEX_TABLE, A
 CA, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIGN, PREPARED_QUERIES = (
     16, 17, 18, 19, 20, 21, 22, 23, 24
 )  # fmt: skip
-HISTORY = 32
+HISTORY, TIMELINE = 32, 33
 """The parts of the state, by their row kinds in snapshots. Never reuse a number; 0 and 1 are reserved."""
 
 SHIFT = "shift of the log"
@@ -67,6 +69,7 @@ class Store:
     - ``format``: the current data format (formats.py). It determines the semantics of log entries.
     - ``epoch``: a new object whenever a snapshot has replaced the whole state.
     - ``first_index``: the state index at which that happened. Smaller indexes may belong to another state.
+    - ``timeline``: the replicated identity of the states that indexes refer to.
     - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
     - ``restoring``: the state that a restore is building. ``successor``: the store that replaces this one.
     """
@@ -99,6 +102,7 @@ class Store:
         self.successor: Store | None = None
         self._reads = self._txn = txn.Runner(self.kv, self.locks, self.catalog, self.registration)
         self.foreign = ForeignRecords()
+        self.timeline = Timeline()
         self.parts: dict[int, Part] = {
             INDEX_TABLE: self.index_table,
             AUTOPILOT: self.autopilot,
@@ -119,6 +123,7 @@ class Store:
             TOMBSTONES: self.kv.tombstones,
             KEYS: self.kv,
             HISTORY: self.history,
+            TIMELINE: self.timeline,
         }
         """What snapshots hold, in their order."""
 
@@ -131,6 +136,7 @@ class Store:
         """Switches the log and the state to this data format."""
         self.format = number
         self.history.stores_gaps = number >= FOURTH
+        self.history.rewind_ms_max = QUICK_MS if number >= FIFTH else FOREVER
         is_first = number == FIRST
         self.registration = (FirstReleaseRegistration if is_first else Registration)(self.catalog, self.sessions)
         self._txn = (FirstReleaseRunner if is_first else txn.Runner)(
@@ -193,6 +199,11 @@ class Store:
         self.effects.clear()
         self.watches.fire_all()
 
+    def end_timeline(self) -> None:
+        """For a recovery by ``peers.json``: the indexes after this one may have meant something else before."""
+        if self.format >= FIFTH:
+            self.timeline.set(RECOVERED)
+
     def abort_restore(self) -> None:
         if self.restoring is not None:
             self.effects.append(RestoreAborted(self.restoring.store))
@@ -215,6 +226,7 @@ class PendingRestore:
         store.index_table.set(SHIFT, store.shift)
         store.first_index = store.state_index
         store.use_format(before.format)
+        store.timeline.load([(self.id, 0)] if store.format >= FIFTH else [])
         store.kv.stored_index = key_index
         store.effects.append(StateReplaced(before))
         return store

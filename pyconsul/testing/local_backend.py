@@ -85,6 +85,7 @@ class LocalConsensus:
         self.machine = StateMachine(Store())
         self.machine.store.use_format(FORMAT)
         self.machine.store.history.begin(0, int(clock.wall() * 1000))
+        self.machine.store.timeline.set(random_uuid())
         self.timers = SessionTimers()
         self.lock_delays = LockDelays()
         self._clock = clock

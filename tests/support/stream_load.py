@@ -28,8 +28,6 @@ from tests.support.stream_history import MARKERS, Line, View
 PREFIX, SERVICE, NODE = "stream/", "streamed", "external"
 PATH = f"/v1/stream?kv={PREFIX}&service={SERVICE}"
 INSTANCE = "instance:"
-SHARED = [*(f"{PREFIX}shared/{number}" for number in range(4)), f"{INSTANCE}one", f"{INSTANCE}two"]
-"""What all writers put and delete."""
 WRITERS = 2
 SILENCE_S = 15.0
 """Longer than from one heartbeat to the next."""
@@ -37,6 +35,11 @@ FAILURES = (OSError, http.client.HTTPException)
 LOADED = re.compile(r"restored snapshot: index=(\d+)")
 
 now = history.CLOCK.monotonic
+
+
+def shared_names(write: int) -> list[str]:
+    """What all writers put and delete. A key takes at most eight writes: coalesced ones would reset followers."""
+    return [*(f"{PREFIX}shared/{write // 8}/{number}" for number in range(4)), f"{INSTANCE}one", f"{INSTANCE}two"]
 
 
 class Address(NamedTuple):
@@ -155,7 +158,7 @@ class StreamLoad:
     def _write(self, servers: Sequence[Address]) -> Line:
         """Mostly a transaction on keys and instances, sometimes a plain PUT."""
         id_ = f"{next(self._ids):06}"
-        names = self.chance.sample(SHARED, self.chance.randrange(5))
+        names = self.chance.sample(shared_names(int(id_)), self.chance.randrange(5))
         put, delete = [MARKERS + id_, *names[::2]], names[1::2]
         line: Line = {"kind": "write", "id": id_, "put": put, "delete": delete, "called": now()}
         self.lines.append(line)

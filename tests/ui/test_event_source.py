@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -9,6 +11,7 @@ from typing import Any
 import pytest
 
 from pyconsul.testing.processes import whole_cluster
+from tests.support.paths import ROOT
 from tests.ui.site_under_test import WAIT_MS
 
 pytestmark = pytest.mark.slow
@@ -41,3 +44,25 @@ def test_it_resumes_after_the_agent_has_restarted(browser: Any, tmp_path: Path) 
         page.wait_for_function("() => seen.length >= 4")
         expected = [["snapshot", "app/a"], ["end-of-snapshot"], ["change", "app/b"], ["change", "app/c"]]
         assert page.evaluate("seen") == expected
+
+
+def test_the_example_of_the_reference_is_reset_by_a_rebuilt_cluster(browser: Any, tmp_path: Path) -> None:
+    [example] = re.findall(r"```js\n(function follow.*?)```", (ROOT / "docs/reference/http-api.md").read_text(), re.S)
+    with whole_cluster(tmp_path, 1) as cluster, closing(browser.new_page()) as page:
+        agent = cluster.agents[0]
+        page.set_default_timeout(WAIT_MS)
+        page.goto(f"{agent.http_url}/v1/status/leader")
+        page.evaluate(f"() => {{ window.seen = []; {example} follow((name, data) => seen.push([name, data])); }}")
+        page.wait_for_function("() => seen.length >= 1")
+        agent.kv_put("app/a", b"")
+        page.wait_for_function("() => seen.length >= 2")
+
+        agent.kill9()
+        shutil.rmtree(agent.data_dir / "raft")
+        agent.start()
+        page.wait_for_function("() => seen.length >= 4")
+        agent.kv_put("app/b", b"")
+        page.wait_for_function("() => seen.length >= 5")
+        seen = page.evaluate("seen")
+        assert [name for name, _ in seen] == ["end-of-snapshot", "change", "reset", "end-of-snapshot", "change"]
+        assert "rebuilt" in seen[2][1]["Reason"]

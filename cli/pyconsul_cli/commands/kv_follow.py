@@ -15,7 +15,7 @@ from typing import Any
 from pyconsul.client.requests import Requests
 from pyconsul.client.streams import Streams, event_of, index_of
 from pyconsul.client.threads import ThreadTransport, run
-from pyconsul.codec.go_flags import UINT, Flag
+from pyconsul.codec.go_flags import STRING, UINT, Flag
 from pyconsul.codec.quote import quote, visible
 from pyconsul_cli.command import FORMAT_FLAG, Command, Context, failing, to_bytes
 from pyconsul_cli.signals import on_end_signals
@@ -28,7 +28,8 @@ def follow(context: Context) -> int:
     streams = Streams(Requests(ThreadTransport(lambda: client), retry_s=0, tell=lambda text: context.log("WARN", text)))
 
     async def print_events() -> None:
-        async with aclosing(streams.follow(query, context.flags.integer("index"), lines_of)) as events:
+        index, timeline = context.flags.integer("index"), context.flags.string("timeline")
+        async with aclosing(streams.follow(query, index, lines_of, timeline=timeline)) as events:
             _on_closed_pipe(context.io.stdout.fileno(), streams.close)
             async for lines in events:
                 context.write(to_bytes("".join(f"{line}\n" for line in lines)))
@@ -59,6 +60,8 @@ def _on_closed_pipe(descriptor: int, callback: Callable[[], None]) -> None:
 
 def _json_lines(kind: str, data: dict[str, Any]) -> list[str]:
     head = {"Event": kind, "Index": index_of(kind, data)}
+    if "Timeline" in data:
+        head["Timeline"] = data["Timeline"]
     rows = data.get("Changes", [{"Reason": data["Reason"]} if kind == "reset" else {}])
     return [json.dumps(head | row, separators=(",", ":")) for row in rows]
 
@@ -90,13 +93,15 @@ COMMANDS = {
         flags=(
             FORMAT_FLAG,
             Flag("index", UINT, "Print only the changes after this index, or else a reset.", 0),
+            Flag("timeline", STRING, "The Timeline of that index in -format=json. A rebuilt cluster then resets.", ""),
         ),
         about="Prints the keys that begin with a PREFIX, or all keys, and then every put and delete as it happens, in "
         "order. Ctrl-C ends it. If it loses the agent, it says so on stderr, reconnects, and goes on where it was.\n\n"
         'Each line begins with an index: "INDEX put KEY VALUE" or "INDEX delete KEY". The changes of a transaction '
         'share one. The keys that exist come first, with the index 0, up to "INDEX end-of-snapshot". "0 reset REASON" '
         "means that changes were missed, and that all keys follow again. Keys and values that are not plain text are "
-        "quoted. With -format=json, each line is an object with Event, Index, Op and KV, whose Value is in base64.",
+        "quoted. With -format=json, each line is an object with Event, Index, Timeline, Op and KV, whose Value is in "
+        "base64.",
         examples=("kv follow app/", "kv follow -format=json -index=1042 app/ db/"),
         flags_anywhere=True,
     )

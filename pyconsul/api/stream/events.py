@@ -6,6 +6,7 @@ from collections.abc import Hashable, Iterable
 
 from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.codec import json
+from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.codec.utf8 import to_text
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry, serialize_entry
@@ -22,6 +23,11 @@ _CHANGES = b'event: %b\nid: %d\ndata: {"Index":%d,"Changes":[%b]}\n\n'
 def heartbeat_at(index: int) -> bytes:
     """An ID without data is no event, but is what a client resumes from."""
     return b": heartbeat\nid: %d\n\n" % index
+
+
+def position(name: bytes, index: int, timeline: str) -> bytes:
+    """An event that says from where a client can resume."""
+    return b"event: %b\nid: %d\ndata: %b\n\n" % (name, index, json.encode({"Index": index, "Timeline": timeline}))
 
 
 def reset(reason: str) -> bytes:
@@ -63,8 +69,8 @@ class ServerSentEvents:
         puts = json.encode([{"Op": "put", "KV": serialize_entry(entry)} for entry in entries])
         return self.snapshot(index, [puts[1:-1]])
 
-    def end_of_snapshot(self, index: int) -> bytes:
-        return b'event: end-of-snapshot\nid: %d\ndata: {"Index":%d}\n\n' % (index, index)
+    def end_of_snapshot(self, index: int, timeline: str = NO_TIMELINE) -> bytes:
+        return position(b"end-of-snapshot", index, timeline)
 
 
 SSE = ServerSentEvents()

@@ -51,9 +51,10 @@ class ChangeStream:
         call, api, subject = self._call, self._call.api, _subject(self._call)
         assert api.subscribe is not None
         index, reset = self._index or 0, events.reset(INTERRUPTED) if self._index == 0 else b""
+        timeline = call.query.get("timeline") if "timeline" in call.query else None
         while not self._is_stopping:
             stream = self._stream = BufferedStream()
-            subscriber = Subscriber(subject, events.SSE, call.effective_token, index, stream, stream.end)
+            subscriber = Subscriber(subject, events.SSE, call.effective_token, index, stream, stream.end, timeline)
             subscription = self._subscription = api.subscribe(subscriber, LogSubscription)
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
@@ -132,8 +133,9 @@ def _last_index(call: Call) -> int | None:
 async def stream(call: Call) -> StreamedResponse:
     index, consensus = _last_index(call), call.api.consensus
     await consensus.read(call.options.mode)
-    if index and index > consensus.store.state_index:  # the previous server was ahead of this one
-        await consensus.read(ReadMode.CONSISTENT)
+    store, timeline = consensus.store, call.query.get("timeline")
+    if index and (index > store.state_index or (timeline and not store.timeline.includes(timeline, index))):
+        await consensus.read(ReadMode.CONSISTENT)  # the previous server may have been ahead of this one
     changes = ChangeStream(call, index)
     return StreamedResponse(head=HEAD, pieces=changes.pieces(), hurry=changes.stop)
 
@@ -147,6 +149,7 @@ class StreamRead(Read):
             "kv": (TEXTS, "A prefix of keys; empty for all keys"),
             "service": (TEXTS, "Name of a service"),
             "index": (NUMBER, "Resume after this index, without a snapshot"),
+            "timeline": (TEXT, "The timeline of that index, or empty to learn it; another one gives a reset"),
         }
     )
     headers = MappingProxyType({"Last-Event-ID": (NUMBER, "As index, and takes precedence")})
@@ -159,7 +162,7 @@ ROUTES = (
             stream,
             "Keys and service instances, then each change in log order, as Server-Sent Events",
             "key:read service:read node:read",
-            "kv service index",
+            "kv service index timeline",
             TEXT,
             guard=lambda call: _subject(call).authorize(call.access),
             check=_check,

@@ -13,7 +13,7 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.catalog.subjects import visible_instance
 from pyconsul.api.publisher import EVENTS_PER_STEP, PERMISSIONS_CHANGED, STATE_REPLACED, Publisher, Subscription
-from pyconsul.api.stream.events import HEARTBEAT, SSE, Item, heartbeat_at
+from pyconsul.api.stream.events import HEARTBEAT, SSE, Item, heartbeat_at, position
 from pyconsul.api.subscriber import ResetError, Subscriber
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry
@@ -25,6 +25,7 @@ from pyconsul.state.topics import ServiceHealth
 
 NOT_KEPT = "the changes after this index are not kept any more"
 UNKNOWN_INDEX = "the cluster has not reached this index"
+OTHER_TIMELINE = "the cluster was rebuilt, restored or recovered since this index"
 FORMER_VALUES = "the missed changes have former values that the history of keys does not show to this token"
 TOO_LARGE = "one log entry changed too much for an event"
 
@@ -61,23 +62,24 @@ class SelectionSubject(msgspec.Struct, frozen=True):
     def may_replay(self, change: Change, store: Store, access: ResolvedToken) -> bool:
         """Whether a change from before the request reveals nothing that the history of keys would hide."""
         history, entry = store.history, change.new
-        is_forgotten = change.index <= max(history.since, history.forgotten_up_to)
         if isinstance(change.old, bytes):
+            is_forgotten = change.index <= max(history.since, history.forgotten_up_to)
             return not (is_forgotten and access.allows("key:read", change.old))
         if not isinstance(entry, KVEntry) or not access.allows("key:read", entry.key):
             return True
         now = store.kv.get(entry.key)
         if now is not None and now.value == entry.value:
             return True
-        if is_forgotten or not history.on or entry.key.startswith(history.excluded):
-            return False
-        return not self.history_needs_write or access.allows("key:write", entry.key)
+        return history.keeps(entry) and (not self.history_needs_write or access.allows("key:write", entry.key))
 
 
 class LogSubscription(Subscription):
     """Its position is a log index, which means the same at every server. Its subject is a ``SelectionSubject``."""
 
-    __slots__ = ("_announced", "_heartbeat", "_index", "_pending", "_reached", "_resumed_at", "_selection", "_subject")
+    __slots__ = (
+        "_announced", "_heartbeat", "_index", "_pending", "_reached", "_resumed_at", "_selection", "_subject",
+        "_timeline",
+    )  # fmt: skip
 
     def __init__(self, publisher: Publisher, subscriber: Subscriber) -> None:
         super().__init__(publisher, subscriber)
@@ -87,6 +89,8 @@ class LogSubscription(Subscription):
         """The index of the state when it resumed."""
         self._index = self._announced = subscriber.index
         """Up to where events were taken from the feed, and the last index that the subscriber was given."""
+        self._timeline = ""
+        """The last one that the subscriber was given."""
         self._pending: deque[Event] = deque()
         self._reached = False
         """Whether the feed had nothing beyond ``_pending``."""
@@ -102,10 +106,12 @@ class LogSubscription(Subscription):
         return recent, tuple(map(recent.open, self._selection.names))
 
     def _open(self) -> Iterator[bytes]:
-        store = self._publisher.api.consensus.store
+        store, timeline = self._publisher.api.consensus.store, self._subscriber.timeline
         if not self._index:
             yield from self._snapshot(store)
-            last = SSE.end_of_snapshot(self._index)
+            last = SSE.end_of_snapshot(self._index, self._timeline)
+        elif timeline and not store.timeline.includes(timeline, self._index):
+            raise ResetError(OTHER_TIMELINE)
         elif self._index > store.state_index:
             raise ResetError(UNKNOWN_INDEX)
         elif self._index < self._floor():
@@ -114,9 +120,17 @@ class LogSubscription(Subscription):
             self._resumed_at = store.state_index
             self._take_events()
             self._publisher.resumed.total += 1
-            last = HEARTBEAT
+            last = self._announce_timeline() or HEARTBEAT
         self._opening = None
         yield last
+
+    def _announce_timeline(self) -> bytes:
+        """The event ``timeline``, if the subscriber takes it and was not given the current one."""
+        current = self._publisher.api.consensus.store.timeline.id
+        if self._subscriber.timeline is None or current == self._timeline:
+            return b""
+        self._timeline = current
+        return position(b"timeline", self._announced, current)
 
     def _snapshot(self, store: Store) -> Iterator[bytes]:
         """Takes everything in one step, and so at one index, once the services are loaded."""
@@ -133,6 +147,7 @@ class LogSubscription(Subscription):
             instances = [part for topic in topics for part in topic.snapshot()]
             keys = [AclFilter(self._access).keys(prefix, store.kv.under(prefix)) for prefix in selection.prefixes]
             index = self._index = self._announced = store.state_index
+            self._timeline = store.timeline.id
         self._publisher.snapshots.total += 1
         for entries in keys:
             for some in in_parts(entries, lambda entry: len(entry.key) + len(entry.value)):
@@ -165,6 +180,7 @@ class LogSubscription(Subscription):
         parts: list[bytes] = []
         if not pending:
             self._take_events()
+        timeline = self._announce_timeline()
         for _ in range(min(len(pending), EVENTS_PER_STEP)):
             if not pending[0].changes:
                 if parts:
@@ -181,7 +197,7 @@ class LogSubscription(Subscription):
         if self._heartbeat and not pending:
             parts.append(heartbeat_at(self._index) if self._index > self._announced else HEARTBEAT)
             self._heartbeat, self._announced = False, self._index
-        return b"".join(parts)
+        return timeline + b"".join(parts)
 
 
 def _ignore() -> None:

@@ -1,12 +1,13 @@
 """Starts and cancels the leader's routines: session expiry, reconciliation and autopilot, CA rotation, ACL upkeep,
-replication from the primary datacenter, and key history retention.
+replication from the primary datacenter, the timeline, and key history retention.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 
 from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState
@@ -18,10 +19,12 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
 from pyconsul.server.leadership.expiry import Expiry
+from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.server.leadership.leader_loop import LeaderLoop
 from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.leadership.retry import Retry
+from pyconsul.server.leadership.timeline_duties import lead_timeline
 from pyconsul.server.membership import Membership
 from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
 from pyconsul.server.secondary.own_data_duties import examine_own_data, is_founding, record_secondary
@@ -57,6 +60,7 @@ class LeaderDuties:
         self._tasks = tasks
         self._logger = logger
         self._loop: LeaderLoop | None = None
+        self._formats: FormatPolicy
         self._running: list[asyncio.Task[None]] = []
         self.replication: SecondaryReplication | None = None
         """None unless the configuration names another datacenter as the primary."""
@@ -117,31 +121,44 @@ class LeaderDuties:
         )  # fmt: skip
         secondary = self._started_as = self.secondary
         keeps = keeps_own_data(config, consensus.store)
-        work = [self._loop.run()]
+        if since is None:
+            self._formats = FormatPolicy(
+                consensus, self._clock, logger, config.key_history, consensus.format_gate.oldest_if_known,
+                self._mark_own_data, is_founding(consensus.raft.core),
+            )  # fmt: skip
+        # First, so that a new cluster has its format even if this leader fails: the next would take it for an old one.
+        self._start("timeline", partial(lead_timeline, consensus, self._formats, logger))
+        self._start("leader loop", self._loop.run)
         if config.ca_config is not None:
-            work.append(self._ca.lead())
+            self._start("certificate authority", self._ca.lead)
         if secondary is not None:
-            work.append(self._replicate(secondary))
+            self._start("replication", partial(self._replicate, secondary))
         else:
-            work.append(write_bootstrap_entries(consensus, config.bootstrap_entries, logger))
+            entries = config.bootstrap_entries
+            self._start("bootstrap config entries", partial(write_bootstrap_entries, consensus, entries, logger))
         if keeps and self.replication is not None:
-            work.append(examine_own_data(consensus, self.replication, self._ca, logger))
+            examine = partial(examine_own_data, consensus, self.replication, self._ca, logger)
+            self._start("comparison with the primary datacenter", examine)
         if config.initial_management is not None:
             acls = AclDuties(
                 consensus, self._clock, logger.getChild("acl"), config.initial_management, secondary is not None
             )
-            work.append(self._lead_own_acls(acls) if keeps else acls.lead())
-        # The key history raises the format. From then on, only a CA root marks the data as this datacenter's own.
-        history = HistoryRetention(
-            consensus, self._clock, logger, config.key_history, consensus.format_gate.oldest,
-            self._ca.begin if keeps else None, is_founding(consensus.raft.core),
-        )  # fmt: skip
-        work.append(history.lead())
-        self._running = [self._tasks.start(each) for each in work]
+            self._start("access control", partial(self._lead_own_acls, acls) if keeps else acls.lead)
+        history = HistoryRetention(consensus, self._clock, logger, config.key_history, self._formats)
+        self._start("history of keys", history.lead)
+
+    def _start(self, name: str, duty: Callable[[], Awaitable[None]]) -> None:
+        self._running.append(self._tasks.supervise(name, duty, self._logger))
+
+    async def _mark_own_data(self) -> None:
+        """From format 3 on, only a CA root marks the data as this datacenter's own."""
+        if keeps_own_data(self._config, self._consensus.store):
+            await self._ca.begin()
 
     async def _replicate(self, secondary: SecondaryReplication) -> None:
         await record_secondary(self._consensus, self._logger)
-        self._running += map(self._tasks.start, secondary.duties())
+        for what, duty in secondary.duties():
+            self._start(f"replication of {what}", duty)
 
     async def _lead_own_acls(self, acls: AclDuties) -> None:
         """The anonymous token comes first: policies without it look like those of a secondary datacenter."""
@@ -169,4 +186,4 @@ class LeaderDuties:
     def members_reaped(self, members: Sequence[MemberView]) -> None:
         """Serf has reaped these members."""
         if self._loop is not None:
-            self._tasks.start(self._loop.members_reaped(members))
+            self._tasks.supervise("reaped members", partial(self._loop.members_reaped, members), self._logger)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Coroutine, Iterator
-from typing import Any
+from collections.abc import Awaitable, Callable, Iterator
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.model.replication import POLICIES, TOKENS, ReplicationStatus
@@ -59,10 +58,10 @@ class SecondaryReplication:
                 return False
         return await self._entries_round.is_copy()
 
-    def duties(self) -> Iterator[Coroutine[Any, Any, None]]:
-        """Each runs until it is cancelled."""
-        yield self._entries.run()
-        yield from (each.run() for each in self._acl_replicators.values())
+    def duties(self) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
+        """What is replicated, and a function that does it until it is cancelled."""
+        yield "config entries", self._entries.run
+        yield from ((noun, each.run) for noun, each in self._acl_replicators.items())
 
     def progress(self) -> dict[str, Progress]:
         """The progress of each replicator, by Consul's names for them."""

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Generic, TypeVar, Union, get_args
 import msgspec
 
 from pyconsul.codec.quote import quote
+from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.errors import ApplyError, DecodeError, StorageError
 from pyconsul.formats import FORMAT
 from pyconsul.model.acl import AclRecord, Token
@@ -325,6 +326,20 @@ class HistoryTrim(Command[bool], frozen=True, tag=71):
         return True
 
 
+class TimelineSet(Command[bool], frozen=True, tag=72):
+    """Begins a timeline (state/timeline.py). Result: True.
+
+    ``inherits``: the cluster ran without one until now, and the indexes that its readers have stay valid.
+    """
+
+    id: str
+    inherits: bool
+
+    def apply(self, index: int, store: Store) -> bool:
+        store.timeline.set(self.id, index if self.inherits and store.timeline.id == NO_TIMELINE else 0)
+        return True
+
+
 class AuthoritySet(Command[bool], frozen=True, tag=80):
     """Replaces the Connect CA by check-and-set. Result: bool (False: a concurrent write won).
 
@@ -452,6 +467,7 @@ class RestorePiece(Command[bool], frozen=True, tag=112):
 class RestoreEnd(Command[bool], frozen=True, tag=113):
     """Completes a restore: the new state replaces the old one. ``pieces`` 0 aborts it instead.
 
+    From format 5 on, ``id`` becomes the new timeline.
     ``index``, ``key_index``: as in ``PendingRestore.finish``. Result: as for RestorePiece.
     """
 
@@ -478,7 +494,7 @@ AnyCommand = Union[  # noqa: UP007
     KVSet, KVCas, KVLock, KVUnlock, KVDelete, KVDeleteCas, KVDeleteTree, SessionCreate, SessionDestroy, Register,
     Deregister, Txn, TombstoneReap, AutopilotConfigSet, CoordinateBatch, FormatSet, HistoryKeep, HistoryForget,
     AuthoritySet, ConfigEntrySet, ConfigEntryDelete, AclSet, AclDelete, AclBootstrap, PreparedQuerySet,
-    PreparedQueryDelete, RestorePiece, RestoreEnd, HistoryExclude, HistoryTrim,
+    PreparedQueryDelete, RestorePiece, RestoreEnd, HistoryExclude, HistoryTrim, TimelineSet,
 ]
 # fmt: on
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.formats import FIRST, FOURTH, SECOND, THIRD
+from pyconsul.formats import FIFTH, FIRST, FOURTH, SECOND, THIRD
 from pyconsul.model import acl, autopilot, ca, catalog, config_entry, history, kv, session, txn
 from pyconsul.model import prepared_query as query
 from pyconsul.state import store
@@ -30,6 +30,7 @@ COMMANDS: Mapping[type[c.Command[Any]], int] = {
     ),
     **dict.fromkeys((c.FormatSet, c.HistoryKeep, c.HistoryForget), THIRD),
     **dict.fromkeys((c.HistoryExclude, c.HistoryTrim), FOURTH),
+    c.TimelineSet: FIFTH,
 }  # fmt: skip
 
 VERBS: Mapping[str, int] = {
@@ -54,6 +55,7 @@ PARTS: Mapping[int, int] = {
         SECOND,
     ),
     store.HISTORY: THIRD,
+    store.TIMELINE: FIFTH,
 }  # fmt: skip
 """Rows of snapshots, by their number."""
 

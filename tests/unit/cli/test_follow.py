@@ -12,7 +12,7 @@ REVOKED = event("end", None, Status=403, Error="ACL not found")
 ODD = [put("a b", b""), put("a\n\x1b[2J\u202e", b"\xff\0\n"), put('"a"', b'"x"'), put("ä", b'{"a": "\xc3\xa4"}')]
 EVENTS = body(
     event("snapshot", 0, Index=4, Changes=ODD),
-    event("end-of-snapshot", 4, Index=4),
+    event("end-of-snapshot", 4, Index=4, Timeline="one"),
     event("change", 5, Index=5, Changes=[put("a", b"x y", 5), {"Op": "delete", "KV": {"Key": "a b"}}]),
     event("reset", 0, Reason="a snapshot was restored"),
     REVOKED,
@@ -34,7 +34,7 @@ def test_text_has_one_line_for_each_change(run: Run) -> None:
         "",
     ]
     assert (code, err) == (1, "Error querying Consul agent: Unexpected response code: 403 (ACL not found)\n")
-    assert agent.requests[0][0] == "/v1/stream?kv="
+    assert agent.requests[0][0] == "/v1/stream?kv=&timeline="
 
 
 def test_json_has_the_entries_unchanged(run: Run) -> None:
@@ -42,9 +42,9 @@ def test_json_has_the_entries_unchanged(run: Run) -> None:
         _, out, _ = run("kv", "follow", "-format=json", f"-http-addr={agent.address}")
     assert out.isascii() and [json.loads(line) for line in out.splitlines()] == [
         *({"Event": "snapshot", "Index": 0, **each} for each in ODD),
-        {"Event": "end-of-snapshot", "Index": 4},
-        {"Event": "change", "Index": 5, **put("a", b"x y", 5)},
-        {"Event": "change", "Index": 5, "Op": "delete", "KV": {"Key": "a b"}},
+        {"Event": "end-of-snapshot", "Index": 4, "Timeline": "one"},
+        {"Event": "change", "Index": 5, "Timeline": "one", **put("a", b"x y", 5)},
+        {"Event": "change", "Index": 5, "Timeline": "one", "Op": "delete", "KV": {"Key": "a b"}},
         {"Event": "reset", "Index": 0, "Reason": "a snapshot was restored"},
     ]
 
@@ -53,9 +53,15 @@ def test_it_says_when_it_loses_and_regains_the_agent(run: Run) -> None:
     with scripted_agent(body(change(8)) + END, body(change(9), REVOKED) + END) as agent:
         _, out, err = run("kv", "follow", "/a", "b/", "-index=7", "-stale", f"-http-addr={agent.address}")
     assert out == "8 put a 8\n9 put a 9\n" and agent.last_ids == ["7", "8"]
-    assert agent.requests[1][0] == "/v1/stream?kv=a&kv=b%2F&stale="
+    assert agent.requests[1][0] == "/v1/stream?kv=a&kv=b%2F&stale=&timeline=none"
     lost, regained, _ = err.splitlines()
     assert lost.endswith("the agent ended the stream. Trying again") and "Connected to http://" in regained
+
+
+def test_it_sends_the_timeline_that_it_is_given(run: Run) -> None:
+    with scripted_agent(body(REVOKED) + END) as agent:
+        run("kv", "follow", "-index=7", "-timeline=one", f"-http-addr={agent.address}")
+    assert agent.requests[0][0] == "/v1/stream?kv=&timeline=one"
 
 
 def test_it_fails_at_once_without_an_agent_that_streams(run: Run) -> None:

@@ -23,7 +23,18 @@ from pyconsul.client.streams import InstanceChange, StreamEvent
 from pyconsul.client.threads import run
 from pyconsul.client.transport import Call, Query, Stream
 from pyconsul_cli.signals import on_end_signals
-from tests.unit.client.scripted_stream import END, WAIT_S, Open, body, change, event, put, refusal, scripted_agent
+from tests.unit.client.scripted_stream import (
+    END,
+    WAIT_S,
+    Open,
+    ScriptedAgent,
+    body,
+    change,
+    event,
+    put,
+    refusal,
+    scripted_agent,
+)
 from tests.unit.client.test_retries import REFUSED, Script
 
 Follow = Callable[..., list[StreamEvent]]
@@ -78,7 +89,8 @@ def test_events_are_records(follow: Follow) -> None:
         StreamEvent("reset", 0, [], [], "restored"),
     ]
     [(target, headers)] = agent.requests
-    assert target == "/behind/v1/stream?kv=a&kv=b+c%2F&service=web&stale=" and headers["x-consul-token"] == "secret"
+    assert target == "/behind/v1/stream?kv=a&kv=b+c%2F&service=web&stale=&timeline="
+    assert headers["x-consul-token"] == "secret"
 
 
 def test_it_resumes_after_the_last_complete_id(follow: Follow, caplog: pytest.LogCaptureFixture) -> None:
@@ -94,12 +106,37 @@ def test_it_resumes_after_the_last_complete_id(follow: Follow, caplog: pytest.Lo
     ) as agent:
         assert [each.index for each in follow(agent.address, 4, index=3)] == [4, 5, 0, 12]
     assert agent.last_ids == ["3", "4", "4", "4", "9", "9", "9", "0"]
-    url = f"http://{agent.address}/v1/stream?kv="
+    url = f"http://{agent.address}/v1/stream?kv=&timeline="
     assert caplog.messages[:3] == [
         f'Get "{url}": the agent ended the stream. Trying again',
         "Unexpected response code: 500 (No cluster leader). Trying again",
-        f"Connected to {url}",
+        f"Connected to {url}none",
     ]
+
+
+def timelines(agent: ScriptedAgent) -> list[str]:
+    return [target.partition("timeline=")[2] for target, _ in agent.requests]
+
+
+def test_it_resumes_in_the_last_timeline_that_it_was_told(follow: Follow) -> None:
+    with scripted_agent(
+        body(event("timeline", 3, Index=3, Timeline="one"), change(4)) + END,
+        body(event("reset", 0, Reason="rebuilt"), event("end-of-snapshot", 2, Index=2, Timeline="two")) + END,
+        Open(body(event("timeline", 2, Index=2, Timeline="two"), change(3))),
+    ) as agent:
+        found = [(each.kind, each.timeline) for each in follow(agent.address, 4, index=3)]
+    assert found == [("change", "one"), ("reset", ""), ("end-of-snapshot", "two"), ("change", "two")]
+    assert (agent.last_ids, timelines(agent)) == (["3", "4", "2"], ["", "one", "two"])
+
+
+def test_it_asks_for_a_reset_if_a_server_without_timelines_accepts_its_index(follow: Follow) -> None:
+    with scripted_agent(Open(body(change(4))), Open(body(event("reset", 0, Reason="asked")))) as agent:
+        assert follow(agent.address, 1, index=3, timeline="one")[0].kind == "reset"
+    assert agent.last_ids == ["3", "0"]
+
+
+def test_an_event_unpacks_into_five_items() -> None:
+    assert tuple(streams.event_of("change", {"Index": 1, "Timeline": "one"})) == ("change", 1, [], [], "")
 
 
 def test_a_silent_connection_is_replaced(follow: Follow, monkeypatch: pytest.MonkeyPatch) -> None:

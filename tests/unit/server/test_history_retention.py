@@ -10,10 +10,12 @@ import pytest
 
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
-from pyconsul.errors import ConfigError, NotYetError
-from pyconsul.formats import FOURTH, SECOND, THIRD
+from pyconsul.errors import ConfigError, NoLeaderError, NotYetError
+from pyconsul.formats import FIFTH, FOURTH, SECOND, THIRD
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.leadership.format_policy import FormatPolicy
+from pyconsul.server.leadership.history_expiry import GRACE_SECONDS
 from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.state import history_limits
 from pyconsul.state.fsm.apply import StateMachine
@@ -29,21 +31,24 @@ DAY = 86_400.0
 
 
 class Leader:
-    """Clock and consensus of a cluster of one. ``readers``: the data format that all servers read."""
+    """Clock and consensus of a cluster of one. ``format_gate``: the data format that all servers read."""
 
     def __init__(self) -> None:
         self.machine = StateMachine(Store())
         self.now = 1_700_000_000.0
-        self.format_gate = FOURTH
+        self.wall_error = 0.0
+        self.format_gate: Any = FOURTH
+        self.preparation_fails = False
 
     @property
     def store(self) -> Store:
         return self.machine.store
 
     def wall(self) -> float:
-        return self.now
+        return self.now + self.wall_error
 
-    monotonic = wall
+    def monotonic(self) -> float:
+        return self.now
 
     async def write(self, command: AnyCommand) -> Any:
         return self.do(command)
@@ -55,17 +60,32 @@ class Leader:
         self.store.use_format(max(needed, self.store.format))
         data = encode(command)
         if self.store.history.on:
-            data = with_header(data, b"", int(self.now * 1000))
+            data = with_header(data, b"", int(self.wall() * 1000))
         return self.machine.apply_bytes(self.machine.applied_index + 1, data)
 
     def changes(self, key: bytes) -> int:
         return len(HistoryReader(self.store, key, True).changes(100_000)[0])
 
-    def duty(self, is_founding: bool = False, **settings: Any) -> HistoryRetention:
-        return HistoryRetention(
-            cast(ConsensusApi, self), cast(Any, self), logging.getLogger("test"), default(KeyHistory, **settings),
-            lambda: self.format_gate, is_founding=is_founding,
-        )  # fmt: skip
+    async def _prepare(self) -> None:
+        if self.preparation_fails:
+            raise NoLeaderError
+
+    def formats(self, is_founding: bool = False, **settings: Any) -> FormatPolicy:
+        return FormatPolicy(*self._arguments(settings), lambda: self.format_gate, self._prepare, is_founding)
+
+    def duty(self, is_founding: bool | None = None, **settings: Any) -> HistoryRetention:
+        """By default, it has founded the cluster if nothing was written yet."""
+        is_founding = not self.store.applied_index if is_founding is None else is_founding
+        return HistoryRetention(*self._arguments(settings), self.formats(is_founding, **settings))
+
+    def _arguments(self, settings: dict[str, Any]) -> tuple[ConsensusApi, Any, logging.Logger, KeyHistory]:
+        return cast(ConsensusApi, self), self, logging.getLogger("test"), default(KeyHistory, **settings)
+
+    async def lead(self, duty: HistoryRetention, seconds: float, checks: int = 10) -> None:
+        await duty.check()
+        for _ in range(checks):
+            self.now += seconds / checks
+            await duty.check()
 
 
 async def test_a_new_cluster_has_a_history_from_the_beginning() -> None:
@@ -182,13 +202,86 @@ async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pyte
     await duty.check()
     for number in range(12):
         leader.do(KVSet(b"a", b"value %d" % number))
-        leader.now += 20 * DAY if number == 2 else 100
+        await leader.lead(duty, 20 * DAY if number == 2 else 100)
     [page] = leader.store.history.pages
     leader.now += 15 * DAY
     await duty.check()
     leader.machine.tidy()
     [left] = leader.store.history.pages
     assert [each.was for each in next(left.batches())] == [each.was for each in next(page.batches())][3:]
+
+
+async def with_two_changes() -> tuple[Leader, HistoryRetention]:
+    """The history is older than ``max_age``. The changes of the key ``a`` are a day old."""
+    leader = Leader()
+    duty = leader.duty()
+    await leader.lead(duty, 50 * DAY)
+    for value in (b"good", b"bad"):
+        leader.do(KVSet(b"a", value))
+    await leader.lead(duty, DAY)
+    return leader, duty
+
+
+@pytest.mark.parametrize("is_new_leader", [False, True])
+async def test_a_clock_that_is_ahead_for_less_than_the_grace_period_drops_nothing(is_new_leader, caplog) -> None:
+    leader, duty = await with_two_changes()
+    assert not caplog.messages
+    leader.wall_error = 40 * DAY
+    duty = leader.duty() if is_new_leader else duty
+    await leader.lead(duty, GRACE_SECONDS - 60)
+    leader.wall_error = 0
+    await leader.lead(duty, DAY)
+    assert leader.changes(b"a") == 2
+    assert sum("correct the clock if it is wrong" in line for line in caplog.messages) == is_new_leader
+    assert any("the clock has jumped" in line for line in caplog.messages)
+
+
+async def test_a_new_leader_drops_expired_changes_after_the_grace_period() -> None:
+    leader, _ = await with_two_changes()
+    leader.now += 40 * DAY
+    await leader.lead(leader.duty(), GRACE_SECONDS)
+    assert leader.changes(b"a") == 0
+
+
+@pytest.mark.parametrize("is_new_leader", [False, True])
+@pytest.mark.parametrize("error", [-40 * DAY, 4000 * DAY])
+@pytest.mark.parametrize("page_bytes", [1, 250, 10_000])
+async def test_changes_with_a_wrong_time_neither_take_others_along_nor_hold_them_back(
+    error: float, is_new_leader: bool, page_bytes: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", page_bytes)
+    leader, duty = await with_two_changes()
+    for number, leader.wall_error in enumerate((error, error, 0, 0)):
+        leader.do(KVSet(b"a", b"%d" % number))
+        await leader.lead(duty, 100)
+    duty = leader.duty() if is_new_leader else duty
+    await leader.lead(duty, 28 * DAY)
+    assert leader.changes(b"a") == 6
+    await leader.lead(duty, 10 * DAY)
+    assert leader.changes(b"a") == 0
+
+
+async def test_the_only_change_stays_although_the_clock_was_behind_at_its_time() -> None:
+    leader = Leader()
+    duty = leader.duty()
+    await leader.lead(duty, 50 * DAY)
+    leader.wall_error = -40 * DAY
+    leader.do(KVSet(b"a", b""))
+    leader.wall_error = 0
+    await leader.lead(duty, 29 * DAY)
+    assert leader.changes(b"a") == 1
+
+
+@pytest.mark.parametrize(("number", "changes"), [(FOURTH, 10), (FIFTH, 11)])
+async def test_a_change_after_the_clock_was_set_back_is_not_coalesced(number: int, changes: int) -> None:
+    leader = Leader()
+    await leader.duty().check()
+    leader.store.use_format(number)
+    for value in range(20):
+        leader.do(KVSet(b"a", b"%d" % value))
+    leader.wall_error = -DAY
+    leader.do(KVSet(b"a", b"by hand"))
+    assert leader.changes(b"a") == changes
 
 
 CHURN = {

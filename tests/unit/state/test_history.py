@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from pyconsul.formats import FORMAT
 from pyconsul.model.catalog import Check, Node
-from pyconsul.model.history import Author
+from pyconsul.model.history import FOREVER, Author
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
 from pyconsul.state import history, history_pages
@@ -381,8 +381,9 @@ def test_the_time_of_a_hidden_change_is_hidden(server: Server, small: None) -> N
 
 def test_old_changes_are_dropped(server: Server, small: None) -> None:
     indexes = [server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR) for n in range(50)]
-    assert expired(server.store.history, BEGUN) is excess(server.store.history, 1 << 20, False) is None
-    old = expired(server.store.history, BEGUN + 9 * HOUR + 1)
+    assert expired(server.store.history, BEGUN, BEGUN + 999 * HOUR, FOREVER) is None
+    assert excess(server.store.history, 1 << 20, False) is None
+    old = expired(server.store.history, BEGUN + 9 * HOUR + 1, BEGUN + 999 * HOUR, FOREVER)
     assert (old.up_to, old.at) == (indexes[8], BEGUN + 9 * HOUR)
     size = server.store.history.size
     found = excess(server.store.history, size // 2, False)

@@ -12,7 +12,7 @@ from pyconsul.api.stream import handler, subscription
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.txn import KVOp, ServiceOp
-from pyconsul.state import feed, recent_changes
+from pyconsul.state import feed, history, recent_changes
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.commands import (
     AclDelete,
@@ -277,6 +277,42 @@ async def test_a_resume_shows_no_former_value_that_the_history_hides(follow, com
     await until(lambda: all(("a/2",) in reader.view for reader in readers))
     assert [reader.names.count("change") for reader in readers] == [3, 0 if resets else 3, 2]
     assert not resets or (await readers[1].got("reset")).data == {"Reason": subscription.FORMER_VALUES}
+
+
+def rewrites(count: int) -> list[KVSet]:
+    return [KVSet(b"a/1", b"%d" % number) for number in range(count)]
+
+
+LARGE = b"x" * (history.VALUE_MAX + 1)
+MISSED = {
+    "the largest value that is kept": ([KVSet(b"a/1", LARGE[1:]), KVDelete(b"a/1")], False),
+    "a large value that is still there": ([KVSet(b"a/1", LARGE)], False),
+    "a large value": ([KVSet(b"a/1", LARGE), KVSet(b"a/1", b"")], True),
+    "a large value in a deleted folder": ([KVSet(b"a/1", LARGE), KVDeleteTree(b"a/")], True),
+    "rapid changes": (rewrites(history.PACE_MAX), False),
+    "coalesced changes": (rewrites(history.PACE_MAX + 1), True),
+    "coalesced changes of other keys": ([*(KVSet(b"b", b"%d" % n) for n in range(20)), *rewrites(2)], False),
+    "a value within a transaction": ([Txn([KVOp("set", b"a/1", b"1"), KVOp("set", b"a/1", b"2")])], True),
+    "a value of a key that was excluded": ([HistoryExclude([b"a/"], 0), *rewrites(2), HistoryExclude([], 0)], True),
+    "a value from before the history": ([HistoryKeep(False), *rewrites(2), HistoryKeep(True)], True),
+}
+
+
+@pytest.mark.parametrize(("commands", "resets"), MISSED.values(), ids=MISSED)
+async def test_a_resume_shows_no_former_value_that_the_history_lacks(server, follow: Follow, commands, resets) -> None:
+    for each in (*commands, KVSet(b"a/last", b"")):
+        server.apply(each)
+    reader = await follow(server, "kv=a/&index=10")
+    await until(lambda: reader.last_id == server.consensus.store.state_index)
+    assert set(reader.names) == ({"reset", "snapshot", "end-of-snapshot"} if resets else {"change"})
+
+
+async def test_coalesced_values_stay_hidden_when_their_keys_are_too_many(server, follow: Follow, monkeypatch) -> None:
+    monkeypatch.setattr(history, "COALESCED_KEYS_MAX", 4)
+    for key in (b"a/1", b"b", b"c", b"d", b"e", b"f"):
+        server.apply(Txn([KVOp("set", key, b"1"), KVOp("set", key, b"2")]))
+    assert b"a/1" not in server.consensus.store.history._coalesced
+    assert (await follow(server, "kv=a/&index=10")).names[0] == "reset"
 
 
 async def test_a_resume_does_not_name_a_forgotten_key(server, follow: Follow) -> None:

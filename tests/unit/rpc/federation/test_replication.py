@@ -415,7 +415,7 @@ async def test_it_goes_on_as_soon_as_the_primary_is_back(
     monkeypatch.setattr("pyconsul.server.secondary.primary.asyncio.timeout", lambda seconds: nullcontext())
     here, there.away = Secondary(there), True
     work = SecondaryReplication(here.primary, here.consensus, SystemClock(), LOGGER, acls=True, tokens=True)
-    duties = [asyncio.create_task(duty) for duty in work.duties()]
+    duties = [asyncio.create_task(duty()) for _, duty in work.duties()]
     while not all(progress.error for progress in work.progress().values()):
         await asyncio.sleep(0)
     assert work.status().error == "no server of dc1 answers"

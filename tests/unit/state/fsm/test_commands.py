@@ -58,6 +58,7 @@ ALL = [
     c.HistoryForget(b"k", True),
     c.HistoryExclude([b"secret/"], 1_700_000_000_000),
     c.HistoryTrim(b"tmp/", 5, 1_700_000_000_000),
+    c.TimelineSet("i", True),
     c.RestorePiece("i", 3, 2, b"rows"),
     c.RestoreEnd("i", 4, 90, 50),
 ]

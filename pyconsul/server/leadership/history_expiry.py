@@ -1,0 +1,70 @@
+"""Which changes of keys have passed ``key_history.max_age``, although the wall clock may be wrong, or may have been."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+
+from pyconsul.model.history import Gap
+from pyconsul.state.history_limits import expired
+from pyconsul.state.store import Store
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+
+GRACE_SECONDS = 3600.0
+"""For this long, in monotonic time, the wall clock must agree that a change has expired. At most ``max_age``."""
+STEP_SECONDS_MAX = 3600
+"""The granularity of the age limit is a tenth of it, and at most this."""
+JUMP_SECONDS = 60.0
+"""A larger step of the wall clock is logged."""
+
+
+class HistoryExpiry:
+    """For one leadership. Call ``due`` regularly: each call is a reading of the clocks."""
+
+    def __init__(self, clock: Clock, logger: logging.Logger, max_age_seconds: float) -> None:
+        self._clock = clock
+        self._logger = logger
+        self._max_age_s = max_age_seconds
+        self._grace_s = min(GRACE_SECONDS, max_age_seconds)
+        self._step_s = max(1.0, min(STEP_SECONDS_MAX, max_age_seconds / 10))
+        self._offsets: deque[tuple[float, float]] = deque()
+        """Monotonic times, and how far the wall clock was ahead of them. They reach back over the grace period."""
+        self._indexes: deque[tuple[float, int]] = deque()
+        """Monotonic times, and the index of the state then. They reach back over ``max_age``."""
+        self._has_warned = False
+
+    def due(self, store: Store) -> Gap | None:
+        """The changes to drop now, if there are any."""
+        now, wall, offsets = self._clock.monotonic(), self._clock.wall(), self._offsets
+        self._record(now, wall - now, store.state_index)
+        earliest = now + min(offset for _, offset in offsets)
+        is_observed = now - offsets[0][0] >= self._grace_s
+        if is_observed and wall - earliest <= JUMP_SECONDS:
+            self._has_warned = False
+        elif not self._has_warned and self._expired(store, wall - 2 * self._step_s, wall):
+            self._has_warned = True
+            self._logger.warning(
+                "by this server's clock, changes in the history of keys are past key_history.max_age. They are dropped "
+                "after a grace period: correct the clock if it is wrong",
+                extra=pairs(grace=f"{self._grace_s:g}s"),
+            )
+        return self._expired(store, earliest, wall) if is_observed else None
+
+    def _record(self, now: float, offset: float, index: int) -> None:
+        offsets, indexes = self._offsets, self._indexes
+        if offsets and abs(jump := offset - offsets[-1][1]) > JUMP_SECONDS:
+            self._logger.warning(
+                "the clock has jumped: times in the history of keys may be wrong", extra=pairs(seconds=round(jump))
+            )
+        offsets.append((now, offset))
+        if not indexes or now - indexes[-1][0] >= self._step_s:
+            indexes.append((now, index))
+        for readings, seconds in ((offsets, self._grace_s), (indexes, self._max_age_s)):
+            while len(readings) > 1 and now - readings[1][0] >= seconds:
+                readings.popleft()
+
+    def _expired(self, store: Store, at_s: float, wall: float) -> Gap | None:
+        """What has expired at this time. Changes that this leader saw arrive count by their monotonic age, too."""
+        oldest_s = (at_s - self._max_age_s) // self._step_s * self._step_s
+        return expired(store.history, int(oldest_s * 1000), int(wall * 1000), self._indexes[0][1])

@@ -1,0 +1,42 @@
+"""Gives a cluster its timeline (state/timeline.py): the first one, and a new one after a recovery by ``peers.json``."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+
+from pyconsul.errors import PyconsulError
+from pyconsul.formats import FIFTH
+from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.leadership.format_policy import FormatPolicy
+from pyconsul.server.leadership.retry import Retry
+from pyconsul.state.fsm.commands import TimelineSet
+from pyconsul.state.timeline import RECOVERED
+from pyconsul.system.clock import random_uuid
+
+CHECK_SECONDS = 10.0
+WAITS = "the timeline of the cluster waits"
+
+
+async def begin_timeline(consensus: ConsensusApi, formats: FormatPolicy) -> None:
+    """Sets a timeline if there is none, and the data format allows it. This takes a cluster to format 5."""
+    if not consensus.store.timeline.is_set and await formats.may_use(FIFTH):
+        await consensus.write(TimelineSet(random_uuid(), inherits=not formats.was_founded_with(FIFTH)))
+
+
+async def lead_timeline(consensus: ConsensusApi, formats: FormatPolicy, logger: logging.Logger) -> None:
+    """The leader's duty. Runs until it is cancelled."""
+    await Retry(logger, WAITS).repeat(lambda: begin_timeline(consensus, formats), CHECK_SECONDS)
+
+
+async def finish_recovery(consensus: ConsensusApi, logger: logging.Logger) -> None:
+    """For every server, at its start: renews the timeline if the leader does not, because it had no ``peers.json``."""
+    retry = Retry(logger, WAITS)
+    while consensus.store.timeline.id == RECOVERED:
+        await asyncio.sleep(CHECK_SECONDS)
+        try:
+            await consensus.read(ReadMode.CONSISTENT)
+            if consensus.store.timeline.id == RECOVERED:
+                await consensus.write(TimelineSet(random_uuid(), inherits=False))
+        except PyconsulError as error:
+            await retry.wait(error)

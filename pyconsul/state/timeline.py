@@ -1,0 +1,48 @@
+"""The timeline: the identity of the sequence of states that an index refers to (docs/design/change-feed.md).
+
+Indexes repeat after a cluster was rebuilt or recovered, so a reader resumes from an index and a timeline.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyconsul.codec.timeline import NO_TIMELINE
+
+RECOVERED = "recovered"
+"""The ID from a recovery by ``peers.json`` until the next ``TimelineSet``. All servers must write the same snapshot, so
+they cannot choose a random one. Two recoveries share it, so no reader resumes with it."""
+
+
+class Timeline:
+    """``id``: random, or one of the two placeholders. ``inherits_up_to``: up to this index, the cluster had none."""
+
+    row_type = tuple[str, int]
+
+    def __init__(self) -> None:
+        self.id = NO_TIMELINE
+        self.inherits_up_to = 0
+
+    @property
+    def is_set(self) -> bool:
+        return self.id not in (NO_TIMELINE, RECOVERED)
+
+    def set(self, id_: str, inherits_up_to: int = 0) -> None:
+        self.id, self.inherits_up_to = id_, inherits_up_to
+
+    def includes(self, id_: str, index: int) -> bool:
+        """Whether this index of the timeline ``id_`` means the same here."""
+        if id_ == self.id:
+            return id_ != RECOVERED
+        return id_ == NO_TIMELINE and index <= self.inherits_up_to
+
+    def freeze(self) -> Sequence[tuple[str, int]]:
+        return [] if self.id == NO_TIMELINE else [(self.id, self.inherits_up_to)]
+
+    def load(self, rows: Sequence[tuple[str, int]]) -> None:
+        self.set(NO_TIMELINE)
+        self.extend(rows)
+
+    def extend(self, rows: Sequence[tuple[str, int]]) -> None:
+        for row in rows:
+            self.set(*row)

@@ -1,0 +1,105 @@
+"""An upgraded cluster keeps its data format until ``key_history.upgrade_delay`` has passed, and its readers go on."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+import pyconsul
+from pyconsul.codec.timeline import NO_TIMELINE
+from pyconsul.formats import FIFTH
+from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
+from tests.releases.released import RELEASES, Release
+
+pytestmark = pytest.mark.slow
+
+BY_NAME = {each.name: each for each in RELEASES}
+IGNORES_PRIMARY, LAST_WITHOUT_TIMELINE = BY_NAME["cd6912d"], BY_NAME["90e47051"]
+NO_DELAY = ("-hcl", 'key_history { upgrade_delay = "0s" }')
+
+
+def switch(server: AgentProcess, program: tuple[str, ...]) -> None:
+    server.command = [*program, "agent"]
+    server.restart()
+    server.wait_for_leader()
+
+
+def timeline(server: AgentProcess) -> str:
+    with pyconsul.Client(server.http_url) as client:
+        return next(each.timeline for each in client.follow("") if each.kind == "end-of-snapshot")
+
+
+@pytest.mark.parametrize("release", [each for each in RELEASES if 1 < each.format < FIFTH], ids=lambda each: each.name)
+def test_no_restart_restore_or_recovery_closes_the_way_back(tmp_path: Path, release: Release) -> None:
+    program = release.program(tmp_path / "release")
+    with Cluster(tmp_path, 1) as cluster:
+        [server] = cluster.agents
+        server.command = [*program, "agent"]
+        cluster.start()  # without any key
+        archive = server.request("GET", "/v1/snapshot").body
+        switch(server, PYCONSUL)
+        assert server.request("PUT", "/v1/snapshot", archive).status == 200
+        peers = [{"id": (server.data_dir / "node-id").read_text().strip(), "address": server.leader_address()}]
+        (server.data_dir / "raft" / "peers.json").write_text(json.dumps(peers))
+        switch(server, PYCONSUL)
+        server.kv_put("kept", b"1")
+        switch(server, program)
+        assert server.kv_get("kept") == b"1"
+    cluster.assert_no_tracebacks()
+
+
+def test_a_datacenter_with_an_unconfirmed_primary_keeps_its_data_in_both_formats(tmp_path: Path) -> None:
+    program, entry = IGNORES_PRIMARY.program(tmp_path / "release"), "/v1/config/service-defaults/own"
+    with Cluster(tmp_path, 1) as cluster:
+        [server] = cluster.agents
+        server.command = [*program, "agent"]
+        server.arguments += ["-hcl", 'primary_datacenter = "elsewhere"']
+        cluster.start()
+        assert server.request("PUT", "/v1/config", b'{"Kind": "service-defaults", "Name": "own"}').status == 200
+        for each in (PYCONSUL, program):
+            switch(server, each)
+            server.kv_put("a", b"")
+            assert server.request("GET", entry).status == 200
+        server.arguments += NO_DELAY
+        switch(server, PYCONSUL)
+        wait_for("a timeline", lambda: timeline(server) != NO_TIMELINE)
+        switch(server, PYCONSUL)
+        assert server.request("GET", entry).status == 200
+        assert server.request("PUT", "/v1/config", b'{"Kind": "service-defaults", "Name": "more"}').status == 200
+    cluster.assert_no_tracebacks()
+
+
+def test_a_reader_behind_an_older_client_agent_is_reset_by_a_rebuild_but_not_by_the_upgrade(tmp_path: Path) -> None:
+    program = LAST_WITHOUT_TIMELINE.program(tmp_path / "release")
+    with Cluster(tmp_path, 1) as cluster:
+        [server] = cluster.agents
+        server.command = [*program, "agent"]
+        cluster.start()
+        agent = cluster.new_client(9)
+        agent.command = [*program, "agent"]
+        cluster.add(agent).start()
+        with pyconsul.Client(agent.http_url, retry_s=60.0) as client:
+
+            def first_after(event: pyconsul.StreamEvent) -> pyconsul.StreamEvent:
+                return next(client.follow("app/", index=event.index, timeline=event.timeline))
+
+            old = next(client.follow("app/"))
+            server.arguments += NO_DELAY
+            switch(server, PYCONSUL)
+            wait_for("a timeline", lambda: timeline(server) != NO_TIMELINE)
+            server.kv_put("app/a", b"")
+            new = first_after(old)
+            assert (old.timeline, new.kind, new.timeline) == (NO_TIMELINE, "change", timeline(server))
+
+            del server.arguments[-2:]
+            for rebuilt_with, readers in ((PYCONSUL, (old, new)), (program, (new,))):
+                server.terminate()
+                shutil.rmtree(server.data_dir / "raft")
+                server.command = [*rebuilt_with, "agent"]
+                server.start()
+                for number in range(new.index):
+                    server.kv_put(f"app/{number}", b"")
+                assert [first_after(each).kind for each in readers] == ["reset"] * len(readers)

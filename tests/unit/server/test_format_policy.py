@@ -1,0 +1,90 @@
+"""When a leader raises the data format by itself."""
+
+from __future__ import annotations
+
+from typing import cast
+
+import pytest
+
+from pyconsul.config.sections import KeyHistory
+from pyconsul.config.setting import default
+from pyconsul.errors import NoLeaderError
+from pyconsul.formats import FIFTH, FOURTH, SECOND
+from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.leadership.format_policy import FormatPolicy
+from pyconsul.server.leadership.timeline_duties import begin_timeline
+from pyconsul.state.fsm.commands import KVDelete
+from tests.unit.server.small_cluster import Cluster, until
+from tests.unit.server.test_history_retention import DAY, Leader
+
+
+async def format_after(seconds: float, leader: Leader, formats: FormatPolicy) -> int:
+    leader.now += seconds
+    await begin_timeline(cast(ConsensusApi, leader), formats)
+    return leader.store.format
+
+
+async def test_a_new_cluster_takes_the_newest_format_once_gossip_knows_its_servers() -> None:
+    leader = Leader()
+    formats, leader.format_gate = leader.formats(is_founding=True), None
+    assert await format_after(0, leader, formats) == SECOND
+    leader.format_gate = FIFTH
+    assert await format_after(0, leader, formats) == FIFTH
+    assert leader.store.timeline.is_set and not leader.store.timeline.inherits_up_to
+
+
+@pytest.mark.parametrize("is_founding", [False, True])
+async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding: bool) -> None:
+    leader = Leader()
+    leader.store.use_format(FOURTH)
+    formats = leader.formats(is_founding)
+    for seconds, readers in ((0, FOURTH), (DAY, FIFTH), (DAY / 2, FOURTH), (DAY, FIFTH), (DAY - 1, FIFTH)):
+        leader.format_gate = readers
+        assert await format_after(seconds, leader, formats) == FOURTH
+    leader.wall_error = 40 * DAY
+    assert await format_after(0, leader, formats) == FOURTH
+    assert await format_after(1, leader, formats) == FIFTH
+    assert leader.store.timeline.inherits_up_to == leader.store.state_index
+
+
+@pytest.mark.parametrize("is_founding", [False, True])
+async def test_without_a_history_the_format_stays(is_founding: bool) -> None:
+    leader = Leader()
+    formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FIFTH
+    assert [await format_after(DAY, leader, formats) for _ in range(2)] == [SECOND, SECOND]
+
+
+async def test_the_format_stays_until_what_must_precede_it_is_written() -> None:
+    leader = Leader()
+    formats, leader.format_gate = leader.formats(upgrade_delay_seconds=0.0), FIFTH
+    leader.preparation_fails = True
+    with pytest.raises(NoLeaderError):
+        await format_after(0, leader, formats)
+    assert leader.store.format == SECOND
+
+
+async def test_all_servers_of_a_new_cluster_have_one_timeline_also_after_a_failover(cluster: Cluster) -> None:
+    for number in range(3):
+        await cluster.start(number)
+    await cluster.voters(3)
+    await until(lambda: all(each.consensus.store.timeline.is_set for each in cluster.running), "a timeline")
+    first = await cluster.leader()
+    timeline, number = first.consensus.store.timeline.id, cluster.servers.index(first)
+    await first.prepare_leave()
+    await cluster.stop(number)
+    await cluster.start(number)
+    await cluster.leader()
+    await until(lambda: all(each.consensus.store.timeline.is_set for each in cluster.running), "the replayed log")
+    stores = [each.consensus.store for each in cluster.running]
+    assert {(store.format, store.timeline.id) for store in stores} == {(FIFTH, timeline)}
+
+
+async def test_a_restarted_cluster_without_keys_is_not_new(cluster: Cluster) -> None:
+    for enabled in (False, True):
+        cluster.configure(key_history=default(KeyHistory, enabled=enabled), bootstrap_expect=1)
+        await cluster.start(0)
+        consensus = (await cluster.leader()).consensus
+        await until(lambda consensus=consensus: consensus.store.catalog.node("n0") is not None, "the node")  # type: ignore[misc]
+        await consensus.write(KVDelete(b"barrier"))
+        assert consensus.store.format == SECOND
+        await cluster.stop(0)
