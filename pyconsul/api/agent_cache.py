@@ -12,6 +12,7 @@ import re
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import Any, NamedTuple, TypeVar, cast
 from urllib.parse import quote, urlencode
 
@@ -24,6 +25,7 @@ from pyconsul.api.limits import RateLimit
 from pyconsul.codec.utf8 import to_text
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
+from pyconsul.system.failures import call_each, reported_as
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
@@ -72,10 +74,10 @@ class Result:
         self._derived: dict[Hashable, asyncio.Future[Any]] = {}
 
     async def derived(self, name: Hashable, make: Callable[[bytes], Awaitable[T]]) -> T:
-        """What ``make`` gives for the body. All readers share it."""
-        if name not in self._derived:
-            self._derived[name] = asyncio.ensure_future(make(self.body))
-        made = self._derived[name]
+        """What ``make`` gives for the body. All readers share it. After an exception, the next one tries again."""
+        made = self._derived.get(name)
+        if made is None or (made.done() and made.exception() is not None):
+            made = self._derived[name] = asyncio.ensure_future(make(self.body))
         return cast(T, made.result() if made.done() else await asyncio.shield(made))
 
 
@@ -133,7 +135,7 @@ class AgentCache:
         self._empty: dict[CacheKey, None] = {}
         """These are evicted first, because anybody can ask for any number of names that do not exist."""
         self._bytes = 0
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("refreshing the cache"))
         self.stop = self._tasks.stop
 
     def __len__(self) -> int:
@@ -272,8 +274,7 @@ class AgentCache:
 
     def _announce(self, entry: Entry) -> None:
         entry.has_outcome = True
-        for wake in list(entry.watchers):
-            wake()
+        call_each(list(entry.watchers))
 
     # Fetching
 
@@ -281,7 +282,7 @@ class AgentCache:
         if entry.task is not None:
             entry.task.cancel()
         entry.is_blocked = False
-        entry.task = self._tasks.start(self._refresh(entry))
+        entry.task = self._tasks.supervise("cache refresh", partial(self._refresh, entry), log)
 
     async def _refresh(self, entry: Entry) -> None:
         index, pause = 0, PAUSE_SECONDS_MIN

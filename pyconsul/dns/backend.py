@@ -23,6 +23,7 @@ from pyconsul.server.remote_datacenters import LookupResult, RemoteDatacenters
 from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, sort_instances
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
+from pyconsul.system.failures import error_for_caller, reported_as
 from pyconsul.system.tasks import Tasks, in_steps
 
 NO_SERVICE = Service("", "", "")
@@ -73,7 +74,7 @@ class Answerer:
         self._datacenter = datacenter
         self._clock = clock
         self._random = random
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("a DNS lookup"))
 
     def zone(self, request: DnsRequest, lookups: Lookups) -> Zone:
         domain = request.domain or request.settings.domain
@@ -86,8 +87,8 @@ class Answerer:
         reply: Reply | PyconsulError
         try:
             reply = self.zone(request, lookups).answer(request.name, request.type)
-        except PyconsulError as error:
-            reply = error
+        except Exception as error:
+            reply = error_for_caller("a DNS question", error)
         if lookups.pending:
             lookups.then(partial(self.answer, request, lookups, done))
         else:
@@ -169,16 +170,15 @@ class LocalDnsBackend:
     def _answer(self, request: DnsRequest, done: Done) -> None:
         try:
             store = self._filtered_store(self._secret(request))
-        except PyconsulError as error:
-            done(error)
-            return
-        lookups = self._answerer.lookups(partial(self._lookup, request, store))
-        if not request.needs_catalog:
-            self._answerer.answer(request, lookups, done)
-        elif request.domain:
-            done(self._answerer.zone(request, lookups).soa_or_ns(request.type, store.catalog, self._random))
-        else:
-            done(self._answerer.zone(request, lookups).reverse(request.name, store.catalog))
+            lookups = self._answerer.lookups(partial(self._lookup, request, store))
+            if not request.needs_catalog:
+                self._answerer.answer(request, lookups, done)
+            elif request.domain:
+                done(self._answerer.zone(request, lookups).soa_or_ns(request.type, store.catalog, self._random))
+            else:
+                done(self._answerer.zone(request, lookups).reverse(request.name, store.catalog))
+        except Exception as error:
+            done(error_for_caller("a DNS question", error))
 
     def _lookup(self, request: DnsRequest, store: Store, wanted: ParsedName) -> LookupResult | Fetch:
         if wanted.datacenter:

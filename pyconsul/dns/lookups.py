@@ -14,6 +14,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Health
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Random
+from pyconsul.system.failures import error_for_caller
 from pyconsul.system.tasks import Tasks
 
 T = TypeVar("T")
@@ -110,8 +111,8 @@ class Lookups:
     async def _fetch(self, wanted: ParsedName, fetch: Fetch) -> None:
         try:
             self._keep(wanted, await fetch())
-        except PyconsulError as error:
-            self._found[wanted] = error
+        except Exception as error:
+            self._found[wanted] = error_for_caller("a DNS lookup", error)
         self.pending -= 1
         if not self.pending and self._evaluate is not None:
             evaluate, self._evaluate = self._evaluate, None

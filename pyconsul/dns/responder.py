@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from typing import Any
 
 import msgspec
 
@@ -84,7 +85,7 @@ class Responder:
         is_reverse = any(in_domain(name, each) for each in REVERSE)
         if not domain and not is_reverse:
             if settings.recursors:
-                self._tasks.start(self._recurse(message, question, over_tcp, send))
+                self._start(self._recurse(message, question, over_tcp, send), question, send)
             else:
                 send(wire.write_rcode(question, wire.REFUSED))
             return
@@ -102,25 +103,46 @@ class Responder:
             return encode_reply(question, reply, settings, flags, limits)
 
         def done(reply: Reply | PyconsulError) -> None:
-            if isinstance(reply, PyconsulError):
-                self._logger.warning("Cannot answer a DNS question", extra=pairs(name=question.name, error=reply))
-                answer(encoded(Reply(wire.SERVFAIL)))
-            elif not reply.is_known and settings.recursors and question.flags & wire.RECURSION_DESIRED:
-                self._tasks.start(self._recurse(message, question, over_tcp, answer))
-            elif settings.recursors and any(item.outside for item in reply.items):
-                self._tasks.start(self._resolve_external(reply, question.type, lambda whole: answer(encoded(whole))))
-            else:
-                data = encoded(reply)
-                if reply.is_of_node and version[1] is not None:
-                    size = len(message) + len(data)
-                    self._cache.put((question_bytes, over_tcp, size_max), version, data[2:], size)
-                answer(data)
+            try:
+                if isinstance(reply, PyconsulError):
+                    self._logger.warning("Cannot answer a DNS question", extra=pairs(name=question.name, error=reply))
+                    answer(encoded(Reply(wire.SERVFAIL)))
+                elif not reply.is_known and settings.recursors and question.flags & wire.RECURSION_DESIRED:
+                    self._start(self._recurse(message, question, over_tcp, answer), question, send)
+                elif settings.recursors and any(item.outside for item in reply.items):
+                    work = self._resolve_external(reply, question.type, lambda whole: answer(encoded(whole)))
+                    self._start(work, question, send)
+                else:
+                    data = encoded(reply)
+                    if reply.is_of_node and version[1] is not None:
+                        size = len(message) + len(data)
+                        self._cache.put((question_bytes, over_tcp, size_max), version, data[2:], size)
+                    answer(data)
+            except Exception:
+                self._fail(question, send)
 
         spelled = question.name[-len(domain) :] if domain else ""
         client = question.subnet.network if question.subnet is not None else client
-        self._directory.ask(
-            DnsRequest(question.name, question.type, spelled, settings, client=client, most=limits[0] + 1), done
-        )
+        try:
+            self._directory.ask(
+                DnsRequest(question.name, question.type, spelled, settings, client=client, most=limits[0] + 1), done
+            )
+        except Exception:
+            self._fail(question, send)
+
+    def _start(self, work: Coroutine[Any, Any, None], question: Question, send: Send) -> None:
+        """Runs ``work``, which sends the answer. If it raises, the answer is SERVFAIL, and ``_tasks`` logs why."""
+
+        def ended(task: asyncio.Task[None]) -> None:
+            if not task.cancelled() and task.exception() is not None:
+                send(wire.write_rcode(question, wire.SERVFAIL))
+
+        self._tasks.start(work).add_done_callback(ended)
+
+    def _fail(self, question: Question, send: Send) -> None:
+        """Logs the exception that is being handled, and answers SERVFAIL."""
+        self._logger.exception("a DNS question failed")
+        send(wire.write_rcode(question, wire.SERVFAIL))
 
     async def _recurse(self, message: bytes, question: Question, over_tcp: bool, send: Send) -> None:
         answer = await self._recursors.ask(self.settings, message, over_tcp)

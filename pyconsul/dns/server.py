@@ -12,7 +12,7 @@ from pyconsul.dns.backend import DnsBackend
 from pyconsul.dns.responder import DnsMetrics, Responder, Send
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import DecodeError
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, address_of, are_descriptors_short
 from pyconsul.net.udp import bind_udp
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.time_slices import TimeSlices
@@ -53,7 +53,7 @@ class DnsListener:
 
     async def serve_tcp(self, **where: Any) -> asyncio.Server:
         """``where``: as ``create_server`` takes it. Raises OSError."""
-        server = await asyncio.get_running_loop().create_server(lambda: _Connection(self), **where)
+        server = await asyncio.get_running_loop().create_server(accepting(lambda: _Connection(self)), **where)
         self._servers.append(server)
         return server
 

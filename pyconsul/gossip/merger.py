@@ -54,17 +54,18 @@ class Merger:
     def _resume(self) -> None:
         """Runs one step of the merge that has waited longest."""
         steps, size = self._pending.popleft()
+        finished = True  # also after an unexpected exception, which must not hold up the other merges
         try:
             finished = next(steps, steps) is steps
         except PeerError as error:
             self._context.warn(LOGGER, f"memberlist: Failed push/pull merge: {error}")
-            finished = True
-        if finished:
-            self._pending_nodes -= size
-        else:
-            self._pending.append((steps, size))
-        if self._pending:
-            self._context.after(PAUSE, self._resume)
+        finally:
+            if finished:
+                self._pending_nodes -= size
+            else:
+                self._pending.append((steps, size))
+            if self._pending:
+                self._context.after(PAUSE, self._resume)
 
     def _steps(self, remote: PushPull, ignore_old_events: bool) -> Iterator[None]:
         for count, node in enumerate(remote.nodes):

@@ -99,6 +99,9 @@ class Prober:
         interval = swim.awareness.scale(self._timings.probe_interval)
         ping = Ping(target.name, self._next_seq(), config.address, config.name, config.port)
         probe = _Probe(target, ping, context.now, context.now + interval)
+        # The timers come first: a probe that nothing finishes would be the last one.
+        context.after(self._timings.probe_timeout, lambda: self._probe_indirectly(probe))
+        context.after(interval, lambda: self._finish(probe))
         self._probe = probe
         if target.suspect:
             # The suspect message is piggybacked, so that a live target refutes it at once.
@@ -106,8 +109,6 @@ class Prober:
             swim.send(target.address, target.port, [ping.encode(), accusation], crc=target.protocol_max >= 5)
         else:
             swim.send_with_gossip(target.address, target.port, ping.encode())
-        context.after(self._timings.probe_timeout, lambda: self._probe_indirectly(probe))
-        context.after(interval, lambda: self._finish(probe))
 
     def _probe_indirectly(self, probe: _Probe) -> None:
         """No ack in time: sends indirect pings through other members, and tries TCP."""

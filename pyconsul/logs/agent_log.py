@@ -10,6 +10,7 @@ import logging
 import os
 import sys
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from typing import BinaryIO
@@ -27,9 +28,12 @@ if sys.platform != "win32":
 ROOT = "agent"
 QUEUED_LINES_MAX = 20_000
 """Lines queued for the writer thread; a line is some 100 bytes."""
+ERROR_LINES_MAX = 1_000
+"""Further room for errors, so that the reason for an exit is not dropped."""
 MONITOR_LINES_MAX = 512
 """Lines queued for one monitor; older ones are dropped."""
 CLOSE_SECONDS_MAX = 5.0
+RETRY_SECONDS = 0.1
 
 
 class Monitor:
@@ -91,6 +95,8 @@ class AgentLog:
         self._monitors: list[Monitor] = []
         self._queue: deque[tuple[int, str]] = deque()
         self._dropped = 0
+        self._failure: Exception | None = None
+        """Why lines were dropped, if not for a full queue."""
         self._condition = threading.Condition()
         self._closing = False
         self._thread: threading.Thread | None = None
@@ -129,7 +135,7 @@ class AgentLog:
         self._monitors = [other for other in self._monitors if other is not monitor]
         self._set_logger_level()
 
-    def stop(self) -> None:
+    def stop(self, seconds_max: float = CLOSE_SECONDS_MAX) -> None:
         """Writes the queued lines, for a limited time, and releases the logger. May be called twice."""
         self._logger.removeHandler(self._handler)
         self._logger.propagate = True
@@ -140,7 +146,7 @@ class AgentLog:
             self._condition.notify()
         thread = self._thread
         if thread is not None:
-            thread.join(CLOSE_SECONDS_MAX)
+            thread.join(seconds_max)
             if not thread.is_alive() and self._file is not None:
                 self._file.close()
 
@@ -148,11 +154,24 @@ class AgentLog:
         self._logger.setLevel(min((self._level, *(monitor.level for monitor in self._monitors))))
 
     def _accept(self, record: logging.LogRecord) -> None:
-        """Runs in the thread that logs: formats the line and queues it for the writer and the monitors."""
+        """Runs in the thread that logs. Never raises: that would interrupt the work which the line is about."""
+        try:
+            self._enqueue(record)
+        except Exception as error:
+            self._drop(1, error)
+
+    def _drop(self, count: int, error: Exception) -> None:
+        with self._condition:
+            self._dropped += count
+            self._failure = error
+            self._condition.notify()
+
+    def _enqueue(self, record: logging.LogRecord) -> None:
+        """Formats the line and queues it for the writer and the monitors."""
         if record.levelno >= self._level:
             line = self._format(record)
             with self._condition:
-                if len(self._queue) < QUEUED_LINES_MAX:
+                if len(self._queue) < QUEUED_LINES_MAX + (ERROR_LINES_MAX if record.levelno >= logging.ERROR else 0):
                     self._queue.append((record.levelno, line))
                     self._condition.notify()
                 else:
@@ -162,18 +181,38 @@ class AgentLog:
                 monitor.put(record)
 
     def _write_all(self) -> None:
+        """The writer thread. A batch that raises is tried once more, and then counted as dropped."""
+        lines: deque[tuple[int, str]] | None = None
         while True:
-            with self._condition:
-                while not self._queue and not self._closing:
-                    self._condition.wait()
-                lines = list(self._queue)
-                self._queue.clear()
-                dropped, self._dropped = self._dropped, 0
-                if not lines and not dropped:
+            is_retry = lines is not None
+            try:
+                if lines is None:
+                    lines = self._next_batch()
+                if not lines:
                     return
-            if dropped:
-                lines.append((logging.WARNING, self._own_line("Log lines dropped", {"count": dropped})))
-            self._write(lines)
+                self._write(list(lines))
+                lines = None
+            except Exception as error:
+                if is_retry and lines is not None:
+                    self._drop(len(lines), error)
+                    lines = None
+                    if self._closing and not self._queue:
+                        return
+                time.sleep(RETRY_SECONDS)
+
+    def _next_batch(self) -> deque[tuple[int, str]]:
+        """Waits for lines. There are none when the log is closed."""
+        with self._condition:
+            while not (self._queue or self._dropped or self._closing):
+                self._condition.wait()
+            if self._dropped:
+                fields: dict[str, object] = {"count": self._dropped}
+                if self._failure is not None:
+                    fields["error"] = type(self._failure).__name__
+                self._queue.append((logging.WARNING, self._own_line("Log lines dropped", fields)))
+                self._dropped, self._failure = 0, None
+            lines, self._queue = self._queue, deque()
+            return lines
 
     def _write(self, lines: list[tuple[int, str]]) -> None:
         if self._file is not None:

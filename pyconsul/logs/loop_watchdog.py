@@ -99,13 +99,13 @@ class LoopWatchdog:
     def _tick(self) -> None:
         moment = _measure()
         doing, self._stack = self._stack, ""
+        self._arm()
         self.stalls.tick(moment, doing)
         found = self.stalls.take(moment.now)
         if found is not None:
             block, count = found
             fields = {"ms": round(block.seconds * 1000), "in": block.stack, "count": count}
             self._logger.warning(MESSAGE, extra=pairs(**fields))
-        self._arm()
 
     def _sample_stack(self, number: int, frame: FrameType | None) -> None:
         frames: list[str] = []

@@ -4,15 +4,35 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.descriptors import is_reserved
+from pyconsul.system.failures import report
 from pyconsul.system.log import pairs
 
 NO_DESCRIPTORS = "too many open files: raise the limit for this process (ulimit -n, LimitNOFILE)"
 LOG_INTERVAL_SECONDS = 10.0
 REASONS_MAX = 10
 """At most this many reasons are logged per interval: a reason may quote a peer's input."""
+
+
+class _Refused(asyncio.Protocol):
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.close()
+
+
+def accepting(factory: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
+    """A protocol factory that closes the connection if ``factory`` raises. uvloop would never accept another one."""
+
+    def accept() -> asyncio.Protocol:
+        try:
+            return factory()
+        except Exception as error:
+            report("accepting a connection", error)
+            return _Refused()
+
+    return accept
 
 
 def address_of(transport: asyncio.BaseTransport) -> str:

@@ -12,6 +12,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.admission import peer_of
 from pyconsul.net.frames import FrameReader
 from pyconsul.net.keepalive import set_user_timeout
+from pyconsul.system.failures import INTERNAL
 from pyconsul.system.time_slices import TimeSlices
 
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
@@ -112,6 +113,9 @@ class FrameConnection(OutboundProtocol):
             self._on_frames(self, payloads)
         except DecodeError as error:
             self.close(str(error))
+        except Exception:  # the peer would wait for replies to the remaining frames
+            self.close(INTERNAL)
+            raise
 
     def _dispatch_waiting(self) -> None:
         self._dispatch_scheduled = False
@@ -200,17 +204,21 @@ class FrameConnection(OutboundProtocol):
         transport, outgoing = self._transport, self._outgoing
         if transport is None or self._closed or not outgoing:
             return
-        if self._outgoing_bytes <= WRITE_BYTES:  # the common case
-            data = b"".join(outgoing)
-            outgoing.clear()
-        else:
-            taken, size = [], 0
-            while outgoing and size < WRITE_BYTES:
-                taken.append(outgoing.popleft())
-                size += len(taken[-1])
-            data = b"".join(taken)
-        self._outgoing_bytes -= len(data)
-        transport.write(data)
+        try:
+            if self._outgoing_bytes <= WRITE_BYTES:  # the common case
+                data = b"".join(outgoing)
+                outgoing.clear()
+            else:
+                taken, size = [], 0
+                while outgoing and size < WRITE_BYTES:
+                    taken.append(outgoing.popleft())
+                    size += len(taken[-1])
+                data = b"".join(taken)
+            self._outgoing_bytes -= len(data)
+            transport.write(data)
+        except Exception:  # a part of the byte stream may be lost
+            self.close(INTERNAL)
+            raise
         if outgoing:
             self._flush_soon()
         self._catch_up()

@@ -13,6 +13,7 @@ from pyconsul.codec.host_port import split_host_port
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import FrameConnection, OutboundProtocol
 from pyconsul.net.frames import TLS_PROTOCOL
+from pyconsul.system.failures import error_for_caller
 
 DIAL_SECONDS_MAX = 5.0
 
@@ -29,6 +30,13 @@ def dial_error_text(address: str, error: BaseException) -> str:
             name = "network is unreachable"
         return f"dial tcp {address}: connect: {name}"
     return f"dial tcp {address}: {error}"
+
+
+def dial_failure(address: str, error: Exception) -> RpcError:
+    """The error for the calls that wait for a connection, whatever was raised. An unexpected exception is logged."""
+    if isinstance(error, RpcError):
+        return error
+    return RpcError(f"failed to get conn: {error_for_caller(f'dialing {address}', error)}", sent=False)
 
 
 class Dialer:

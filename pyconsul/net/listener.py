@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Protocol, cast
 from urllib.parse import urlsplit
 
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, address_of, are_descriptors_short
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, address_of, are_descriptors_short
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL, CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL, TLS_PROTOCOL
@@ -304,7 +304,8 @@ class Listener:
         loop = asyncio.get_running_loop()
         with closing(bind_tcp(host, port)) as bound:
             for _ in range(ACCEPTS_PER_ITERATION):
-                self._servers.append(await loop.create_server(self._accept, sock=bound.dup(), backlog=BACKLOG))
+                server = await loop.create_server(accepting(self._accept), sock=bound.dup(), backlog=BACKLOG)
+                self._servers.append(server)
             self._sweeper = FairTicker(self.time_slices, SWEEP_SECONDS, self.sweep)
             return int(bound.getsockname()[1])
 

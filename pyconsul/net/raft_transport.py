@@ -9,9 +9,9 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from pyconsul.errors import DecodeError, RpcError
+from pyconsul.errors import DecodeError
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.dial import Dialer
+from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.system.log import pairs
 
@@ -49,12 +49,12 @@ class _Peer:
         loop = asyncio.get_running_loop()
         try:
             connection = await self._transport.dialer.dial(self.address, RAFT_PROTOCOL, self._unexpected, self._closed)
-        except RpcError as error:
+        except Exception as error:
+            self._dialling = None
             self._queued.clear()
             self._not_before = loop.time() + self._backoff
             self._backoff = min(2 * self._backoff, REDIAL_SECONDS_MAX)
-            self._transport.unreachable(self.address, str(error))
-            self._dialling = None
+            self._transport.unreachable(self.address, str(dial_failure(self.address, error)))
             return
         self._dialling = None
         self._connection = connection

@@ -18,6 +18,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.formats import FORMAT
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.method import Method
+from pyconsul.system.failures import INTERNAL, report
 from pyconsul.telemetry.metrics import Count
 from pyconsul.version import VERSION
 
@@ -119,6 +120,9 @@ class RpcServer:
                 self._handle(connection, name, data, reply)
             except DecodeError as error:
                 reply(RpcFailure(UNREADABLE, f"rpc: {error}"), b"")
+            except Exception as error:
+                report(f"the RPC method {name}", error)
+                reply(RpcFailure("other", INTERNAL), b"")
 
     def _handle(self, connection: FrameConnection, name: str, data: bytes, reply: Reply) -> None:
         """Raises DecodeError before anything is done."""

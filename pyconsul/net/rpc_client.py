@@ -11,11 +11,12 @@ import msgspec
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.formats import FORMAT
 from pyconsul.net.connection import FrameConnection
-from pyconsul.net.dial import Dialer
+from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.handshake import dial_with_handshake
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import UNKNOWN, UNREADABLE, RpcFailure, RpcReply, RpcRequest
+from pyconsul.system.failures import INTERNAL, call_each
 from pyconsul.version import VERSION
 
 A = TypeVar("A")
@@ -124,15 +125,19 @@ class RpcClient:
     async def _dial(self) -> None:
         try:
             connection = await self._connected()
-        except RpcError as error:
+        except Exception as error:
             self._dialling = None
-            self._fail_queued(error)
+            self._fail_queued(dial_failure(self.address, error))
             return
         self._dialling = None
         self._connection = connection
         queued, self._queued = self._queued, {}
-        for number, (method, argument) in queued.items():
-            self._send(connection, number, method, argument)
+        try:
+            for number, (method, argument) in queued.items():
+                self._send(connection, number, method, argument)
+        except Exception:
+            connection.close(INTERNAL)  # fails the calls that were not sent
+            raise
 
     async def _connected(self) -> FrameConnection:
         if self._protocol != RPC_PROTOCOL:
@@ -146,8 +151,7 @@ class RpcClient:
 
     def _fail_queued(self, error: RpcError) -> None:
         queued, self._queued = self._queued, {}
-        for done in [self.waiting.pop(number) for number in queued]:
-            done(error, b"")
+        call_each([self.waiting.pop(number) for number in queued], error, b"")
 
     def _send(self, connection: FrameConnection, number: int, method: Method[Any, Any], argument: bytes) -> None:
         if self._adapter is not None and self._adapter.handles(number, method.name, argument):
@@ -205,8 +209,7 @@ class RpcClient:
         for number in self._queued:
             self.waiting[number] = waiting.pop(number)
         error = RpcError("EOF" if reason == "EOF" else reason, sent=True)
-        for done in waiting.values():
-            done(error, b"")
+        call_each(waiting.values(), error, b"")
 
     def finish(self) -> None:
         """Drains: closes as soon as all replies are complete."""

@@ -12,7 +12,8 @@ from typing import TypeVar
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError
-from pyconsul.net.admission import are_descriptors_short
+from pyconsul.net.admission import accepting, are_descriptors_short
+from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 
 T = TypeVar("T")
@@ -95,10 +96,13 @@ class StreamServer:
         self._socket = sock
         self._handle = handle
         self._server: asyncio.Server | None = None
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("a gossip stream"))
 
     async def start(self) -> None:
-        self._server = await asyncio.start_server(self._connected, sock=self._socket, limit=CHUNK)
+        self._server = await asyncio.get_running_loop().create_server(accepting(self._accept), sock=self._socket)
+
+    def _accept(self) -> asyncio.Protocol:
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(CHUNK), self._connected)
 
     def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._tasks) >= CONNECTIONS_MAX or are_descriptors_short(writer.transport, from_agent=True):

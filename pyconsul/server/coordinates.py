@@ -9,7 +9,9 @@ from collections.abc import Awaitable, Callable
 from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Coordinate
 from pyconsul.state.fsm.commands import Command, CoordinateBatch
+from pyconsul.system.failures import reported_as
 from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 PERIOD_SECONDS = 2.5
 """An update is visible in the catalog within three seconds."""
@@ -40,7 +42,9 @@ class CoordinateBatches:
         self._logger = logger
         self._period_seconds = period_seconds
         self._waiting: dict[str, Coordinate] = {}
+        self._tasks = Tasks(reported_as("writing coordinates"))
         self._task: asyncio.Task[None] | None = None
+        self.stop = self._tasks.stop
 
     def add(self, coordinate: Coordinate) -> None:
         """Queues a coordinate for the next batch."""
@@ -50,12 +54,7 @@ class CoordinateBatches:
             return
         self._waiting[key] = coordinate
         if self._task is None or self._task.done():
-            self._task = asyncio.get_running_loop().create_task(self._write_later())
-
-    async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+            self._task = self._tasks.start(self._write_later())
 
     async def _write_later(self) -> None:
         while self._waiting:

@@ -17,6 +17,7 @@ from weakref import WeakKeyDictionary
 from pyconsul.acl.jwt_config import JwtConfig
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.net.proxy import proxy_for
+from pyconsul.system.failures import report
 from pyconsul.system.lazy_import import import_in_thread
 from pyconsul.system.pem import verifying_context
 
@@ -157,9 +158,9 @@ class JwksCache:
 
 
 def _retrieve_exception(fetching: asyncio.Task[None]) -> None:
-    """Retrieves the exception: all waiters may be gone, and asyncio would warn."""
-    if not fetching.cancelled():
-        fetching.exception()
+    """All waiters may be gone: asyncio would warn of a provider's error, and nobody would log an unexpected one."""
+    if not fetching.cancelled() and not isinstance(error := fetching.exception(), CallerError | None):
+        report("fetching the keys of an identity provider", error)
 
 
 async def keys_of(config: JwtConfig, key_id: str | None) -> list[PyJWK]:

@@ -7,6 +7,7 @@ from collections.abc import Awaitable
 from pyconsul.errors import PyconsulError
 from pyconsul.net.rpc import Reply
 from pyconsul.server import rpc_methods
+from pyconsul.system.failures import error_for_caller, reported_as
 from pyconsul.system.tasks import Tasks
 
 
@@ -15,22 +16,25 @@ def send_reply(reply: Reply, result: object) -> None:
     if isinstance(result, PyconsulError):
         reply(rpc_methods.failure_of(result), b"")
     else:
-        reply(None, rpc_methods.encode_result(result))
+        try:
+            reply(None, rpc_methods.encode_result(result))
+        except Exception as error:
+            send_reply(reply, error_for_caller("an RPC reply", error))
 
 
 class ReplyTasks:
-    """Runs coroutines as RPC handlers, and replies with their results."""
+    """Runs coroutines as RPC handlers, and replies with their results. An unexpected exception is an internal error."""
 
     def __init__(self) -> None:
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("an RPC reply"))
         self.stop = self._tasks.stop
 
     def start(self, work: Awaitable[object], reply: Reply) -> None:
         async def run() -> None:
             try:
                 result = await work
-            except PyconsulError as error:
-                result = error
+            except Exception as error:
+                result = error_for_caller("an RPC handler", error)
             send_reply(reply, result)
 
         self._tasks.start(run())

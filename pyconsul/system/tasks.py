@@ -9,12 +9,18 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from pyconsul.errors import InvariantError, PyconsulError
+from pyconsul.system.failures import reported_as
 from pyconsul.system.log import pairs
 
 Item = TypeVar("Item")
 
+NamedWork = tuple[str, Callable[[], Awaitable[None]]]
+"""A name and its work, for ``Tasks.supervise``."""
+
 RESTART_SECONDS_MIN, RESTART_SECONDS_MAX = 1.0, 60.0
 """The backoff of a supervised task that keeps failing."""
+
+_REPORT = reported_as("a background task")
 
 
 async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item]:
@@ -55,12 +61,13 @@ async def _supervised(name: str, work: Callable[[], Awaitable[None]], logger: lo
 class Tasks:
     """The background tasks of one owner.
 
-    ``on_failure`` is called with an exception that ends a task. Without it, the event loop logs the exception.
+    ``on_failure`` is called with an exception that ends a task. It stops the owner, or is ``reported_as(…)``
+    (system/failures.py) if the owner works on without the task.
     """
 
     __slots__ = ("_on_failure", "_running")
 
-    def __init__(self, on_failure: Callable[[BaseException], None] | None = None) -> None:
+    def __init__(self, on_failure: Callable[[BaseException], None] = _REPORT) -> None:
         self._on_failure = on_failure
         self._running: set[asyncio.Task[None]] = set()  # the event loop has only weak references to tasks
 
@@ -80,6 +87,11 @@ class Tasks:
         """
         return self.start(_supervised(name, work, logger))
 
+    def cancel(self) -> None:
+        """Cancels all tasks without waiting for them."""
+        for task in self._running:
+            task.cancel()
+
     async def stop(self) -> None:
         """Cancels all tasks and waits for them. The calling task, if it is one of them, is not cancelled."""
         others = self._running - {asyncio.current_task()}
@@ -89,5 +101,5 @@ class Tasks:
 
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
-        if self._on_failure is not None and not task.cancelled() and (error := task.exception()) is not None:
+        if not task.cancelled() and (error := task.exception()) is not None:
             self._on_failure(error)

@@ -81,7 +81,7 @@ class TimeSlices:
         return not ((self._root or self)._scheduled or self.is_over())
 
     def later(self, work: Work) -> None:
-        """Queues ``work`` behind what is waiting. It must not raise."""
+        """Queues ``work`` behind what is waiting. If it raises, the event loop logs that, and the rest goes on."""
         self._waiting.append(work)
         if not self._scheduled:
             self._schedule()
@@ -111,13 +111,14 @@ class TimeSlices:
             self.end()
 
     def _schedule(self) -> None:
-        self._scheduled = True
+        self._scheduled = False  # if this raises, the next work tries again
         if self._parent is not None:
             self._parent.later(self._work)
-            return
-        self.began_s = self._now()
-        self._deadline = self.began_s + SLICE_SECONDS
-        asyncio.get_running_loop().call_soon(self._work)
+        else:
+            self.began_s = self._now()
+            self._deadline = self.began_s + SLICE_SECONDS
+            asyncio.get_running_loop().call_soon(self._work)
+        self._scheduled = True
 
     def _work(self) -> None:
         waiting, root = self._waiting, self._root or self

@@ -38,6 +38,7 @@ from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.net.udp import UdpEndpoint
 from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import Clock
+from pyconsul.system.failures import report, reported_as
 from pyconsul.system.tasks import Tasks
 
 DATAGRAMS_MAX = 1024 * 1024
@@ -78,7 +79,7 @@ class CoreDriver:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_when = 0.0
         self._flushing = False
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("a gossip task"))
         self._broadcasts: dict[int, asyncio.Future[None]] = {}
         self._queries: dict[int, PendingQuery] = {}
         self._datagrams = Backlog(clock, self._handle, DATAGRAMS_MAX)
@@ -151,10 +152,12 @@ class CoreDriver:
             core.counters.bad_packets += 1
             action = "Decrypt packet failed" if str(error) == NO_KEY else "bad packet"
             self._log.bad(f"memberlist: {action}: {error} from={join_host_port(address_text(source[0]), source[1])}")
-        self.flush()
+        finally:
+            self.flush()
 
     def _on_timer(self) -> None:
         """After a delay, an ack that seems to be missing may be in the socket: that is read and handled first."""
+        self._timer = None
         if self._clock.monotonic() - self._timer_when < LATE_SECONDS:
             self._tick()
         else:
@@ -163,7 +166,10 @@ class CoreDriver:
     def _tick(self) -> None:
         self._timer = None
         if self.running:
-            self.core.tick(self._clock.monotonic())
+            try:
+                self.core.tick(self._clock.monotonic())
+            except Exception as error:  # the core's other timers go on, and a periodic one is due again
+                report("a gossip timer", error)
             self.flush()
 
     def _schedule(self) -> None:
@@ -174,6 +180,7 @@ class CoreDriver:
             return
         if self._timer is not None:
             self._timer.cancel()
+            self._timer = None
         delay = max(0.0, deadline - self._clock.monotonic())
         self._timer_when = deadline
         self._timer = asyncio.get_running_loop().call_later(delay, self._on_timer)
@@ -191,10 +198,13 @@ class CoreDriver:
         try:
             while effects := self.core.effects():
                 for effect in effects:
-                    self._execute(effect)
+                    try:
+                        self._execute(effect)
+                    except Exception as error:
+                        report(f"the gossip effect {type(effect).__name__}", error)
         finally:
             self._flushing = False
-        self._schedule()
+            self._schedule()
 
     def _execute(self, effect: Effect) -> None:
         if isinstance(effect, Datagram):

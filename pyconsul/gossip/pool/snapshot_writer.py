@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pyconsul.errors import StorageError
 from pyconsul.gossip.context import Record
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
+from pyconsul.system.failures import report
 
 RECORDS_MAX = 10_000  # a disk that hangs must not fill the memory; the oldest lines matter least
 
@@ -51,6 +52,8 @@ class RecordWriter:
                     await asyncio.to_thread(self._write_now, records)
                 except StorageError as error:
                     self._failed(str(error))
+                except Exception as error:
+                    report("writing the gossip snapshot", error)
 
     def _write_now(self, records: list[Record]) -> None:
         lines: list[str] = []

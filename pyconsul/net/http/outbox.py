@@ -28,7 +28,10 @@ class Writer(Protocol):
     """A connection with data to write."""
 
     def write_out(self) -> None:
-        """Writes the pending data, if there still is any. Must not raise."""
+        """Writes the pending data, if there still is any."""
+
+    def fail(self, error: Exception) -> None:
+        """Logs an unexpected exception, and closes the connection."""
 
 
 class Outbox:
@@ -54,16 +57,19 @@ class Outbox:
     def add(self, writer: Writer) -> None:
         """Schedules ``writer.write_out`` for the end of this event loop iteration."""
         due = self._due
-        due.append(writer)
-        if len(due) == 1:
+        if not due:  # first: if this raises, the next writer tries again
             self._loop.call_soon(self._write)
-        elif len(due) == BATCH_MAX:
+        due.append(writer)
+        if len(due) == BATCH_MAX:
             self._write()
 
     def _write(self) -> None:
         due, self._due = self._due, []
         for writer in due:
-            writer.write_out()
+            try:
+                writer.write_out()
+            except Exception as error:
+                writer.fail(error)
         if self.finished:
             finished, self.finished = self.finished, []
             now = self._now()

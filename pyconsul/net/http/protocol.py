@@ -16,6 +16,7 @@ from pyconsul.net.http.request import READ_METHODS, without_token
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.net.http.upload import Upload
+from pyconsul.system.failures import report
 
 if TYPE_CHECKING:
     from pyconsul.net.http.server import HttpServer
@@ -185,45 +186,48 @@ class HttpProtocol(asyncio.Protocol):
             return
         self._serving = True
         http, slices = self._http, self._time_slices
-        while not (http.all_read or self._full):
-            event = http.next_event()
-            if event is None:
-                break
-            if isinstance(event, bytes):
-                if event:
-                    self._out.append(event)
-                elif slices.is_over():  # PARSE_AGAIN
-                    self._serving = False
-                    self._wait_for_slice()
-                    return
-                continue
-            if self._waits_since_s:
-                self._stop_waiting()
-            if not self._began_s:
-                self._began_s = slices.began_s
-            if http.state is UPLOAD:
-                event.stream = self._upload = Upload(http, self._want_more)
-            result = self._app.handle(event)
-            if isinstance(result, Response):
-                self._respond(result)
-            else:
-                if event.body and len(event.body) > LARGE_BYTES:
-                    slices.end()  # it is logged and replicated at the end of this iteration
-                self._deferred = result
-                result.then(self._respond)
-                if self._deferred is not None:
-                    if http.must_close:  # the server is stopping
-                        self._deferred.hurry()
+        try:
+            while not (http.all_read or self._full):
+                event = http.next_event()
+                if event is None:
                     break
-            if not http.all_read:
-                if len(self._out) >= OUT_MAX:
-                    self.write_out()  # backpressure: a full buffer stops this loop
-                if slices.is_over():
-                    self._serving = False
-                    self._wait_for_slice()
-                    return
-        self._serving = False
-        self._settle()
+                if isinstance(event, bytes):
+                    if event:
+                        self._out.append(event)
+                    elif slices.is_over():  # PARSE_AGAIN
+                        self._serving = False
+                        self._wait_for_slice()
+                        return
+                    continue
+                if self._waits_since_s:
+                    self._stop_waiting()
+                if not self._began_s:
+                    self._began_s = slices.began_s
+                if http.state is UPLOAD:
+                    event.stream = self._upload = Upload(http, self._want_more)
+                result = self._app.handle(event)
+                if isinstance(result, Response):
+                    self._respond(result)
+                else:
+                    if event.body and len(event.body) > LARGE_BYTES:
+                        slices.end()  # it is logged and replicated at the end of this iteration
+                    self._deferred = result
+                    result.then(self._respond)
+                    if self._deferred is not None:
+                        if http.must_close:  # the server is stopping
+                            self._deferred.hurry()
+                        break
+                if not http.all_read:
+                    if len(self._out) >= OUT_MAX:
+                        self.write_out()  # backpressure: a full buffer stops this loop
+                    if slices.is_over():
+                        self._serving = False
+                        self._wait_for_slice()
+                        return
+            self._serving = False
+            self._settle()
+        except Exception as error:
+            self.fail(error)
 
     def _settle(self) -> None:
         """Updates socket and timers after requests were parsed and handled."""
@@ -301,16 +305,19 @@ class HttpProtocol(asyncio.Protocol):
         if self._transport is None:
             return
         http = self._http
-        if type(response) is not Response or (len(response.body) > LARGE_BYTES and http.request.method != b"HEAD"):
-            response = self._stream = as_stream(http.request, response)
-            self._out.append(http.begin_response(response))
-            self._outbox.add(self)  # the first chunk may take long
-            self._task = self._loop.create_task(self._send_pieces(response))
-            return
-        self._out.append(http.respond(response))
-        self._finished()
-        if not self._serving:
-            self._serve_next()
+        try:
+            if type(response) is not Response or (len(response.body) > LARGE_BYTES and http.request.method != b"HEAD"):
+                response = self._stream = as_stream(http.request, response)
+                self._out.append(http.begin_response(response))
+                self._outbox.add(self)  # the first chunk may take long
+                self._task = self._loop.create_task(self._send_pieces(response))
+                return
+            self._out.append(http.respond(response))
+            self._finished()
+            if not self._serving:
+                self._serve_next()
+        except Exception as error:  # the caller may be the Raft loop, or have other clients to serve
+            self.fail(error)
 
     async def _send_pieces(self, response: StreamedResponse) -> None:
         http = self._http
@@ -405,6 +412,12 @@ class HttpProtocol(asyncio.Protocol):
         if self._transport is not None:
             self._server.refusals.log(self._transport, why)
         self.abort()
+
+    def fail(self, error: Exception) -> None:
+        """Closes the connection after an unexpected exception, which is logged. No further request is handled."""
+        self._ended, self._http.state = True, CLOSED
+        self.abort()
+        report("an HTTP connection", error)
 
     def abort(self) -> None:
         if self._transport is not None:

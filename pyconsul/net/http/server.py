@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, are_descriptors_short
+from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, are_descriptors_short
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.http.connection import ConnectionSettings
 from pyconsul.net.http.outbox import FinishedRequests, Outbox
@@ -93,6 +93,7 @@ class HttpServer:
         Returns the addresses with their ports. Raises OSError if one is not available; then this call leaves none open.
         """
 
+        @accepting
         def accept() -> asyncio.Protocol:
             return HttpProtocol(self) if tls is None else tls.accept(lambda: HttpProtocol(self))
 

@@ -226,9 +226,13 @@ class CallConnection(asyncio.Protocol):
         self._flush_scheduled = False
         if self._closed:
             return
-        data = self._session.to_send()
-        if data:
-            self._transport.write(data)
+        try:
+            data = self._session.to_send()
+            if data:
+                self._transport.write(data)
+        except Exception:  # a part of the byte stream may be lost
+            self._transport.abort()
+            raise
         unread = self._session.unsent_bytes
         if unread != self._unread:
             self._unread = unread

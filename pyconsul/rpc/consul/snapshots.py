@@ -22,6 +22,7 @@ from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, error_of, 
 from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
+from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 from pyconsul.system.time_slices import TimeSlices
 
@@ -50,7 +51,7 @@ class SnapshotConnection(asyncio.Protocol):
         self._eof = False
         self._writable = asyncio.Event()
         self._writable.set()
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("a snapshot request"))
         self._transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -125,15 +126,19 @@ class SnapshotConnection(asyncio.Protocol):
             yield chunk
 
     async def _serve(self, asked: EndpointRequest, secret: bytes, datacenter: bytes) -> None:
-        response = await response_of(
-            self._endpoints.request(self._time_slices, asked, secret, datacenter, stream=self._chunks())
-        )
-        error = "" if has_value(response) else error_of(response)
-        meta = query_meta(response.head)
-        warnings = warnings_in(response.head)  # Consul ignores them
-        self._transport.write(pack({"Error": error, **meta, **({"Warnings": warnings} if warnings else {})}))
-        if not error:
-            await self._send(response)
+        try:
+            response = await response_of(
+                self._endpoints.request(self._time_slices, asked, secret, datacenter, stream=self._chunks())
+            )
+            error = "" if has_value(response) else error_of(response)
+            meta = query_meta(response.head)
+            warnings = warnings_in(response.head)  # Consul ignores them
+            self._transport.write(pack({"Error": error, **meta, **({"Warnings": warnings} if warnings else {})}))
+            if not error:
+                await self._send(response)
+        except Exception:
+            self._transport.abort()
+            raise
         with suppress(TimeoutError):  # a peer that is still uploading would miss the error
             async with asyncio.timeout(DRAIN_SECONDS_MAX):
                 async for _ in self._chunks():
@@ -154,4 +159,4 @@ class SnapshotConnection(asyncio.Protocol):
         self._writable.set()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        asyncio.get_running_loop().create_task(self._tasks.stop())
+        self._tasks.cancel()

@@ -28,6 +28,7 @@ from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
 from pyconsul.system.clock import Clock, Random
+from pyconsul.system.failures import error_for_caller
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import CLIENT_RPC, CLIENT_RPC_FAILED
 
@@ -203,7 +204,10 @@ class _RetriedRequest:
 
     def _retry(self) -> None:
         if not self.finished:
-            self.attempt()
+            try:
+                self.attempt()
+            except Exception as error:
+                self.fail(error_for_caller("retrying an RPC", error))
 
 
 def _no_callback(result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
@@ -282,10 +286,12 @@ class HttpExchange(_RetriedRequest):
                     for begin in range(0, len(piece), CHUNK_BYTES):
                         part = piece[begin : begin + CHUNK_BYTES]
                         await client.invoke(HTTP_BODY, (number, part, False), None)
-            except CallerError as error:  # the client sent a malformed body
+            except RpcError:
+                raise
+            except Exception as error:  # a CallerError if the client sent a malformed body
                 self._send_end(hurry=False)
                 self._uploading = None
-                self.fail(error)
+                self.fail(error_for_caller("forwarding a request body", error))
                 return
             await client.invoke(HTTP_BODY, (number, b"", True), None)
 

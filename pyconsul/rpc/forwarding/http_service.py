@@ -20,6 +20,7 @@ from pyconsul.rpc.forwarding.http_messages import (
     encode,
 )
 from pyconsul.server.rpc_methods import failure_of
+from pyconsul.system.failures import error_for_caller
 from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import TimeSlices
 
@@ -155,7 +156,12 @@ class HttpService:
         def begin() -> None:
             if self._in_flight.get(connection) is not running or running.get(call.id) is not request:
                 return  # cancelled meanwhile
-            handle = self._serve(call, request.time_slices, request.body, done)
+            try:
+                handle = self._serve(call, request.time_slices, request.body, done)
+            except Exception as error:
+                _forget(running, call.id)
+                reply(failure_of(error_for_caller("a forwarded request", error)), b"")
+                return
             if call.id in running:
                 request.handle = handle
                 if request.hurried:

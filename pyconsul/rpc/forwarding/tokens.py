@@ -19,6 +19,7 @@ from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.tokens import resolve_token
 from pyconsul.system.clock import Clock
+from pyconsul.system.failures import call_each, error_for_caller, reported_as
 from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
@@ -123,7 +124,7 @@ class RemoteResolver:
         self._default = default
         self._cache: dict[str, _CacheEntry] = {}
         self._pending: dict[str, list[Done]] = {}
-        self._tasks = Tasks()
+        self._tasks = Tasks(reported_as("resolving a token"))
         self.stop = self._tasks.stop
 
     def resolve(self, secret: str) -> ResolvedToken:
@@ -173,10 +174,11 @@ class RemoteResolver:
                 self._store(secret, None, self._ttl_seconds, refusal=str(failure))
             else:
                 error = failure
+        except Exception as failure:
+            error = error_for_caller("resolving a token", failure)
         waiting = self._pending.pop(secret)
+        call_each(waiting, error)
         self._times.add((self._clock.monotonic() - began) * 1000, len(waiting))
-        for done in waiting:
-            done(error)
 
     def _store(
         self, secret: str, resolved: ResolvedToken | None, seconds: float, grace_seconds: float = 0.0, refusal: str = ""

@@ -11,10 +11,11 @@ import msgpack
 
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
 from pyconsul.net.connection import UNSENT_BYTES_MAX, OutboundProtocol, configure_socket
-from pyconsul.net.dial import Dialer
+from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.rpc.wire.grpc_client import GrpcClient
 from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession
+from pyconsul.system.failures import INTERNAL, call_each
 
 MULTIPLEXED = b"\x04"
 REPLY_BYTES_MAX = 64 * 1024 * 1024
@@ -150,14 +151,13 @@ class ConsulRpcClient:
         return self._exhausted if self._connection is None else [*self._exhausted, self._connection]
 
     async def _dial(self) -> None:
-        connection = ClientConnection(self._close_if_finished, self._on_silence)
         try:
+            connection = ClientConnection(self._close_if_finished, self._on_silence)
             await self._dialler.reach(self.address, connection, self._server_name)
-        except RpcError as error:
+        except Exception as error:
             self._dialling = None
             queued, self._queued = self._queued, {}
-            for _, done in queued.values():
-                done(error)
+            call_each((done for _, done in queued.values()), dial_failure(self.address, error))
             return
         self._dialling = None
         self._connection = connection
@@ -185,8 +185,7 @@ class ConsulRpcClient:
             self._dialling.cancel()
             self._dialling = None
         queued, self._queued = self._queued, {}
-        for _, done in queued.values():
-            done(RpcError(reason, sent=False))
+        call_each((done for _, done in queued.values()), RpcError(reason, sent=False))
         connections, self._connection, self._exhausted = self._connections, None, []
         for connection in connections:
             connection.close(reason)
@@ -224,11 +223,11 @@ class ClientConnection(OutboundProtocol):
             self._on_silence()
             self.close("keepalive timeout")
             return
-        if self._silent_intervals == 1:
+        self._keepalive = self._loop.call_later(KEEPALIVE_SECONDS, self._keep_alive)
+        self._silent_intervals += 1
+        if self._silent_intervals == 2:
             self._session.ping()
             self._flush_soon()
-        self._silent_intervals += 1
-        self._keepalive = self._loop.call_later(KEEPALIVE_SECONDS, self._keep_alive)
 
     @property
     def closed(self) -> bool:
@@ -301,16 +300,20 @@ class ClientConnection(OutboundProtocol):
         self._flush_scheduled = False
         if self.closed or self._transport is None:
             return
-        while self._unsent_calls and self._session.may_open:
-            number, data = self._unsent_calls.popleft()
-            if number in self.waiting:
-                stream = self._session.open()
-                self._streams[stream] = number, _PartialReply()
-                self._stream_of[number] = stream
-                self._session.send(stream, data)
-        data = self._session.to_send()
-        if data:
-            self._transport.write(data)
+        try:
+            while self._unsent_calls and self._session.may_open:
+                number, data = self._unsent_calls.popleft()
+                if number in self.waiting:
+                    stream = self._session.open()
+                    self._streams[stream] = number, _PartialReply()
+                    self._stream_of[number] = stream
+                    self._session.send(stream, data)
+            data = self._session.to_send()
+            if data:
+                self._transport.write(data)
+        except Exception:  # a part of the byte stream may be lost
+            self.close(INTERNAL)
+            raise
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._end(RpcError(str(exc) if exc else "EOF", sent=True))
@@ -329,5 +332,4 @@ class ClientConnection(OutboundProtocol):
         waiting, self.waiting = self.waiting, {}
         self._streams.clear()
         self._stream_of.clear()
-        for done in waiting.values():
-            done(error)
+        call_each(waiting.values(), error)

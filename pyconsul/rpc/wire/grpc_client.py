@@ -11,7 +11,7 @@ from pyconsul.codec.protobuf import framed
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import OutboundProtocol, configure_socket
-from pyconsul.net.dial import Dialer
+from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.rpc.wire.grpc_status import GRPC, INVALID, UNKNOWN, GrpcStatusError
 from pyconsul.system.lazy_import import import_in_thread
 
@@ -105,8 +105,8 @@ class _Connection(OutboundProtocol):
     async def _dial(self, dialer: Dialer, server_name: str) -> None:
         try:
             await dialer.reach(self._address, self, server_name)
-        except RpcError as error:
-            self.close(str(error))
+        except Exception as error:
+            self.close(str(dial_failure(self._address, error)))
 
     @property
     def closed(self) -> bool:

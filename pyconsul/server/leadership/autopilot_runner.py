@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import CallerError, RetryError
 from pyconsul.model.autopilot import AutopilotServer, AutopilotState
 from pyconsul.raft.config import AddVoter, RemoveServer
 from pyconsul.server.config import HEARTBEAT_TICKS
@@ -137,7 +137,7 @@ class AutopilotRunner:
                 return
             try:
                 core.propose_configuration(AddVoter(id_, server.address))
-            except PyconsulError as error:  # one change at a time; the next update retries
+            except (RetryError, CallerError) as error:  # one change at a time; the next update retries
                 self._logger.debug("promotion postponed", extra=pairs(id=id_, error=error))
                 return
             self._logger.info("promoting server to voter", extra=pairs(id=id_, address=server.address))
@@ -156,7 +156,7 @@ class AutopilotRunner:
             self._logger.info("removing server that gossip does not know", extra=pairs(id=server.id))
             try:
                 self._raft.core.propose_configuration(RemoveServer(server.id))
-            except PyconsulError as error:  # one change at a time; the next clean-up tries again
+            except (RetryError, CallerError) as error:  # one change at a time; the next clean-up tries again
                 self._logger.debug("removal postponed", extra=pairs(id=server.id, error=error))
             self._raft.wake()
             return

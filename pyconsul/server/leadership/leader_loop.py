@@ -7,7 +7,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from pyconsul.errors import PyconsulError, RetryError
+from pyconsul.errors import InvariantError, PyconsulError, RetryError
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.raft.config import AddNonVoter, AddVoter
@@ -208,5 +208,7 @@ class LeaderLoop:
             self._logger.debug("reconciliation postponed", extra=pairs(action=type(action).__name__, error=error))
             names = [member] if member else None
             asyncio.get_running_loop().call_later(RETRY_SECONDS, self.reconcile_soon, names)
+        except InvariantError:
+            raise
         except PyconsulError as error:  # rejected: a retry would fail the same way
             self._logger.error("failed to reconcile member", extra=pairs(member=member, error=error))

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
-from pyconsul.errors import NotYetError, PyconsulError
+from pyconsul.errors import InvariantError, NotYetError, PyconsulError
 from pyconsul.system.log import pairs
 
 RETRY_SECONDS = 0.5
@@ -33,7 +33,9 @@ class Retry:
                 await asyncio.sleep(pause_seconds)
 
     async def wait(self, error: PyconsulError) -> None:
-        """Logs the error and sleeps. Call this before the next attempt."""
+        """Logs the error and sleeps. Call this before the next attempt. An InvariantError is raised again."""
+        if isinstance(error, InvariantError):
+            raise error
         if isinstance(error, NotYetError):
             if str(error) != self._logged:
                 self._logged = str(error)

@@ -17,6 +17,9 @@ class Written:
     def write_out(self) -> None:
         self.times += 1
 
+    def fail(self, error: Exception) -> None:
+        raise error
+
 
 async def test_answers_are_written_at_the_end_of_the_turn() -> None:
     outbox = Outbox(asyncio.get_running_loop(), time.monotonic, print)

@@ -1,0 +1,47 @@
+"""Confines an unexpected exception to the request, connection or callback in which it happened, and logs it."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from typing import ParamSpec
+
+from pyconsul.errors import InvariantError, PyconsulError
+from pyconsul.system.log import pairs
+
+Arguments = ParamSpec("Arguments")
+
+UNEXPECTED = "unexpected error, please report it"
+INTERNAL = "internal error"
+"""All that a caller learns of an unexpected exception, whose text may hold secrets."""
+
+log = logging.getLogger("agent")
+
+
+def report(what: str, error: BaseException | None) -> None:
+    """Logs an unexpected exception with its traceback. ``what``: the work that has failed."""
+    log.error(UNEXPECTED, extra=pairs(what=what), exc_info=error)
+
+
+def reported_as(what: str) -> Callable[[BaseException], None]:
+    """The ``on_failure`` of ``Tasks`` whose failure concerns nothing but their own work."""
+    return lambda error: report(what, error)
+
+
+def error_for_caller(what: str, error: Exception) -> PyconsulError:
+    """The error with which a request fails. An unexpected exception is logged, and becomes an internal error."""
+    if isinstance(error, PyconsulError) and not isinstance(error, InvariantError):
+        return error
+    report(what, error)
+    return PyconsulError(INTERNAL)
+
+
+def call_each(
+    callbacks: Iterable[Callable[Arguments, object]], *arguments: Arguments.args, **named: Arguments.kwargs
+) -> None:
+    """Calls all callbacks. An exception of one is logged, and does not keep the others waiting."""
+    for callback in callbacks:
+        try:
+            callback(*arguments, **named)
+        except Exception as error:
+            report("a callback", error)
