@@ -6,7 +6,7 @@ It has no copy of the cluster's state. It finds the servers by gossip; rpc/forwa
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
 from urllib.parse import quote
@@ -43,6 +43,7 @@ from pyconsul.server.tags import client_tags
 from pyconsul.state.fsm.commands import Command, Register
 from pyconsul.system.log import pairs
 from pyconsul.system.pem import use_pem
+from pyconsul.system.tasks import NamedWork
 
 REBALANCE_SECONDS_MIN = 120.0
 REBALANCE_SECONDS_MAX = 180.0
@@ -118,12 +119,12 @@ class ClientAgent(MemberAgent):
         self._make_lan(client_tags(self.node_id, config.datacenter, config.advertise_reconnect_timeout_seconds))
         await self.lan.start()
         self._started.append(self.lan.stop)
-        self._tasks.start(self._rebalance())
+        self._tasks.supervise("rebalance", self._rebalance, self._part_logger)
 
-    def _background_tasks(self, config: RuntimeConfig) -> Iterator[Coroutine[Any, Any, None]]:
+    def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         yield from super()._background_tasks(config)
         if config.tls.auto_encrypt:
-            yield self._certificate.run()
+            yield "auto_encrypt", self._certificate.run
 
     def _routes(self) -> Iterable[Route]:
         return client_routes(ROUTES, self.rpc, self.node_name)
@@ -179,7 +180,7 @@ class ClientAgent(MemberAgent):
             use_pem(context, self._certificate.pem)
         self.http.use_certificate(self._certificate.pem, self.config)
         self.local.tls.use_issued(self._certificate.pem)
-        self._tasks.start(self._trust_roots(self._certificate.pem))
+        self._tasks.supervise("CA roots", partial(self._trust_roots, self._certificate.pem), self._logger)
 
     async def _trust_roots(self, certificate: str) -> None:
         """Lets checks trust the Connect CA. Tries until the certificate is renewed, as it is after each rotation."""

@@ -10,7 +10,9 @@ import json
 import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent import futures
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,11 +23,12 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import HCL_FLAG
-from pyconsul.errors import ConfigError, PyconsulError
+from pyconsul.errors import ConfigError
 from pyconsul.net.loop import loop_factory
 from pyconsul.storage.text_file import TextFile
 
-logging.getLogger("agent").addHandler(logging.NullHandler())  # otherwise Python prints warnings on stderr
+log = logging.getLogger("agent")
+log.addHandler(logging.NullHandler())  # otherwise Python prints warnings on stderr
 
 
 class Server:
@@ -39,7 +42,9 @@ class Server:
       (``config={"ports": {"dns": 8601}}``).
     - ``config``: any other keys of a configuration file.
 
-    It stops without leaving the cluster, so that it comes back as the same server.
+    It stops without leaving the cluster, so that it comes back as the same server. It also stops by itself: after a
+    leave over HTTP, and after an error that would end the process of an agent. That error is logged, and kept in
+    ``failure``. The program goes on, and may start the server again.
     """
 
     def __init__(
@@ -69,6 +74,9 @@ class Server:
         self._arguments = arguments
         self.config = self._configuration()
         self._agent: ServerAgent | None = None
+        self._running: asyncio.Task[Exception | None] | None = None
+        self._stopped: futures.Future[None] = futures.Future()
+        self._stopped.set_result(None)
         self._thread: threading.Thread | None = None
         self._stop_thread: Callable[[], object] = lambda: None
 
@@ -78,23 +86,55 @@ class Server:
         [first, *_] = self.config.addresses.http
         return join_host_port(first.host, first.port)
 
+    @property
+    def failure(self) -> BaseException | None:
+        """The error with which the server has stopped by itself, such as that of a failed disk. Otherwise None."""
+        return None if self._agent is None else self._agent.failure
+
+    def wait(self, timeout_s: float | None = None) -> bool:
+        """Blocks until the server has stopped, for whatever reason. Returns False if the timeout comes first."""
+        return bool(futures.wait([self._stopped], timeout_s).done)
+
+    async def wait_stopped(self) -> None:
+        """``wait`` for asyncio, on any event loop."""
+        await asyncio.wrap_future(self._stopped)
+
     async def start(self) -> None:
         """Returns when the HTTP API is serving. Raises ConfigError or StorageError, with nothing left running."""
         config = self.config
         file = TextFile(Path(config.data_dir) / FILE_NAME)
         node_id = setup_node_id(config.node_id, config.data_dir, file, from_host=False)
-        logger = logging.getLogger("agent")
-        agent = self._agent = ServerAgent(config, node_id, Path(config.data_dir), logger, self._configuration)
+        agent = self._agent = ServerAgent(config, node_id, Path(config.data_dir), log, self._configuration)
         try:
             await agent.start()
         except BaseException:
-            await self.stop()
+            await agent.stop()
             raise
+        self._stopped = futures.Future()
+        self._stopped.set_running_or_notify_cancel()  # so that a waiter who gives up cannot cancel it
+        self._running = asyncio.create_task(self._stop_when_ended(agent, self._stopped))
 
     async def stop(self) -> None:
-        agent, self._agent = self._agent, None
-        if agent is not None:
-            await agent.stop()
+        """Returns when the ports are closed and the data directory is released. Does nothing if it has stopped."""
+        if self._agent is not None and self._running is not None and not self._running.done():
+            self._agent.ended.set()
+            if (error := await asyncio.shield(self._running)) is not None:
+                raise error
+
+    @staticmethod
+    async def _stop_when_ended(agent: ServerAgent, stopped: futures.Future[None]) -> Exception | None:
+        """Returns the exception of a shutdown that was not due to a failure."""
+        try:
+            try:
+                await agent.ended.wait()
+            finally:  # also when the program's event loop cancels its tasks
+                await agent.stop()
+        except Exception as error:
+            agent.crash(error)
+            return error if error is agent.failure else None
+        finally:
+            stopped.set_result(None)
+        return None
 
     def _configuration(self) -> RuntimeConfig:
         """Called again for a reload. Raises ConfigError."""
@@ -114,23 +154,23 @@ class Server:
         await self.stop()
 
     def __enter__(self) -> Server:
-        started: Future[None] = Future()
+        started: futures.Future[None] = futures.Future()
 
         async def serve() -> None:
-            stop, loop = asyncio.Event(), asyncio.get_running_loop()
-            try:
-                await self.start()
-            except PyconsulError as error:
-                started.set_exception(error)
-                return
-            self._stop_thread = lambda: loop.call_soon_threadsafe(stop.set)
+            await self.start()
+            assert self._agent is not None
+            self._stop_thread = partial(asyncio.get_running_loop().call_soon_threadsafe, self._agent.ended.set)
             started.set_result(None)
-            await stop.wait()
-            await self.stop()
+            await self.wait_stopped()
 
         def run() -> None:
-            with asyncio.Runner(loop_factory=loop_factory()) as runner:
-                runner.run(serve())
+            try:
+                with asyncio.Runner(loop_factory=loop_factory()) as runner:
+                    runner.run(serve())
+            except BaseException as error:
+                if started.done():
+                    raise
+                started.set_exception(error)
 
         thread = threading.Thread(target=run, name="pyconsul server", daemon=True)
         thread.start()
@@ -141,5 +181,6 @@ class Server:
     def __exit__(self, *_: object) -> None:
         thread, self._thread = self._thread, None
         if thread is not None:
-            self._stop_thread()
+            with suppress(RuntimeError):  # it has stopped by itself, and its event loop is closed
+                self._stop_thread()
             thread.join()

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
@@ -15,6 +15,7 @@ from pyconsul.gossip.join_remedy import join_remedy
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
+from pyconsul.system.tasks import NamedWork
 
 REJOIN_PAUSE_SECONDS = 2.0
 REJOIN_PAUSE_SECONDS_MAX = 30.0
@@ -169,14 +170,14 @@ def joins(
     wan: GossipPool | None,
     logger: logging.Logger,
     on_exhausted: Callable[[], None],
-) -> Iterator[Coroutine[Any, Any, None]]:
+) -> Iterator[NamedWork]:
     """The agent's join tasks: ``retry_join``, ``retry_join_wan``, and rejoining after a restart."""
     if config.retry:
         interval, retry_max = config.retry_interval_seconds, config.retry_max
-        yield RetryJoin(lan, config.retry, interval, retry_max, logger, on_exhausted).run()
+        yield "retry_join", RetryJoin(lan, config.retry, interval, retry_max, logger, on_exhausted).run
     if config.retry_wan and wan is not None:
         interval, retry_max = config.retry_interval_wan_seconds, config.retry_max_wan
-        yield RetryJoin(wan, config.retry_wan, interval, retry_max, logger, on_exhausted, "WAN").run()
-    yield rejoin(lan)
+        yield "retry_join_wan", RetryJoin(wan, config.retry_wan, interval, retry_max, logger, on_exhausted, "WAN").run
+    yield "rejoin LAN", partial(rejoin, lan)
     if wan is not None:
-        yield rejoin(wan)
+        yield "rejoin WAN", partial(rejoin, wan)

@@ -3,7 +3,8 @@
 1. Parse flags and configuration. An error is one message on stderr, exit code 1.
 2. Print the banner and then the log, on stdout.
 3. Start the agent. An error is a log message, exit code 1.
-4. Run until a signal, a leave over HTTP, or a disk failure (reference/cli.md, "agent").
+4. Run until a signal, a leave over HTTP, or a failure (reference/process.md). After a failure the exit code is 1,
+   and the shutdown has a time limit.
 """
 
 from __future__ import annotations
@@ -13,12 +14,15 @@ import logging
 import os
 import signal
 import sys
+import threading
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyconsul.agent.banner import banner
 from pyconsul.agent.file_watch import FileWatch
+from pyconsul.agent.forced_exit import ForcedExit, is_memory_short
 from pyconsul.agent.gc_tuning import tune_gc
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
@@ -38,8 +42,9 @@ from pyconsul.net.loop import loop_factory
 from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.descriptors import raise_limit
+from pyconsul.system.failures import report
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import errors_logged
+from pyconsul.system.tasks import Tasks, errors_logged
 
 if TYPE_CHECKING:
     from pyconsul.agent.client_agent import ClientAgent
@@ -109,6 +114,9 @@ def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             return runner.run(process.run())
+    except Exception as error:
+        process.crash(error)
+        return 1
     finally:
         process.remove_pid_file()
         logs.stop()
@@ -166,6 +174,8 @@ class _Process:
         self._signals: asyncio.Queue[int] = asyncio.Queue()
         self._agent: MemberAgent | None = None
         self._systemd = Systemd(os.environ, SystemClock(), self._logger)
+        self._forced_exit = ForcedExit(self._abandon_shutdown)
+        self._tasks = Tasks(self.crash)
 
     async def run(self) -> int:
         logger = self._logger
@@ -176,6 +186,7 @@ class _Process:
             loop.add_signal_handler(number, self._signals.put_nowait, number)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
         agent = _agent_class(self._config.server)(self._config, self._node_id, self._data_dir, logger, self._reread)
+        agent.on_failure = self._forced_exit.arm
         agent.on_reload = self._reloaded
         agent.reloading = self._systemd.reloading
         agent.logs = self._logs
@@ -185,9 +196,11 @@ class _Process:
         agent.telemetry.stalls = watchdog.stalls
         # Not add_signal_handler: when the loop is closed, that brings back the default action, which is to die.
         before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(agent.telemetry.dump, STDERR))
+        thread_hook, threading.excepthook = threading.excepthook, partial(self._thread_died, loop)
         try:
             return await self._run_agent(agent)
         finally:
+            threading.excepthook = thread_hook
             signal.signal(signal.SIGUSR1, before)
             self._systemd.stop_watchdog()
             watchdog.stop()
@@ -208,34 +221,76 @@ class _Process:
             started = await self._interruptible(agent.start())
             if started:
                 self._write_pid_file()
-        except PyconsulError as error:
-            self._start_failed(error)
-            await agent.stop()
+        except Exception as error:
+            if isinstance(error, PyconsulError):
+                self._start_failed(error)
+            elif error is not agent.failure:
+                self.crash(error)
+            await self._stop(agent)
             logger.info("Exit code", extra=pairs(code=1))
             return 1
-        tune_gc()
-        if started:
-            self._systemd.ready()
-            self._systemd.start_watchdog()
-        watching = asyncio.ensure_future(self._reload_on_changes(agent)) if self._config.auto_reload else None
-        code = await self._until_shutdown(agent) if started else 1
-        if watching is not None:
-            watching.cancel()
+        try:
+            code = await self._serve(agent) if started else 1
+        except Exception as error:
+            code = 1
+            if error is not agent.failure:
+                self.crash(error)
         logger.info("Requesting shutdown")
         self._systemd.stopping()
-        await agent.stop()
+        await self._stop(agent)
+        code = code or agent.exit_code
         logger.info("shutdown complete")
         logger.info("Exit code", extra=pairs(code=code))
         return code
 
+    async def _serve(self, agent: MemberAgent) -> int:
+        tune_gc()
+        self._systemd.ready()
+        self._systemd.start_watchdog()
+        if self._config.auto_reload:
+            self._tasks.supervise("auto_reload_config", partial(self._reload_on_changes, agent), self._logger)
+        return await self._until_shutdown(agent)
+
+    async def _stop(self, agent: MemberAgent) -> None:
+        try:
+            await self._tasks.stop()
+            await agent.stop()
+        except Exception as error:
+            self.crash(error)
+
+    def crash(self, error: BaseException) -> None:
+        """Logs an unexpected exception, and makes the process exit with code 1."""
+        self._forced_exit.arm()
+        if self._agent is None:
+            report("the start", error)
+        else:
+            self._agent.crash(error)
+
+    def _thread_died(self, loop: asyncio.AbstractEventLoop, death: threading.ExceptHookArgs) -> None:
+        """Nothing restarts a thread, such as the writer of the log: the agent fails. Called in that thread."""
+        self._forced_exit.arm()
+        threading.__excepthook__(death)  # to stderr
+        loop.call_soon_threadsafe(self.crash, death.exc_value or death.exc_type())
+
+    def _abandon_shutdown(self, seconds_max: float) -> None:
+        """Called in another thread, just before the forced exit."""
+        try:
+            self._logger.error("the shutdown after a failure takes too long, exiting", extra=pairs(code=1))
+            self.remove_pid_file()
+        finally:
+            self._logs.stop(seconds_max)
+
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
-        """Logs an unexpected exception of a callback with its location, instead of a traceback on stderr."""
-        error = context.get("exception")
-        self._logger.error(
-            "unexpected error, please report it",
-            extra=pairs(what=context.get("message")),
-            exc_info=error if isinstance(error, BaseException) else None,
-        )
+        """Handles an exception that nothing has caught. It is logged, since a request may have caused it.
+
+        Without memory, though, the event loop itself may have lost a timer, a wake-up or a listener: the agent fails.
+        """
+        found = context.get("exception")
+        error = found if isinstance(found, BaseException) else None
+        if error is not None and is_memory_short():
+            self.crash(error)
+        else:
+            report(str(context.get("message")), error)
 
     def _start_failed(self, error: PyconsulError) -> None:
         text = str(error)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, nullcontext
+from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.acl.resolver import Resolver
@@ -32,7 +33,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls import files_of_tls
 from pyconsul.dns.backend import DnsBackend, DnsRequest
 from pyconsul.dns.names import ParsedName
-from pyconsul.errors import CallerError, ConfigError
+from pyconsul.errors import CallerError, ConfigError, PyconsulError, RetryError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.agent_tokens import AgentTokenStore
@@ -47,19 +48,30 @@ from pyconsul.server.ca import CaApi
 from pyconsul.server.membership import NEW_LEADER, server_of
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Clock, Random, SystemClock, system_random
+from pyconsul.system.failures import UNEXPECTED
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import Tasks
+from pyconsul.system.tasks import NamedWork, Tasks
 
 EXIT_DELAY_SECONDS = 0.1
+PART_STOP_SECONDS_MAX = 10.0
+"""How long each part may take to stop after a failure."""
 LEAVING = "This agent is leaving the cluster, or stopping."
+JOIN_EXHAUSTED = "all retries to join the cluster have failed"
 
 
 class MemberAgent(AgentOperations):
     """An agent in the LAN pool with an HTTP API. Implements Backend and AgentApi (server/backend.py).
 
     If ``start`` raises ConfigError or StorageError, log the message and call ``stop``. ``ended`` is set when the agent
-    wants to exit (a leave over HTTP, a failed disk), with ``exit_code``. ``read_configuration`` is called for a reload.
+    wants to exit: after a leave over HTTP, or with a ``failure``. ``read_configuration`` is called for a reload.
     """
+
+    failure: BaseException | None = None
+    """Why the agent cannot go on. Its owner has to call ``stop``."""
+    on_failure: Callable[[], None] | None = None
+    """Called at a failure before anything else, even before it is logged."""
+    _interruptible: tuple[asyncio.Timeout, ...] = ()
+    """The start or leave in progress, which a failure interrupts."""
 
     _ROLE: ClassVar[str]
     """"server" or "client": also the logger's name below the agent's."""
@@ -111,7 +123,7 @@ class MemberAgent(AgentOperations):
         persists = config.acl.enable_token_persistence and not config.dev
         self.tokens = AgentTokenStore(agent_tokens(config), data_dir if persists else None)
         self.certificates = LeafCertificateCache(lambda: self.ca, self._clock, self._random, logger)
-        self._tasks = Tasks(lambda error: self._logger.error("a background task failed", exc_info=error))
+        self._tasks = Tasks(self.crash)
         self._events = UserEvents(
             self.node_name, self.local.state, self._read_key, lambda command: self.consensus.write(command),
             self._tasks, logger,
@@ -216,8 +228,13 @@ class MemberAgent(AgentOperations):
     # Lifecycle
 
     async def start(self) -> None:
-        """Starts the parts in order; ``stop`` stops them in reverse. Raises ConfigError or StorageError."""
-        config = self.config
+        """Starts the parts in order; ``stop`` stops them in reverse. Raises ConfigError, StorageError, or the
+        ``failure`` of a part that was running already.
+        """
+        async with self._until_failure():
+            await self._start_parts(self.config)
+
+    async def _start_parts(self, config: RuntimeConfig) -> None:
         await self._start_core()
         await self._start_gossip()
         await self.local.tls.configure(config)
@@ -234,17 +251,20 @@ class MemberAgent(AgentOperations):
         self._started.append(self.local.stop)
         self._started.append(self.certificates.stop)
         self._logger.info("Consul agent running!")
-        for work in self._background_tasks(config):
-            self._tasks.start(work)
+        for name, work in self._background_tasks(config):
+            self._tasks.supervise(name, work, self._logger)
 
-    def _background_tasks(self, config: RuntimeConfig) -> Iterator[Coroutine[Any, Any, None]]:
+    def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         """The background tasks that run as long as the agent."""
-        clock, logger = self._clock, self._logger
-        yield from joins(config.join, self.lan, self.wan, logger, self._fail)
-        yield self.telemetry.run()
-        yield warn_of_expiry(lambda: files_of_tls(self.config.tls), clock, logger)
+        clock, logger, lan = self._clock, self._logger, self.lan
+        yield from joins(config.join, lan, self.wan, logger, partial(self._fail, RetryError(JOIN_EXHAUSTED)))
+        yield "telemetry", self.telemetry.run
+        yield "certificate expiry", partial(warn_of_expiry, lambda: files_of_tls(self.config.tls), clock, logger)
         if not config.disable_coordinates:
-            yield send_coordinates(self.lan, self.node_name, self._send_coordinate, self._random, logger)
+            yield (
+                "coordinates",
+                partial(send_coordinates, lan, self.node_name, self._send_coordinate, self._random, logger),
+            )
 
     def _make_lan(self, tags: dict[str, str]) -> None:
         self.lan = GossipPool(
@@ -280,22 +300,36 @@ class MemberAgent(AgentOperations):
         return resolver
 
     async def leave(self) -> None:
-        """Leaves the cluster gracefully. Returns when that is done; then the process exits."""
+        """Leaves the cluster gracefully. Returns when that is done; then the process exits.
+
+        Raises the ``failure`` of an agent that fails before that.
+        """
         if self._left:
             return
         self._left = True
         self._part_logger.info(f"{self._ROLE} starting leave")
-        await self._leave_cluster()
-        self.exit_code = 0
+        async with self._until_failure():
+            await self._leave_cluster()
         # The response to the leave request goes out first.
         asyncio.get_running_loop().call_later(EXIT_DELAY_SECONDS, self.ended.set)
 
     async def stop(self) -> None:
-        """Stops everything that was started, in reverse order."""
-        await self._tasks.stop()
-        for each in reversed(self._started):
-            await each()
-        self._started.clear()
+        """Stops everything that was started, in reverse order. If a part raises, the others are stopped first."""
+        started, self._started = self._started, []
+        async with AsyncExitStack() as parts:
+            for stop in (*started, self._tasks.stop):
+                parts.push_async_callback(self._stop_part, stop)
+
+    async def _stop_part(self, stop: Callable[[], Awaitable[None]]) -> None:
+        async with asyncio.timeout(None if self.failure is None else PART_STOP_SECONDS_MAX):
+            await stop()
+
+    def crash(self, error: BaseException) -> None:
+        """Fails with an unexpected exception, and logs its traceback."""
+        try:
+            self._fail(error)
+        finally:
+            self._logger.error(UNEXPECTED, exc_info=error)
 
     async def reload(self) -> None:
         if self._read_configuration is None:
@@ -329,9 +363,40 @@ class MemberAgent(AgentOperations):
 
     # Internals
 
-    def _fail(self) -> None:
+    def _fail(self, error: BaseException | None = None) -> None:
+        """Ends the agent with exit code 1, without leaving the cluster. The first error is kept as ``failure``."""
+        if self.failure is not None:
+            return
         self.exit_code = 1
+        if self.on_failure is not None:
+            self.on_failure()
+        self.failure = error or PyconsulError("the agent has failed")
         self.ended.set()
+        for scope in self._interruptible:
+            scope.reschedule(0)
+        # The text of any other exception may quote a key or a token.
+        cause = self.failure if isinstance(self.failure, PyconsulError) else type(self.failure).__name__
+        self._logger.error("the agent cannot go on, and stops", extra=pairs(error=cause))
+
+    @asynccontextmanager
+    async def _until_failure(self) -> AsyncIterator[None]:
+        """Cancels the block when the agent fails. Raises ``failure``, also one from before."""
+        self._raise_failure()
+        try:
+            async with asyncio.timeout(None) as scope:
+                self._interruptible += (scope,)
+                try:
+                    yield
+                finally:
+                    self._interruptible = tuple(each for each in self._interruptible if each is not scope)
+        except TimeoutError:
+            if self.failure is None:
+                raise
+        self._raise_failure()
+
+    def _raise_failure(self) -> None:
+        if self.failure is not None:
+            raise self.failure
 
     def _set_gauges(self) -> None:
         gossip_gauges(self.metrics, self.lan, self.datacenter)

@@ -54,8 +54,8 @@ class Systemd:
     def start_watchdog(self) -> None:
         """Reports from the event loop, twice per period. If the loop hangs, systemd restarts the agent."""
         if self._watchdog_s:
-            self._send("WATCHDOG=1")
             self._timer = asyncio.get_running_loop().call_later(self._watchdog_s / 2, self.start_watchdog)
+            self._send("WATCHDOG=1")
 
     def stop_watchdog(self) -> None:
         if self._timer is not None:
@@ -78,6 +78,6 @@ class Systemd:
             except BlockingIOError:
                 asyncio.get_running_loop().call_later(RETRY_S, self._flush)
                 return
-            except OSError as error:
+            except Exception as error:  # it must leave the queue, or no later one is sent
                 self._logger.warning("Failed to notify systemd", extra=pairs(state=state.split("\n")[0], error=error))
             self._pending.popleft()

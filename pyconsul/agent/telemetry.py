@@ -86,11 +86,11 @@ class Telemetry:
             self._dumping.start()
 
     def _write(self, descriptor: int, intervals: list[Interval]) -> None:
-        lines = [line for interval in intervals for line in as_dump(interval, self.metrics.naming)]
         try:
+            lines = [line for interval in intervals for line in as_dump(interval, self.metrics.naming)]
             with open(descriptor, "w", encoding="utf-8", errors="replace", closefd=False) as output:
                 output.write("".join(lines))
-        except OSError as error:
+        except Exception as error:
             self._logger.warning("Failed to write the metrics", extra=pairs(error=error))
 
     def _set_gauges(self) -> None:

@@ -10,7 +10,7 @@ from pyconsul.gossip.context import GossipEvent
 from pyconsul.local.events import EventBuffer
 from pyconsul.local.state import LocalState
 from pyconsul.state.fsm.commands import Command
-from pyconsul.system.tasks import Tasks
+from pyconsul.system.tasks import Tasks, errors_logged
 
 
 class UserEvents:
@@ -29,6 +29,7 @@ class UserEvents:
         self._state = state
         self._remote_exec = RemoteExec(node, read_key, write, logger)
         self._tasks = tasks
+        self._logger = logger
 
     def receive(self, event: GossipEvent, runs_commands: bool) -> None:
         """Handles an event from gossip. ``runs_commands``: whether remote exec is enabled."""
@@ -36,4 +37,9 @@ class UserEvents:
         if event.name != EVENT_NAME:
             self.buffer.receive(event.name, event.payload, event.ltime, self._node, tags)
         elif runs_commands:
-            self._tasks.start(self._remote_exec.receive(event.payload, event.ltime, tags))
+            self._tasks.start(self._execute(self._remote_exec.receive(event.payload, event.ltime, tags)))
+
+    async def _execute(self, job: Awaitable[None]) -> None:
+        """Whatever a job raises must not stop the agent, since any member can send one."""
+        with errors_logged(self._logger, "remote exec failed"):
+            await job

@@ -15,7 +15,7 @@ from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.membership import server_of
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import Tasks
+from pyconsul.system.tasks import Tasks, errors_logged
 
 FLOOD_JOIN_SECONDS = 60.0
 
@@ -52,9 +52,10 @@ class Wan:
             await asyncio.sleep(FLOOD_JOIN_SECONDS)
 
     async def _join(self, address: str) -> None:
-        _, errors = await self.pool.join([address])
-        for error in errors:
-            self._logger.debug("Failed to join server in the WAN pool", extra=pairs(address=address, error=error))
+        with errors_logged(self._logger, "Failed to join server in the WAN pool"):
+            _, errors = await self.pool.join([address])
+            for error in errors:
+                self._logger.debug("Failed to join server in the WAN pool", extra=pairs(address=address, error=error))
 
     def _changed(self, event: GossipEvent) -> None:
         for member in event.members:

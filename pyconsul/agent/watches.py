@@ -71,7 +71,7 @@ class Watches:
                 running.stop()
         started = [_RunningWatch(plan, self._app, self._logger) for plan in missing]
         for running in started:
-            running.task = self._tasks.start(running.run())
+            running.task = self._tasks.supervise("watch", running.run, self._logger)
         self._running = unchanged + started
 
     def _with_tokens(self, plans: list[WatchPlan]) -> Iterator[WatchPlan]:

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
@@ -34,13 +34,17 @@ def running_in_thread(
     make: Callable[[], LocalBackend] = LocalBackend,
     prepare: Callable[[LocalServer], None] = lambda http: None,
     serve: Callable[[Api], App] = App,
+    on_failure: Callable[[BaseException], None] = lambda error: None,
 ) -> Iterator[Running]:
     """A server that ends with the block. ``make``, ``serve`` and ``prepare`` are called on its event loop before it
     listens.
 
+    After an exception in a callback of the event loop, such as the one that applies writes, the state may be wrong.
+    The server then logs it, calls ``on_failure`` and closes its port.
+
     Raises what kept it from starting, and TimeoutError when that takes too long.
     """
-    started: Future[tuple[Running, asyncio.Event]] = Future()
+    started: Future[tuple[Running, Callable[[], None]]] = Future()
 
     async def run_server() -> None:
         backend = make()
@@ -48,11 +52,24 @@ def running_in_thread(
         prepare(http)
         backend.local.start()
         [(host, port)] = await http.start(["127.0.0.1"], 0)
-        stop = asyncio.Event()
-        started.set_result((Running(f"{host}:{port}", asyncio.get_running_loop(), backend, http), stop))
-        await stop.wait()
+        loop, stop, ended = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
+
+        def uncaught(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+            loop.default_exception_handler(context)
+            if "handle" in context and not ended.is_set():
+                ended.set()
+                on_failure(context["exception"])
+
+        def end() -> None:
+            ended.set()
+            stop.set()
+
+        loop.set_exception_handler(uncaught)
+        started.set_result((Running(f"{host}:{port}", loop, backend, http), end))
+        await ended.wait()
         await http.close(grace_s=0)
         await backend.local.stop()
+        await stop.wait()  # the block may use the event loop until it ends
 
     def run() -> None:
         try:
@@ -65,11 +82,11 @@ def running_in_thread(
 
     thread = threading.Thread(target=run, daemon=True)
     thread.start()
-    running, stop = started.result(DEADLINE_S)
+    running, end = started.result(DEADLINE_S)
     try:
         yield running
     finally:
-        running.loop.call_soon_threadsafe(stop.set)
+        running.loop.call_soon_threadsafe(end)
         thread.join(DEADLINE_S)
         assert not thread.is_alive(), "the server did not stop"
 

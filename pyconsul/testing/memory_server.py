@@ -83,6 +83,8 @@ class TestServer:
         self._app = app
         self.address = running.address
         self.url = f"http://{running.address}"
+        self.failure: BaseException | None = None
+        """The unexpected exception with which the server has stopped by itself. Otherwise None."""
 
     @cached_property
     def client(self) -> Client:
@@ -143,7 +145,10 @@ def server() -> Iterator[TestServer]:
         apps.append(FaultyApp(api))
         return apps[0]
 
-    with running_in_thread(make=lambda: LocalBackend(clock=clock), serve=serve) as running:
+    def failed(error: BaseException) -> None:
+        found.failure = error
+
+    with running_in_thread(make=lambda: LocalBackend(clock=clock), serve=serve, on_failure=failed) as running:
         found = TestServer(running, clock, apps[0])
         try:
             yield found
