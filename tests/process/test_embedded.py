@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import signal
+import socket
 import threading
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 import pyconsul
-from pyconsul.errors import ConfigError
+import pyconsul.testing
+from pyconsul.agent import member_agent
+from pyconsul.agent.telemetry import Telemetry
+from pyconsul.agent.watches import Watches
+from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
+from pyconsul.local.leaf_certificates import LeafCertificateCache
+from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul.testing.processes import AddressBlock, wait_for
 
 
@@ -114,3 +124,85 @@ def test_what_cannot_work_is_said_at_once(block: AddressBlock, tmp_path: Path) -
         pyconsul.Server(tmp_path / "2", bind=block.address(1)),
     ):
         pass
+
+
+@pytest.fixture
+def failing_disk(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """A function that makes the next write to the Raft log fail."""
+
+    def fail_once(*_: object) -> None:
+        monkeypatch.undo()
+        raise StorageError("planted")
+
+    return lambda: monkeypatch.setattr(RaftStorage, "save", fail_once)
+
+
+def assert_ports_closed(host: str) -> None:
+    for port in (8300, 8301, 8500, 8600):
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((host, port))
+
+
+async def test_a_failed_server_stops_by_itself_and_can_be_started_again(
+    block: AddressBlock, tmp_path: Path, failing_disk: Callable[[], None], caplog: pytest.LogCaptureFixture
+) -> None:
+    server = pyconsul.Server(tmp_path, bind=block.address(1))
+    async with server, pyconsul.AsyncClient(server.address) as client:
+        await client.kv.put("a", "1")
+        failing_disk()
+        writing = asyncio.ensure_future(client.kv.put("b", "1"))
+        await asyncio.wait_for(server.wait_stopped(), 30)
+        writing.cancel()
+        await asyncio.gather(writing, return_exceptions=True)
+        assert isinstance(server.failure, PyconsulError)
+        assert any("planted" in str(getattr(record, "pairs", "")) for record in caplog.records)
+        assert_ports_closed(block.address(1))
+        assert asyncio.get_running_loop().get_exception_handler() is None
+    async with server, pyconsul.AsyncClient(server.address) as client:
+        assert await client.kv.get("a") == b"1"
+        assert not server.wait(0)
+    assert server.failure is None
+
+
+def test_a_server_in_a_thread_stops_after_a_failure_even_if_a_part_cannot(
+    block: AddressBlock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    error = InvariantError("planted")
+    monkeypatch.setattr(Telemetry, "run", AsyncMock(side_effect=error))
+    monkeypatch.setattr(LeafCertificateCache, "stop", AsyncMock(side_effect=ZeroDivisionError))
+    monkeypatch.setattr(Watches, "stop", lambda self: asyncio.Event().wait())
+    monkeypatch.setattr(member_agent, "PART_STOP_SECONDS_MAX", 1.0)
+    with pyconsul.Server(tmp_path, bind=block.address(1)) as server:
+        assert server.wait(30)
+        assert server.failure is error
+        assert_ports_closed(block.address(1))
+        monkeypatch.undo()
+        with pyconsul.Server(tmp_path, bind=block.address(1)) as again:
+            assert again.failure is None
+
+
+@pytest.mark.slow
+def test_a_leave_over_http_stops_the_server_without_a_failure(block: AddressBlock, tmp_path: Path) -> None:
+    config = {"performance": {"leave_drain_time": "1ms"}}
+    with pyconsul.Server(tmp_path, bind=block.address(1), config=config) as server:
+        urllib.request.urlopen(urllib.request.Request(f"http://{server.address}/v1/agent/leave", method="PUT")).close()
+        assert server.wait(30)
+        assert server.failure is None
+        assert_ports_closed(block.address(1))
+
+
+def test_an_unexpected_exception_of_the_start_reaches_the_program(
+    block: AddressBlock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(member_agent, "register_configured", AsyncMock(side_effect=ZeroDivisionError))
+    with pytest.raises(ZeroDivisionError), pyconsul.Server(tmp_path, bind=block.address(1)):
+        pass
+    assert_ports_closed(block.address(1))
+
+
+def test_the_server_in_memory_stops_when_it_cannot_apply_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pyconsul.testing.server() as server:
+        monkeypatch.setattr(LocalConsensus, "apply", lambda *_: 1 / 0)
+        with pytest.raises(OSError):
+            urllib.request.urlopen(urllib.request.Request(f"{server.url}/v1/kv/a", method="PUT"), timeout=30)
+        assert isinstance(server.failure, ZeroDivisionError)

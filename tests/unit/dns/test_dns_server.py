@@ -12,14 +12,16 @@ import dns.rcode
 import pytest
 
 from pyconsul.config.interfaces import has_ipv6
+from pyconsul.dns import responder, wire
 from pyconsul.dns import server as module
-from pyconsul.dns import wire
 from pyconsul.dns.backend import DnsRequest, Done, LocalDnsBackend
+from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, ResponseRateLimit
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wildcard_udp import IS_SUPPORTED
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.local_backend import LocalBackend
+from tests.support.faults import raise_once
 
 HOST = "127.0.0.1"
 QUESTION = dns.message.make_query("local.node.consul", "A").to_wire()
@@ -165,3 +167,26 @@ async def test_many_questions_at_once_leave_time_for_others(server: DnsServer, p
         taken = server.time_slices.began_s
     assert rounds > 5
     writer.close()
+
+
+@pytest.mark.parametrize(
+    "place",
+    [
+        (SlowDirectory, "ask"),
+        (LocalDnsBackend, "_lookup"),
+        (responder, "encode_reply"),
+        (Recursors, "ask"),
+    ],
+    ids=["directory", "lookup", "encoding", "recursor"],
+)
+async def test_an_unexpected_exception_is_logged_and_answered_with_servfail(
+    server: DnsServer, port: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture,
+    place: tuple[object, str],
+) -> None:  # fmt: skip
+    raise_once(monkeypatch, *place)
+    server.answers.settings = DnsSettings(recursors=(f"{HOST}:{port}",))
+    name = "example.org" if place[0] is Recursors else "local.node.consul"
+    for question, code in ((name, dns.rcode.SERVFAIL), ("local.node.consul", dns.rcode.NOERROR)):
+        answer = await dns.asyncquery.udp(dns.message.make_query(question, "A"), HOST, 30, port)
+        assert answer.rcode() == code
+    assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [MemoryError]

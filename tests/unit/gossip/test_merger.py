@@ -11,6 +11,7 @@ from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.members import Members
 from pyconsul.gossip.messages import STATE_ALIVE, NodeState, PushPull
 from pyconsul.gossip.serf_messages import SerfState, encode_tags
+from tests.support.faults import raise_once
 from tests.support.steps import steps_of
 from tests.unit.gossip.harness import Bench, address_of
 
@@ -85,3 +86,14 @@ def test_members_are_found_by_their_role(bench: Bench) -> None:
     del members["p3"]
     assert list(members) == ["p1", "p2"]
     assert not members.of_role("node")
+
+
+def test_an_exception_in_one_merge_does_not_hold_up_the_next(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    bench.core.serve(bench.now, crowd(2 * AT_ONCE))
+    bench.core.serve(bench.now, crowd(2 * AT_ONCE, first=1000))
+    raise_once(monkeypatch, bench.core.merger, "_merge_node")
+    with pytest.raises(MemoryError):
+        bench.advance(0.1)
+    bench.advance(0.1)
+    assert not bench.core.merger.busy
+    assert f"host-{999 + 2 * AT_ONCE}" in bench.core.swim.nodes

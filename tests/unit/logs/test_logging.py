@@ -363,3 +363,51 @@ def test_two_files_in_one_instant_have_two_names(tmp_path: Path) -> None:
     assert first.path.endswith(".log")
     first.close()
     second.close()
+
+
+@pytest.mark.parametrize(
+    ("failures", "expected"), [(1, b"first"), (2, b"Log lines dropped: count=1 error=MemoryError")]
+)
+def test_the_writer_tries_a_batch_twice_and_goes_on_after_an_exception(
+    monkeypatch: pytest.MonkeyPatch, failures: int, expected: bytes
+) -> None:
+    errors, written = [MemoryError()] * failures, threading.Event()
+
+    class Output(io.BytesIO):
+        def write(self, data: Any) -> int:
+            if errors:
+                raise errors.pop()
+            written.set()
+            return super().write(data)
+
+    monkeypatch.setattr(agent_logging, "RETRY_SECONDS", 0.0)
+    output = Output()
+    log = AgentLog(log_config(), output, root=ROOT)
+    log.start()
+    logging.getLogger(ROOT).info("first")
+    assert written.wait(30)
+    logging.getLogger(ROOT).info("second")
+    log.stop()
+    assert expected in output.getvalue()
+    assert b"second" in output.getvalue()
+
+
+def test_a_line_that_cannot_be_formatted_is_counted_and_does_not_raise(
+    logs: Callable[..., tuple[AgentLog, io.BytesIO]],
+) -> None:
+    log, output = logs()
+    logging.getLogger(ROOT).info("%d", "no number")
+    log.stop()
+    assert b"Log lines dropped: count=1 error=TypeError" in output.getvalue()
+
+
+def test_an_error_is_logged_when_the_queue_is_full_of_other_lines(
+    logs: Callable[..., tuple[AgentLog, io.BytesIO]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(agent_logging, "QUEUED_LINES_MAX", 1)
+    log, output = logs()
+    for level, text in ((logging.INFO, "kept"), (logging.INFO, "surplus"), (logging.ERROR, "the cause")):
+        logging.getLogger(ROOT).log(level, text)
+    log.stop()
+    assert b"the cause" in output.getvalue()
+    assert b"surplus" not in output.getvalue()

@@ -2,10 +2,11 @@
 
 import asyncio
 import logging
+from unittest.mock import AsyncMock
 
 import pytest
 
-from pyconsul.errors import StorageError
+from pyconsul.errors import InvariantError, StorageError
 from pyconsul.system.tasks import Tasks, errors_logged
 
 
@@ -58,3 +59,34 @@ def test_a_loop_goes_on_after_an_error_and_the_log_shows_where_an_unforeseen_one
     assert [(record.message, bool(record.exc_info)) for record in caplog.records] == [
         ("failed", False), ("failed", False), ("failed", True),
     ]  # fmt: skip
+
+
+async def test_a_supervised_task_is_restarted_with_backoff_until_it_returns(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("pyconsul.system.tasks.RESTART_SECONDS_MIN", 0.001)
+    failures: list[BaseException] = []
+    work = AsyncMock(side_effect=[MemoryError(), StorageError("disk"), ValueError(), None])
+    await Tasks(failures.append).supervise("job", work, logging.getLogger("agent"))
+    assert work.await_count == 4
+    assert [vars(record)["pairs"] for record in caplog.records if record.exc_info] == [
+        {"task": "job", "after": pause} for pause in ("0.001s", "0.002s", "0.004s")
+    ]
+    assert not failures
+
+
+async def test_a_broken_invariant_ends_a_supervised_task_and_reaches_the_owner() -> None:
+    failures: list[BaseException] = []
+    error = InvariantError("two leaders")
+    work = AsyncMock(side_effect=error)
+    await asyncio.wait([Tasks(failures.append).supervise("job", work, logging.getLogger("agent"))])
+    assert (failures, work.await_count) == ([error], 1)
+
+
+async def test_stop_ends_a_supervised_task_during_its_backoff() -> None:
+    tasks, work = Tasks(print), AsyncMock(side_effect=ValueError)
+    task = tasks.supervise("job", work, logging.getLogger("agent"))
+    await asyncio.sleep(0)
+    await tasks.stop()
+    assert task.cancelled()
+    assert work.await_count == 1

@@ -3,10 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from unittest.mock import Mock
 
+import msgspec
+import pytest
+
 from pyconsul.gossip.pool.driver import CoreDriver
+from pyconsul.gossip.probe import Prober
+from pyconsul.gossip.swim import Swim
+from pyconsul.gossip.timings import LAN
 from pyconsul.testing.clocks import SetClock
+from tests.support.faults import raise_once
+from tests.unit.gossip.harness import Bench
 
 
 async def test_a_late_timer_waits_for_the_acks_that_have_arrived() -> None:
@@ -28,3 +37,27 @@ async def test_a_late_timer_waits_for_the_acks_that_have_arrived() -> None:
     await asyncio.wait_for(ticked.wait(), 30)
     assert order == [*5 * ["datagram"], "timer"]
     await driver.stop()
+
+
+@pytest.mark.parametrize("place", ["choice of a target", "ping", "socket"])
+async def test_a_member_goes_on_probing_after_an_exception(
+    place: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    timings = msgspec.structs.replace(LAN, probe_interval=0.005, gossip_interval=0, push_pull_interval=0)
+    bench, clock, pinged = Bench(timings), Mock(), asyncio.Event()
+    bench.meet(1)
+    began = time.monotonic()
+    clock.monotonic = lambda: bench.now + time.monotonic() - began
+    udp = Mock(send=lambda *_: pinged.set())
+    places = {
+        "choice of a target": (Prober, "_next_target"),
+        "ping": (Swim, "send_with_gossip"),
+        "socket": (udp, "send"),
+    }
+    raise_once(monkeypatch, *places[place])
+    driver = CoreDriver(bench.core, Mock(), clock, Mock(), udp, Mock(), None, Mock())
+    driver.running = True
+    driver.flush()
+    await asyncio.wait_for(pinged.wait(), 30)
+    await driver.stop()
+    assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [MemoryError]

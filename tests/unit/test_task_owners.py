@@ -1,0 +1,64 @@
+"""No task or thread is started without a decision on what happens when it fails."""
+
+import ast
+from collections import Counter
+
+from tests.support.paths import ROOT
+
+BARE = {
+    "agent/auto_join/child.py": (1, "in a process of its own"),
+    "agent/embedded.py": (2, "both pass their exceptions to the program"),
+    "agent/forced_exit.py": (1, "exits in any case"),
+    "agent/joining.py": (1, "in a task group of a supervised task"),
+    "agent/main.py": (7, "awaited"),
+    "agent/remote_exec.py": (2, "awaited"),
+    "agent/telemetry.py": (1, "catches and logs"),
+    "api/agent/profiles.py": (1, "fails the request"),
+    "api/agent_cache.py": (1, "awaited"),
+    "api/blocking.py": (1, "fails the request"),
+    "api/shared_results.py": (1, "the event loop logs it; each request then reads for itself"),
+    "gossip/pool/snapshot_writer.py": (1, "catches and logs"),
+    "local/check_runner.py": (1, "catches and logs"),
+    "local/leaf_certificates.py": (3, "awaited, or logged"),
+    "local/services.py": (1, "catches and logs"),
+    "logs/agent_log.py": (1, "catches and logs"),
+    "net/http/protocol.py": (1, "closes the connection"),
+    "net/outbound/addresses.py": (1, "awaited"),
+    "net/raft_transport.py": (1, "counts as a failed dial"),
+    "net/rpc_client.py": (1, "counts as a failed dial"),
+    "rpc/consul/dispatch.py": (1, "fails the request"),
+    "rpc/consul/grpc_stream.py": (1, "fails the request"),
+    "rpc/forwarding/client_side.py": (1, "fails the request"),
+    "rpc/forwarding/http_service.py": (2, "fails the request, or is logged by the event loop"),
+    "rpc/wire/client.py": (1, "counts as a failed dial"),
+    "rpc/wire/grpc_client.py": (1, "counts as a failed dial"),
+    "server/identity_providers.py": (1, "fails the requests, and is logged"),
+    "server/replication/disk_writer.py": (1, "stops the server"),
+    "server/replication/snapshotter.py": (1, "logged"),
+    "server/secondary/config_entry_replication.py": (2, "awaited"),
+    "system/processes.py": (1, "awaited"),
+    "system/tasks.py": (1, "goes to on_failure"),
+}
+"""The most bare starts in each module of an agent, and what becomes of their exceptions."""
+
+
+def is_bare_start(node: ast.AST) -> bool:
+    if not isinstance(node, ast.Call):
+        return False
+    name = getattr(node.func, "attr", None) or getattr(node.func, "id", None)
+    return name in ("create_task", "ensure_future", "Thread") or (name == "Tasks" and not node.args + node.keywords)
+
+
+def test_a_new_task_needs_tasks_with_on_failure_or_an_entry_in_the_list() -> None:
+    package = ROOT / "pyconsul"
+    sources = {path.relative_to(package).as_posix(): path.read_text() for path in package.rglob("*.py")}
+    found = Counter(
+        module
+        for module, text in sources.items()
+        if not module.startswith(("client/", "testing/"))
+        and any(word in text for word in ("create_task", "ensure_future", "Thread(", "Tasks("))
+        for node in ast.walk(ast.parse(text))
+        if is_bare_start(node)
+    )
+    assert found["system/tasks.py"] == 1
+    assert found - Counter({module: count for module, (count, _) in BARE.items()}) == {}
