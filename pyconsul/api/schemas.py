@@ -11,6 +11,7 @@ from pyconsul.model.kv import KV_ENTRY
 from pyconsul.model.prepared_query import PREPARED_QUERY
 from pyconsul.model.session import SESSION
 from pyconsul.model.user_event import EVENT
+from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED
 
 
 def ref(name: str) -> Schema:
@@ -114,6 +115,32 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "wan": (FLAG, "The pool over all datacenters"),
 }
 
+_SERVER_VERDICT: Schema = {
+    "type": "object",
+    "properties": {
+        "ID": TEXT,
+        "Node": TEXT,
+        "Status": {**TEXT, "enum": [AGREES, DIFFERS, UNVERIFIED]},
+        "Tables": {**TEXTS, "description": "The tables in which the server differs"},
+        "Detail": {**TEXT, "description": "Why it was not compared, or what is done about the difference"},
+        "InService": {**FLAG, "description": "false: it serves nothing, because its state differs"},
+        "Copies": {**TEXTS, "description": "Files on that server, each with its state before a repair"},
+    },
+}
+_VERIFICATION: Schema = {
+    "type": "object",
+    "properties": {
+        "Status": {
+            **TEXT,
+            "enum": [AGREES, DIFFERS, UNVERIFIED, "none"],
+            "description": "The worst of any server; none: the server knows of no verification since its start",
+        },
+        "Index": {**NUMBER, "description": "The log entry at which the states were compared"},
+        "Time": or_null({**TEXT, "format": "date-time"}),
+        "Servers": list_of(_SERVER_VERDICT),
+    },
+}
+
 SCHEMAS: dict[str, Schema] = {
     "Entry": response_schema(KV_ENTRY),
     "Session": response_schema(SESSION),
@@ -123,4 +150,5 @@ SCHEMAS: dict[str, Schema] = {
     "Service": response_schema(SERVICE),
     "Instance": response_schema(INSTANCE),
     "PreparedQuery": response_schema(PREPARED_QUERY),
+    "Verification": _VERIFICATION,
 }

@@ -7,7 +7,7 @@ from typing import Any
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route, Write
-from pyconsul.api.schemas import ANY_OBJECT, DONE
+from pyconsul.api.schemas import ANY_OBJECT, DONE, ref
 from pyconsul.api.warning_head import unlogged_head
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.fields import Reader
@@ -15,6 +15,7 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError, DecodeError
 from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer
+from pyconsul.model.verification import Verification
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
@@ -69,6 +70,36 @@ async def transfer_leader(call: Call) -> Response:
     """Transfers leadership to the server ``id``, or to the most up-to-date one."""
     await call.api.backend.operators.transfer_leadership(call.query.get("id"))
     return json_response({"Success": True})
+
+
+async def verify(call: Call) -> Response:
+    """Responds when the servers have compared their state. A repair that follows is not awaited."""
+    return _verification(await call.api.backend.operators.verify())
+
+
+def last_verification(call: Call) -> Response:
+    """The newest result that the leader has sent to this server, in any consistency mode."""
+    last = call.api.backend.operators.last_verification()
+    if last is None:
+        return json_response({"Status": "none", "Index": 0, "Time": None, "Servers": []})
+    return _verification(last)
+
+
+def _verification(result: Verification) -> Response:
+    servers = [
+        {
+            "ID": server.id,
+            "Node": server.node,
+            "Status": server.status,
+            "Tables": server.tables,
+            "Detail": server.detail,
+            "InService": server.in_service,
+            "Copies": server.copies,
+        }
+        for server in result.servers
+    ]
+    time = format_time(result.at_ns // SECOND * SECOND)
+    return json_response({"Status": result.status, "Index": result.index, "Time": time, "Servers": servers})
 
 
 # Autopilot
@@ -175,6 +206,7 @@ _AUTOPILOT = "/v1/operator/autopilot"
 
 _TRANSFER_LEADER = (transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT)
 """For both methods, which pyconsul 0.1.0 documented. Each needs its own endpoint, since metrics label the method."""
+_VERIFY = (verify, "Verifies that all servers have the same state", "operator:write", "", ref("Verification"))
 
 ROUTES = (
     Route(
@@ -186,6 +218,12 @@ ROUTES = (
         DELETE=Write(remove_peer, "Removes a Raft peer", "operator:write", "id address", check=_one_peer),
     ),
     Route(f"{_PEERS}/transfer-leader", POST=Write(*_TRANSFER_LEADER), PUT=Write(*_TRANSFER_LEADER)),
+    Route(
+        f"{_PEERS}/verify",
+        GET=Read(last_verification, "The result of the last verification", "operator:read", "", ref("Verification")),
+        POST=Write(*_VERIFY),
+        PUT=Write(*_VERIFY),
+    ),
     Route(
         f"{_AUTOPILOT}/configuration",
         GET=Read(autopilot_configuration, "Autopilot's configuration", "operator:read", response_schema=ANY_OBJECT),
