@@ -23,6 +23,7 @@ from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
+from pyconsul.model.verification import DIFFERS, UNVERIFIED
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import Metric
@@ -155,8 +156,21 @@ class ServerGauges:
             names.STATE_KEYS: len(store.kv),
         }
         _count(metrics, server.config.datacenter, counts)
+        self._set_verification_gauges()
         if raft.is_leader:
             self._set_leader_gauges()
+
+    def _set_verification_gauges(self) -> None:
+        """Those of the result are missing until there is one: 0 would claim that all servers agree."""
+        metrics, verifier = self._metrics, self._server.verifier
+        metrics.set(names.VERIFICATION_OUT_OF_SERVICE, int(verifier.repair.is_quarantined))
+        metrics.set(names.VERIFICATION_REPAIRS, verifier.repair.count)
+        if (last := self._server.operators.last_verification()) is not None:
+            statuses = [each.status for each in last.servers]
+            metrics.set(names.VERIFICATION_DIFFERING, statuses.count(DIFFERS))
+            metrics.set(names.VERIFICATION_UNVERIFIED, statuses.count(UNVERIFIED))
+            metrics.set(names.VERIFICATION_AGE, max(0.0, time.time() - last.at_ns / SECOND))
+            metrics.set(names.VERIFICATION_HASH, verifier.hash_seconds)
 
     def _set_leader_gauges(self) -> None:
         metrics, server = self._metrics, self._server

@@ -99,6 +99,25 @@ RAFT_TIMEOUT = _counter("raft.transition.heartbeat_timeout", "How often this ser
 AUTOPILOT_HEALTHY = _gauge("autopilot.healthy", "1 while all servers are healthy. Leader only.")
 AUTOPILOT_TOLERANCE = _gauge("autopilot.failure_tolerance", "How many servers may fail. Leader only.")
 
+# Verification that all servers have the same replicated state
+VERIFICATION_DIFFERING = _gauge(
+    "raft.verification.differing_servers", "Servers whose replicated state differed in the last verification."
+)
+VERIFICATION_UNVERIFIED = _gauge(
+    "raft.verification.unverified_servers", "Servers whose replicated state the last verification could not compare."
+)
+VERIFICATION_AGE = _gauge(
+    "raft.verification.age_seconds", "Seconds since the servers last compared their replicated state."
+)
+VERIFICATION_OUT_OF_SERVICE = _gauge(
+    "raft.verification.out_of_service", "1 while this server serves nothing because its state differs, else 0."
+)
+VERIFICATION_REPAIRS = _gauge(
+    "raft.verification.repairs", "How often this server's state was replaced by the majority's since its start."
+)
+VERIFICATION_HASH = _gauge(
+    "raft.verification.hash_seconds", "CPU time that this server last took to hash its replicated state, in seconds."
+)
 
 REPLICATED = {
     name: (

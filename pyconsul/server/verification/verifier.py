@@ -74,6 +74,11 @@ class Verifier:
         """The wait for the next verification if something is wrong, else 0."""
         repair.on_done = self._request
 
+    @property
+    def hash_seconds(self) -> float:
+        """The CPU time that this server took for its last hashes."""
+        return self._checkpoints.seconds
+
     async def stop(self) -> None:
         await self._tasks.stop()
         await self._replies.stop()

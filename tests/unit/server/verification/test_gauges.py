@@ -1,0 +1,41 @@
+"""The metrics of verifications."""
+
+from __future__ import annotations
+
+import time
+
+from pyconsul.agent.gauges import ServerGauges
+from pyconsul.config.sections import RaftVerification
+from pyconsul.config.setting import default
+from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.telemetry.metrics import Metrics
+from tests.unit.server.small_cluster import Cluster
+from tests.unit.server.verification.test_cluster import NO_REPAIR, corrupt, repaired, three
+
+PREFIX = "raft.verification."
+
+
+def gauges(server: ConsensusServer) -> dict[str, float]:
+    metrics = Metrics()
+    ServerGauges(metrics, server, time.monotonic).set()
+    named = {metric.name: value for (metric, _), value in metrics.gauges.items()}
+    return {name.removeprefix(PREFIX): value for name, value in named.items() if name.startswith(PREFIX)}
+
+
+async def test_gauges_follow_a_difference_and_its_repair(cluster: Cluster) -> None:
+    leader, follower, other = await three(cluster)
+    assert gauges(follower) == {"out_of_service": 0, "repairs": 0}
+    follower.verifier.settings = NO_REPAIR
+    corrupt(follower)
+    await leader.operators.verify()
+    for server in (leader, follower, other):
+        found = gauges(server)
+        assert (found["differing_servers"], found["unverified_servers"]) == (1, 0)
+        assert found["out_of_service"] == (server is follower)
+        assert 0 <= found["age_seconds"] < 60 and 0 <= found["hash_seconds"] < 60
+    follower.verifier.settings = default(RaftVerification)
+    await leader.operators.verify()
+    await repaired(follower)
+    await leader.operators.verify()
+    found = gauges(follower)
+    assert (found["differing_servers"], found["out_of_service"], found["repairs"]) == (0, 0, 1)
