@@ -91,6 +91,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "operator raft list-peers": ("operator_raft", "List the servers that replicate the state"),
     "operator raft remove-peer": ("operator_raft", "Take a dead server out of the replication"),
     "operator raft transfer-leader": ("operator_raft", "Hand the leadership to another server"),
+    "operator raft verify": ("operator_raft", "Check that all servers have the same state"),
     "operator usage instances": ("operator_usage", "Count services and their instances"),
     "ready": ("ready", "Tell whether the agent can serve reads and writes"),
     "reload": ("reload", "Make the agent read its configuration again"),

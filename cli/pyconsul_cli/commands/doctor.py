@@ -1,4 +1,4 @@
-"""``pyconsul doctor``: audits the security of a running cluster, and prints findings with remedies."""
+"""``pyconsul doctor``: audits the security and the replicas of a running cluster, and prints findings with remedies."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Client
     from pyconsul.client.http.settings import Settings
-    from pyconsul_cli.diagnostics import AgentProbe, Datacenters
+    from pyconsul_cli.diagnostics import AgentProbe, Datacenters, Finding
 
 OPEN = 2
 TIMEOUT_S = 3.0
@@ -40,6 +40,8 @@ def run(context: Context) -> int:
 
     context.no_arguments()
     client = context.client()
+    if _is_out_of_service(client):
+        return _explain_out_of_service(context, client)
     why = leaderless(client)
     if why:
         context.explain(f"There is no leader. {why}\n")
@@ -67,11 +69,14 @@ def run(context: Context) -> int:
     if others := [name for name in datacenters if name != own]:
         notes.append(f"Not checked, as that works only there: agents in {', '.join(others)}.")
     now = datetime.datetime.now(datetime.UTC)
-    findings = list(find(agents, pools, anonymous, now, datacenters, warnings))
+    differences, replica_notes = _last_verification(client)
+    findings = [*differences, *find(agents, pools, anonymous, now, datacenters, warnings)]
     for number, finding in enumerate(findings, 1):
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
         context.explain(f"{together}\n")
+    for note in replica_notes:
+        context.explain(f"Note: {one_line(note)}\n")
     if local := local_note(agents):
         context.explain(f"{one_line(local)}\n")
     if kept := history_note(client, [agent.self_info for agent in agents if agent.self_info is not None]):
@@ -81,6 +86,48 @@ def run(context: Context) -> int:
         "See above for what is open." if findings else "Nothing is open." if not notes else "All else is closed."
     )
     return OPEN if findings or why else 0
+
+
+def _is_out_of_service(client: Client) -> bool:
+    """Whether the agent serves nothing because its state differs. Its other responses say that there is no leader."""
+    from pyconsul_cli.hint_tools import lookup_client
+    from pyconsul_cli.verification import DIVERGED
+
+    try:
+        with lookup_client(client) as lookup:
+            response = lookup.request("GET", "/v1/status/ready")
+    except ClientError:
+        return False  # the command's other requests report an agent that cannot be reached
+    return response.status == 503 and DIVERGED.encode() in response.body
+
+
+def _explain_out_of_service(context: Context, client: Client) -> int:
+    """With ACLs, such a server resolves no token, so the tables stay unknown."""
+    from pyconsul_cli.terminal import one_line
+    from pyconsul_cli.verification import ASK_ANOTHER, REMEDY
+
+    differences, _ = _last_verification(client)
+    lines = [f"Nothing else was checked: {ASK_ANOTHER}", *(one_line(each.what) for each in differences), REMEDY]
+    context.explain("\n".join(lines))
+    return OPEN
+
+
+def _last_verification(client: Client) -> tuple[list[Finding], list[str]]:
+    """Findings and notes from the servers' last comparison of their state. It starts no new one."""
+    from pyconsul_cli import verification
+    from pyconsul_cli.diagnostics import Finding
+    from pyconsul_cli.hint_tools import lookup_client
+
+    try:
+        with lookup_client(client) as lookup:
+            response = lookup.request("GET", verification.PATH, [("stale", "")])
+        if verification.is_unsupported(response):
+            return [], []
+        result = response.expect_ok().json_object()
+    except ClientError as error:
+        return [], [f"Whether all servers have the same state could not be read: {error}"]
+    findings = [Finding(what, verification.REMEDY) for what in verification.differences(result)]
+    return findings, list(verification.notes(result))
 
 
 def _gossip_keys(client: Client, self_info: Mapping[str, Any]) -> tuple[list[dict[str, Any]], list[str]]:
@@ -238,10 +285,11 @@ COMMANDS = {
         "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
         "keys, permissions of everybody, different versions, a primary_datacenter that is not in force, a cluster "
         "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
-        "leader, it first says why, and what helps. A note says for how long, and for whom, former values of keys stay "
-        "readable. It changes nothing.\n\n"
-        "It exits with 0 when nothing is open, with 2 when something is or there is no leader, and with 1 when the "
-        "agent cannot be asked.",
+        "leader, it first says why, and what helps. It names the servers whose state differed in the last "
+        "verification. Notes name those that were not compared or were repaired, and say for how long, and for whom, "
+        "former values of keys stay readable. It changes nothing.\n\n"
+        "It exits with 0 when nothing is open, with 2 when something is, a server differs or there is no leader, and "
+        "with 1 when the agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),
     )
 }

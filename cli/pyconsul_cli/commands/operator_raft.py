@@ -9,10 +9,16 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+    from pyconsul.client.http.client import Answer
+
 REPEAT = "Failed to parse args: {}"
 CONNECT_ERROR = "Error initializing client"
 
 HEADER = ("Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By")
+
+VERIFY_ERROR = "Error verifying the servers"
+TOO_OLD = "this needs pyconsul 0.4.0 or later, but the agent or its servers run Consul or an older version"
+PROGRESS_EVERY_S = 1.0
 
 
 def list_peers(context: Context) -> int:
@@ -73,6 +79,54 @@ def transfer_leader(context: Context) -> int:
     return 0
 
 
+def verify(context: Context) -> int:
+    from pyconsul_cli import verification
+    from pyconsul_cli.output import to_json
+    from pyconsul_cli.terminal import one_line
+
+    context.no_arguments()
+    as_json = context.wants_json()
+    with failing(VERIFY_ERROR):
+        response = _await_verification(context)
+        if verification.is_unsupported(response):
+            raise CommandError(f"{VERIFY_ERROR}: {TOO_OLD}")
+        if response.status == 500 and verification.DIVERGED.encode() in response.body:
+            raise CommandError(f"{VERIFY_ERROR}: {verification.ASK_ANOTHER}")
+        result = response.expect_ok().json_object()
+    if as_json:
+        context.out(to_json(result))
+    else:
+        context.table(verification.table(result))
+        context.explain("\n" + "\n".join(map(one_line, verification.summary(result))))
+    return verification.exit_code(result)
+
+
+def _await_verification(context: Context) -> Answer:
+    """Waits without a timeout, since hashing takes as long as the state is large. A terminal shows the seconds."""
+    import threading
+
+    from pyconsul_cli.progress import Progress
+    from pyconsul_cli.verification import PATH
+
+    client, done = context.client(), threading.Event()
+
+    def show_progress() -> None:
+        progress, waited_s = Progress(context.io.stderr), 0.0
+        while not done.wait(PROGRESS_EVERY_S):
+            waited_s += PROGRESS_EVERY_S
+            progress(f"Comparing the servers' state: {waited_s:.0f} s")
+        if waited_s:
+            progress.clear()
+
+    thread = threading.Thread(target=show_progress, daemon=True)
+    thread.start()
+    try:
+        return client.request("POST", PATH)
+    finally:
+        done.set()
+        thread.join()
+
+
 COMMANDS = {
     "operator raft list-peers": Command(
         list_peers,
@@ -103,5 +157,18 @@ COMMANDS = {
         connect_error=CONNECT_ERROR,
         about="Hands the leadership to another server, for example before the leader's host is switched off.",
         examples=("operator raft transfer-leader",),
+    ),
+    "operator raft verify": Command(
+        verify,
+        sets="CS",
+        flags=(FORMAT_FLAG,),
+        repeat=REPEAT,
+        connect_error=CONNECT_ERROR,
+        about="Has all servers hash their replicated state at the same log index, and shows which of them differ, and "
+        "in which tables. A server that differs from a majority goes out of service and is repaired, as after a "
+        "periodic verification; the command does not wait for that.\n\n"
+        "It exits with 0 when all servers agree, with 2 when one differs, and with 1 when one could not be compared, "
+        "or after an error.",
+        examples=("operator raft verify", "operator raft verify -format=json"),
     ),
 }

@@ -1,0 +1,79 @@
+"""Puts the result of a verification of the servers' state into words, for ``operator raft verify`` and ``doctor``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from pyconsul.client.http.client import Answer
+from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED
+
+PATH = "/v1/operator/raft/verify"
+DIVERGED = "state differs"
+"""Part of the reason that a server gives for being out of service, in errors and at ``/v1/status/ready``."""
+ASK_ANOTHER = (
+    "the server that was asked is out of service, because its state differs from that of the others. "
+    "Ask another server, with -http-addr."
+)
+REMEDY = (
+    'Check the repair with pyconsul operator raft verify. If the difference stays, see "A server differs from the '
+    'others" in docs/reference/repair.md.'
+)
+
+Result = Mapping[str, Any]
+"""The response of PATH."""
+
+
+def is_unsupported(response: Answer) -> bool:
+    """Whether it comes from Consul or an older version. Those of another datacenter cause a 501 or a 500."""
+    return response.status in (404, 501) or (response.status == 500 and b"too old for it" in response.body)
+
+
+def exit_code(result: Result) -> int:
+    return {AGREES: 0, DIFFERS: 2}.get(result["Status"], 1)
+
+
+def table(result: Result) -> list[tuple[str, ...]]:
+    rows = [
+        (each["Node"], each["ID"], each["Status"], str(each["InService"]).lower(), ",".join(each["Tables"]) or "-")
+        for each in _servers(result)
+    ]
+    return [("Node", "ID", "Result", "In Service", "Differing Tables"), *rows]
+
+
+def summary(result: Result) -> list[str]:
+    """The lines below the table. The last one says what follows."""
+    lines = [*notes(result), *differences(result)]
+    if result["Status"] == DIFFERS:
+        return [*lines, REMEDY]
+    if result["Status"] != AGREES:
+        return [*lines, "No difference was found, but not all servers were compared. Resolve that, and verify again."]
+    return [*lines, f"All servers have the same state at index {result['Index']}."]
+
+
+def differences(result: Result) -> Iterator[str]:
+    """A sentence for each server that differs. After a restart, one that is out of service may not know its tables."""
+    for server in _servers(result):
+        if server["Status"] == DIFFERS:
+            tables = server["Tables"]
+            where = f" in the table{'s' if len(tables) > 1 else ''} {', '.join(tables)}" if tables else ""
+            yield f"The state of {server['Node']} differs{where}: {server['Detail']}."
+
+
+def notes(result: Result) -> Iterator[str]:
+    """On servers that were not compared, and on those that keep the state that they had before a repair."""
+    for server in _servers(result):
+        node = server["Node"]
+        if server["Status"] == UNVERIFIED:
+            yield f"The state of {node} was not compared: {server['Detail']}."
+        if server["Copies"]:
+            # The copy is saved first, so a repair that is unfinished or has failed leaves one, too.
+            what = "has saved its state for a repair" if server["Status"] == DIFFERS else "was repaired"
+            yield (
+                f"{node} {what}. Its former state is on that host in {', '.join(server['Copies'])}. Such a file is an "
+                "archive like those of snapshot save, and holds secrets: delete it once you have examined it."
+            )
+
+
+def _servers(result: Result) -> list[Mapping[str, Any]]:
+    return sorted(result["Servers"], key=lambda server: str(server["Node"]))
