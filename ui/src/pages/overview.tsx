@@ -21,6 +21,7 @@ import { Badge, Button, type Level, Link, PageHead, Status, StatusOf, Waiting } 
 import { exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
 import { Causes } from "./overview-causes";
+import { LastVerification, VerdictFacts, differences, useVerification } from "./overview-verification";
 
 const SNAPSHOT_SERVICE = "consul-snapshot";
 
@@ -65,6 +66,12 @@ function verdict(facts: Facts): Verdict | null {
   if (troubles.some(Boolean)) return { level: critical ? "bad" : "warn", word: "Attention", text: sentences(...troubles, more, unknown) };
   if (state && !unknown) return state;
   return { level: state?.level === "warn" ? "warn" : "none", word: "Partial view", text: sentences(unknown, more) };
+}
+
+/** Servers whose state differs come before all else. `rest`: the verdict without them. */
+function withDifferences(text: string, rest: Verdict | null): Verdict | null {
+  if (!text) return rest;
+  return { level: "bad", word: "The servers disagree", text: rest?.level === "bad" ? `${text} ${rest.text}` : text };
 }
 
 /** As "2 services and 1 node are critical."; "" if none is. */
@@ -139,6 +146,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const list = members.data.value ?? [];
   const servers = [...known.servers].sort((a, b) => compareText(a.Node, b.Node));
   const health = useHealth();
+  const verification = useVerification();
   const stats = self.data.value?.Stats.raft ?? {};
   const expected = expectedCount(docker);
   if (!known.loaded || (list.length === 0 && !catalog?.partial)) {
@@ -152,7 +160,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy).map(({ Name }) => Name);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
-  const found = catalog || error ? verdict({ servers, members: list, counts, unknown, docker, expected, sick, dev }) : null;
+  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, unknown, docker, expected, sick, dev }) : null);
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
@@ -214,11 +222,13 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
                 <dt>Log</dt><dd>{isLeader ? `index ${formatNumber(server.LastIndex)}` : server.LastIndex === 0 ? "unknown" : lag === 0 ? "up to date" : `${plural(lag, "entry", "entries")} behind`}</dd>
                 <dt>Last contact</dt><dd>{isLeader ? "it leads" : contact ? `${shortDuration(contact)} ago` : "unknown"}</dd>
                 <dt>Version</dt><dd>{member ? versionOf(member) : "–"}</dd>
+                <VerdictFacts result={verification.data.value} id={server.ID} />
               </dl>
             </li>
           );
         })}
       </ul>
+      <LastVerification live={verification} />
 
       <div class="columns">
         {(docker?.empty === false || shared) && (

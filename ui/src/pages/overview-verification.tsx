@@ -1,0 +1,76 @@
+// The servers' last comparison of their replicated state, as the overview shows it.
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { call, errorText } from "../api";
+import { now } from "../cluster";
+import { formatSpan, joinWords } from "../format";
+import { type Live, useLive } from "../live";
+import { Button, Status, toast } from "../ui";
+
+interface ServerVerdict {
+  ID: string;
+  Node: string;
+  Status: "agrees" | "differs" | "unverified";
+  Tables: string[];
+  Detail: string;
+  Copies: string[];
+}
+
+interface Verification {
+  Status: ServerVerdict["Status"] | "none";
+  /** null before the first verification. */
+  Time: string | null;
+  Servers: ServerVerdict[];
+}
+
+const PATH = "operator/raft/verify";
+const POLL_MS = 3000;
+const LEVELS = { agrees: "ok", differs: "bad", unverified: "warn", none: "none" } as const;
+
+/** Without data if the token may not read it, or the servers are Consul's or older than 0.4.0. */
+export const useVerification = (): Live<Verification> => useLive(PATH, { every: POLL_MS, permission: ["operator:read"] });
+
+/** A sentence for each server that differs; "" if none does. */
+export function differences(result: Verification | undefined): string {
+  return (result?.Servers ?? [])
+    .filter(({ Status: status }) => status === "differs")
+    .map(({ Node, Tables, Detail }) => `${Node} differs${Tables.length > 0 ? ` in the table${Tables.length > 1 ? "s" : ""} ${joinWords(Tables)}` : ""}: ${Detail}.`)
+    .join(" ");
+}
+
+/** When the servers were last compared, and the button that compares them now. */
+export function LastVerification({ live }: { live: Live<Verification> }): JSX.Element | null {
+  const [running, setRunning] = useState(false);
+  const result = live.data.value;
+  if (!result) return null;
+  const verify = async () => {
+    setRunning(true);
+    try {
+      const { data } = await call<Verification>("POST", PATH);
+      toast(data.Status === "agrees" ? "All servers have the same state" : differences(data) || "Not all servers could be compared", LEVELS[data.Status]);
+      live.refresh();
+    } catch (error) {
+      toast(`Cannot verify: ${errorText(error)}`, "bad");
+    }
+    setRunning(false);
+  };
+  return (
+    <p id="verification">
+      {result.Time ? `The servers compared their state ${formatSpan(now.value - Date.parse(result.Time))} ago.` : "The servers have not compared their state yet."}{" "}
+      <Button kind="small" writes={["operator:write"]} disabled={running} onClick={() => void verify()}>{running ? "Verifying …" : "Verify now"}</Button>
+    </p>
+  );
+}
+
+/** The rows of a server's card. */
+export function VerdictFacts({ result, id }: { result: Verification | undefined; id: string }): JSX.Element | null {
+  const found = result?.Servers.find(({ ID }) => ID === id);
+  if (!found) return null;
+  return (
+    <>
+      <dt>State</dt>
+      <dd><Status level={LEVELS[found.Status]}>{found.Status}{found.Tables.length > 0 && `: ${found.Tables.join(", ")}`}</Status><div>{found.Detail}</div></dd>
+      {found.Copies.length > 0 && <><dt>Former state</dt><dd>{found.Copies.join(", ")} (saved for a repair; holds secrets)</dd></>}
+    </>
+  );
+}
