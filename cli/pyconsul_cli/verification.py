@@ -12,11 +12,11 @@ PATH = "/v1/operator/raft/verify"
 DIVERGED = "state differs"
 """Part of the reason that a server gives for being out of service, in errors and at ``/v1/status/ready``."""
 ASK_ANOTHER = (
-    "the server that was asked is out of service, because its state differs from that of the others. "
-    "Ask another server, with -http-addr."
+    "this agent, or the server that it uses, is out of service, because its state differs from that of the other "
+    "servers. Ask one of those, with -http-addr."
 )
 REMEDY = (
-    'Check the repair with pyconsul operator raft verify. If the difference stays, see "A server differs from the '
+    'Run pyconsul operator raft verify to see whether it is resolved. If not, see "A server differs from the '
     'others" in docs/reference/repair.md.'
 )
 
@@ -55,7 +55,7 @@ def differences(result: Result) -> Iterator[str]:
     """A sentence for each server that differs. After a restart, one that is out of service may not know its tables."""
     for server in _servers(result):
         if server["Status"] == DIFFERS:
-            tables = server["Tables"]
+            tables = [f'"{name}"' for name in server["Tables"]]
             where = f" in the table{'s' if len(tables) > 1 else ''} {', '.join(tables)}" if tables else ""
             yield f"The state of {server['Node']} differs{where}: {server['Detail']}."
 

@@ -82,7 +82,7 @@ def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: 
     site.page.route("**/v1/internal/acl/authorize*", authorize)
     site.page.route(VERIFY, lambda route: route.fulfill(json=result))
     page = site.open("dc1/overview")
-    expect(page.locator("#verdict")).to_contain_text(f"{MARKUP} differs in the table {MARKUP}: {MARKUP}.")
+    expect(page.locator("#verdict")).to_contain_text(f'{MARKUP} differs in the table "{MARKUP}": {MARKUP}.')
     expect(page.locator("#verification")).to_contain_text("days ago")
     expect(page.get_by_role("button", name="Verify now")).to_have_count(0)
 

@@ -18,7 +18,7 @@ from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 VERIFY = ("operator", "raft", "verify")
 NO_ENDPOINT = b"Invalid URL path: not a recognized HTTP API endpoint"
 DIFFERS = {"Status": "differs", "Tables": ["keys", "sessions"], "Detail": "it is out of service", "InService": False}
-DIFFERENCE = "The state of b differs in the tables keys, sessions: it is out of service."
+DIFFERENCE = 'The state of b differs in the tables "keys", "sessions": it is out of service.'
 UNVERIFIED = {"Status": "unverified", "Detail": "it does not reply"}
 
 
@@ -74,7 +74,7 @@ def test_verify_has_the_same_exit_code_in_both_formats(
         (404, NO_ENDPOINT, "needs pyconsul 0.4.0"),
         (500, b"rpc error making call: this server is too old for it", "needs pyconsul 0.4.0"),
         (501, b"the servers of that datacenter do not have this: they are Consul's", "needs pyconsul 0.4.0"),
-        (500, f"No cluster leader: {DIVERGED}".encode(), "Ask another server"),
+        (500, f"No cluster leader: {DIVERGED}".encode(), "Ask one of those"),
         (403, b"Permission denied", "Permission denied"),
     ],
 )

@@ -25,7 +25,7 @@ interface Verification {
 
 const PATH = "operator/raft/verify";
 const POLL_MS = 3000;
-const LEVELS = { agrees: "ok", differs: "bad", unverified: "warn", none: "none" } as const;
+const LEVELS = { agrees: "ok", differs: "bad", unverified: "warn" } as const;
 
 /** Without data if the token may not read it, or the servers are Consul's or older than 0.4.0. */
 export const useVerification = (): Live<Verification> => useLive(PATH, { every: POLL_MS, permission: ["operator:read"] });
@@ -34,7 +34,7 @@ export const useVerification = (): Live<Verification> => useLive(PATH, { every: 
 export function differences(result: Verification | undefined): string {
   return (result?.Servers ?? [])
     .filter(({ Status: status }) => status === "differs")
-    .map(({ Node, Tables, Detail }) => `${Node} differs${Tables.length > 0 ? ` in the table${Tables.length > 1 ? "s" : ""} ${joinWords(Tables)}` : ""}: ${Detail}.`)
+    .map(({ Node, Tables, Detail }) => `${Node} differs${Tables.length > 0 ? ` in the table${Tables.length > 1 ? "s" : ""} ${joinWords(Tables.map((name) => `"${name}"`))}` : ""}: ${Detail}.`)
     .join(" ");
 }
 
@@ -46,8 +46,8 @@ export function LastVerification({ live }: { live: Live<Verification> }): JSX.El
   const verify = async () => {
     setRunning(true);
     try {
-      const { data } = await call<Verification>("POST", PATH);
-      toast(data.Status === "agrees" ? "All servers have the same state" : differences(data) || "Not all servers could be compared", LEVELS[data.Status]);
+      await call("POST", PATH);
+      toast("The verification has ended", "none"); // a result here would outlast a quick repair
       live.refresh();
     } catch (error) {
       toast(`Cannot verify: ${errorText(error)}`, "bad");
@@ -55,7 +55,7 @@ export function LastVerification({ live }: { live: Live<Verification> }): JSX.El
     setRunning(false);
   };
   return (
-    <p id="verification">
+    <p id="verification" class="below-cards">
       {result.Time ? `The servers compared their state ${formatSpan(now.value - Date.parse(result.Time))} ago.` : "The servers have not compared their state yet."}{" "}
       <Button kind="small" writes={["operator:write"]} disabled={running} onClick={() => void verify()}>{running ? "Verifying …" : "Verify now"}</Button>
     </p>
