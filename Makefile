@@ -1,5 +1,5 @@
 # The same commands that CI runs; each works from a fresh checkout.
-.PHONY: test coverage check slow sim soak bench fleet clean
+.PHONY: test coverage check slow sim soak mutants bench fleet clean
 
 test:
 	python3 dev.py test
@@ -25,6 +25,11 @@ soak: sim
 	.venv/bin/python -m tests.fuzz.soak --seconds $(SOAK_SECONDS)
 	python3 dev.py test -m soak
 	NEMESIS_SECONDS=$(SOAK_SECONDS) python3 dev.py test -m slow tests/process/test_nemesis.py
+
+# make mutants MUTANTS="raft --sample 300 --seed 7"
+mutants:
+	python3 dev.py ready
+	.venv/bin/python -m tests.mutation $(MUTANTS)
 
 # make bench ROUNDS=3
 ROUNDS ?= 3

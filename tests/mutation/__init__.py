@@ -1,0 +1,1 @@
+"""Mutation tests: docs/design/mutation-tests.md."""
