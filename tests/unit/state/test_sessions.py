@@ -191,3 +191,13 @@ def test_the_end_of_a_node_costs_the_same_for_each_service(ready: Any) -> None:
         return steps_of(lambda: ready.do(c.Deregister("busy")))
 
     assert cost(400) < 5 * cost(100)
+
+
+@pytest.mark.parametrize("written, watched", [("N", "n"), ("n", "N"), ("N", "N")])
+def test_the_watch_of_a_node_s_sessions_fires_in_any_case_of_its_name(ready: Any, written: str, watched: str) -> None:
+    created, other = ready.wakes(ready.watches.node_sessions, watched), ready.wakes(ready.watches.node_sessions, "m")
+    ready.session(1, node=written)
+    assert created == [ready.index]
+    destroyed = ready.wakes(ready.watches.node_sessions, watched)
+    ready.do(c.SessionDestroy(SID))
+    assert (destroyed, other) == ([ready.index], [])
