@@ -65,9 +65,7 @@ class ServerAgent(MemberAgent):
 
     def _make_core(self) -> None:
         settings = server_config(self.config, self.node_id, self._data_dir)
-        self._server = ConsensusServer(
-            settings, self._clock, self._random, self._part_logger, lambda error: self._fail(), self.metrics
-        )
+        self._server = ConsensusServer(settings, self._clock, self._random, self._part_logger, self._fail, self.metrics)
         self.wan_router = WanRouter(
             self.datacenter,
             partial(server_name, self.config),
@@ -159,7 +157,7 @@ class ServerAgent(MemberAgent):
             server.close_unstarted()
             raise
         self._started.append(server.stop)
-        self._tasks.start(self._port.trust_connect_ca(self.local.tls))
+        self._tasks.supervise("CA roots", partial(self._port.trust_connect_ca, self.local.tls), self._part_logger)
 
     @cached_property
     def _primary(self) -> Primary | None:
@@ -189,7 +187,7 @@ class ServerAgent(MemberAgent):
         self._server.membership = Membership(self.lan)
         await self.lan.start()
         self._started.append(self.lan.stop)
-        self._tasks.start(log_reasons(self.leaderless, self._part_logger))
+        self._tasks.supervise("leaderless log", partial(log_reasons, self.leaderless, self._part_logger), self._logger)
         if wan_bind is not None:
             wan_tags = {key: value for key, value in tags.items() if key not in LAN_ONLY_TAGS}
             settings = gossip_config(config, wan_tags, self.node_id, self._data_dir, self._logger, wan=True)
@@ -199,8 +197,8 @@ class ServerAgent(MemberAgent):
             self.wan = self._wan.pool
             await self.wan.start()
             self._started.append(self.wan.stop)
-            self._tasks.start(self._wan.keep_flood_joining(self.lan))
-            self._tasks.start(self.wan_router.rebalance())
+            self._tasks.supervise("flood join", partial(self._wan.keep_flood_joining, self.lan), self._part_logger)
+            self._tasks.supervise("WAN rebalance", self.wan_router.rebalance, self._part_logger)
 
     async def _leave_cluster(self) -> None:
         await self._server.prepare_leave()

@@ -78,23 +78,30 @@ class BlockedRequest(Deferred):
     def _recheck(self) -> None:
         if self._finished:
             return
-        if self._query.has_changed():
-            self._call.api.woken.total += 1
-            self._finish()
-        else:
-            self._watch = self._query.watch(self._woken)
+        try:
+            if self._query.has_changed():
+                self._call.api.woken.total += 1
+                self._finish()
+            else:
+                self._watch = self._query.watch(self._woken)
+        except Exception as error:
+            self._stop_waiting()
+            self.resolve(error_response(error))
 
     def _finish(self) -> None:
         if self._finished:
             return
         self._stop_waiting()
         api = self._call.api
-        prepare = api.prepare_token_resolution(self._call.token, None) if api.resolver is not None else None
-        self.follow(
-            self._reauthorize()
-            if prepare is None
-            else respond_after(prepare, api.time_slices, lambda _: self._reauthorize())
-        )
+        try:
+            prepare = api.prepare_token_resolution(self._call.token, None) if api.resolver is not None else None
+            self.follow(
+                self._reauthorize()
+                if prepare is None
+                else respond_after(prepare, api.time_slices, lambda _: self._reauthorize())
+            )
+        except Exception as error:
+            self.resolve(error_response(error))
 
     def _reauthorize(self) -> Answer:
         """The token may have been revoked, or have lost permissions, while the query blocked."""

@@ -16,13 +16,13 @@ from pyconsul.errors import (
     StorageError,
 )
 from pyconsul.net.http.response import Response, text_response
+from pyconsul.system.failures import INTERNAL
 
 log = logging.getLogger("agent.http")
 
 FORWARDED_PREFIX = "rpc error making call: "
 RAFT_PREFIX = "raft apply failed: "
 APPLY_PREFIX = "apply failed: "
-INTERNAL = "internal error"
 
 # 503 says what no Consul client can learn from a 500: nothing was done, because of overload, a full disk or an upgrade.
 # All other transient errors have Consul's 500, which clients retry.

@@ -26,6 +26,7 @@ from pyconsul.state.feed import Event, Feed, ItemTopic, Topic
 from pyconsul.state.store import Store
 from pyconsul.state.watch import Handle
 from pyconsul.system.clock import Clock
+from pyconsul.system.failures import report
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
 
@@ -140,7 +141,10 @@ class Publisher:
         """Serves one subscription. While any is queued, exactly one call of this method is too."""
         if not self._turn:
             self._turn, self._queue = list(reversed(self._queue)), {}
-        self._turn[-1].serve()
+        try:
+            self._turn[-1].serve()
+        except Exception as error:  # while it was being ended; the others must go on
+            report("a subscription", error)
         self._turn.pop()
         if len(self._turn) % SUBSCRIPTIONS_PER_SLICE == 0 and self._turn:
             self._time_slices.end()

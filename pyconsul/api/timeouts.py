@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from pyconsul.system.failures import call_each
+
 STEP_SECONDS = 0.125
 """A shared timeout expires up to this much later."""
 SHARED_FROM_SECONDS = 4.0
@@ -43,5 +45,4 @@ class Timeouts:
                 del self._timers[due]
 
     def _expire(self, due: float) -> None:
-        for expired in self._timers.pop(due)[1]:
-            expired()
+        call_each(self._timers.pop(due)[1])

@@ -199,7 +199,7 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
     upgrade_delay_seconds: float = setting(
         "key_history.upgrade_delay",
         "24h",
-        "After an upgrade, the history takes the new data format once a server has led for so long. That ends the way "
+        "After an upgrade, the cluster takes the new data format once a server has led for so long. That ends the way "
         "back.",
     )
     exclude_prefixes: tuple[str, ...] = setting(

@@ -23,7 +23,8 @@ from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, Result
 from pyconsul.model.catalog import CRITICAL, WARNING
 from pyconsul.system.clock import Random
-from pyconsul.system.tasks import errors_logged
+from pyconsul.system.failures import reported_as
+from pyconsul.system.tasks import Tasks, errors_logged
 
 INTERVAL_SECONDS_MIN = 1.0
 SCRIPTS_ARE_OFF = (
@@ -111,6 +112,7 @@ class CheckRunner:
         self._random = random
         self._logger = logger
         self._probes = probes
+        self._tasks = Tasks(reported_as("a check"))
         self._running: dict[str, tuple[CheckDefinition, asyncio.Task[None]]] = {}
 
     def follow(self, check_id: str, definition: CheckDefinition | None) -> None:
@@ -122,16 +124,13 @@ class CheckRunner:
             task.cancel()
             del self._running[check_id]
         if definition is not None and definition.kind in self._probes and not definition.aliases_here:
-            task = asyncio.get_running_loop().create_task(self._run(check_id, definition))
+            task = self._tasks.supervise(f"check {check_id}", partial(self._run, check_id, definition), self._logger)
             self._running[check_id] = (definition, task)
 
     async def close(self) -> None:
         """Stops all checks."""
-        tasks = [task for _, task in self._running.values()]
         self._running.clear()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._tasks.stop()
 
     async def _run(self, check_id: str, definition: CheckDefinition) -> None:
         interval_s = max(definition.interval_ns / SECOND, INTERVAL_SECONDS_MIN)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
@@ -16,7 +17,9 @@ from pyconsul.model.ca import Certificate
 from pyconsul.server.ca import CaApi, in_x509_thread
 from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Clock, Random
+from pyconsul.system.failures import reported_as
 from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
 
 RENEW_FROM, RENEW_UNTIL = 0.6, 0.9
 """The part of its lifetime after which a certificate is renewed, chosen at random between these."""
@@ -50,6 +53,7 @@ class LeafCertificateCache:
         self._last_used: dict[str, float] = {}
         self._issuing: dict[str, asyncio.Task[None]] = {}
         self._renewing: dict[str, asyncio.Task[None]] = {}
+        self._tasks = Tasks(reported_as("renewing a certificate"))
         self._watches = Watches()
         self.secrets: dict[str, str] = {}
         """The secret of the last token that requested each service's certificate. Servers need it for renewals."""
@@ -71,7 +75,7 @@ class LeafCertificateCache:
         await asyncio.shield(task)  # others may wait for the same one
         self._last_used[service] = self._clock.monotonic()
         if service not in self._renewing:
-            self._renewing[service] = asyncio.get_running_loop().create_task(self._renew(service))
+            self._renewing[service] = self._tasks.supervise("leaf renewal", partial(self._renew, service), self._logger)
         return self._cache[service]
 
     def watch(self, service: str, wake: Wake) -> Handle:

@@ -30,8 +30,9 @@ from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
 from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import Clock, Random
+from pyconsul.system.failures import reported_as
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import errors_logged, in_steps
+from pyconsul.system.tasks import Tasks, errors_logged, in_steps
 
 REAP_SECONDS = 30.0
 
@@ -74,6 +75,7 @@ class LocalServices:
         self._wake = asyncio.Event()
         self.sync = AntiEntropy(state, consensus, node, clock, random, logger, self._wake)
         self._reap_at = clock.monotonic() + REAP_SECONDS
+        self._tasks = Tasks(reported_as("anti-entropy"))
         self._task: asyncio.Task[None] | None = None
 
     # Lifecycle
@@ -174,13 +176,10 @@ class LocalServices:
     def start(self) -> None:
         """Starts the timers and anti-entropy."""
         self.sync.due_at = self._clock.monotonic()
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = self._tasks.supervise("anti-entropy", self._run, self._logger)
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await self._task
+        await self._tasks.stop()
         await self._runner.close()
 
     # Changes: each returns when the catalog has it, or when the sync had to be deferred

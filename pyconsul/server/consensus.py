@@ -13,6 +13,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from pyconsul.errors import (
+    CallerError,
     NoLeaderError,
     NotLeaderError,
     NotYetError,
@@ -26,6 +27,7 @@ from pyconsul.raft.role import LEADER
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.server.callbacks import call_back
+from pyconsul.server.command_checks import KEY_WRITES, as_logged
 from pyconsul.server.format_gate import FormatGate
 from pyconsul.server.held_requests import HeldRequests
 from pyconsul.server.leadership.expiry import Expiry
@@ -164,7 +166,14 @@ class Consensus:
                 self.hold_read(reads.mode, done)
 
     def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
-        _Write(self, command, self._encoded(command, by), done).route()
+        data = self._encoded(command, by)
+        if type(command) not in KEY_WRITES:
+            try:
+                command = as_logged(data)
+            except CallerError as error:
+                self._loop.call_soon(done, error)
+                return
+        _Write(self, command, data, done).route()
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
         """The encoded command, with an audit header if the key history is on."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection
+from contextlib import AsyncExitStack
 
 import msgspec
 
@@ -26,6 +27,7 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.leadership.duties import LeaderDuties
 from pyconsul.server.leadership.expiry import Expiry
+from pyconsul.server.leadership.timeline_duties import finish_recovery
 from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
 from pyconsul.server.replication.disk_writer import DiskWriter
@@ -178,6 +180,7 @@ class ConsensusServer:
         self.raft.start()
         self._tasks.start(self._tick_loop())
         self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
+        self._tasks.supervise("timeline", lambda: finish_recovery(self.consensus, self._logger), self._logger)
 
     def configure(self, config: ServerConfig) -> None:
         """Applies the reloadable settings."""
@@ -202,16 +205,19 @@ class ConsensusServer:
         await leaving.until_removed(self.raft, self._clock)
 
     async def stop(self) -> None:
-        await self._tasks.stop()
-        await self.operators.stop()
-        await self.verifier.stop()
-        await self.ca.stop()
-        self.raft.stop()
-        await self.connections.close()
-        await asyncio.gather(self.verifier.stop(), self._tasks.stop())  # what the last requests of peers have started
-        await self.snapshots.stop()
-        await self._writer.stop()
-        await asyncio.get_running_loop().run_in_executor(None, self._storage.close)
+        """Goes on after a step that raises, so that the data directory is released in any case."""
+        async with AsyncExitStack() as last:
+            last.push_async_callback(asyncio.get_running_loop().run_in_executor, None, self._storage.close)
+            for stop in (self._writer.stop, self.snapshots.stop):
+                last.push_async_callback(stop)
+            for stop in (self._tasks.stop, self.verifier.stop):  # again: the last requests of peers may start tasks
+                last.push_async_callback(stop)
+            last.push_async_callback(self.connections.close)
+            await self._tasks.stop()
+            await self.operators.stop()
+            await self.verifier.stop()
+            await self.ca.stop()
+            self.raft.stop()
 
     def close_unstarted(self) -> None:
         """Releases the data directory after a failed start."""

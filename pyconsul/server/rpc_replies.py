@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+import weakref
+from collections.abc import Coroutine
+from typing import Any
 
 from pyconsul.errors import PyconsulError
 from pyconsul.net.rpc import Reply
@@ -29,7 +31,7 @@ class ReplyTasks:
         self._tasks = Tasks(reported_as("an RPC reply"))
         self.stop = self._tasks.stop
 
-    def start(self, work: Awaitable[object], reply: Reply) -> None:
+    def start(self, work: Coroutine[Any, Any, object], reply: Reply) -> None:
         async def run() -> None:
             try:
                 result = await work
@@ -37,4 +39,6 @@ class ReplyTasks:
                 result = error_for_caller("an RPC handler", error)
             send_reply(reply, result)
 
-        self._tasks.start(run())
+        running = run()
+        weakref.finalize(running, work.close)  # the task may be cancelled before its first step
+        self._tasks.start(running)

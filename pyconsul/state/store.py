@@ -137,6 +137,7 @@ class Store:
         self.format = number
         self.history.stores_gaps = number >= FOURTH
         self.history.rewind_ms_max = QUICK_MS if number >= FIFTH else FOREVER
+        self.acl.pins_repeated_links = number < FIFTH
         is_first = number == FIRST
         self.registration = (FirstReleaseRegistration if is_first else Registration)(self.catalog, self.sessions)
         self._txn = (FirstReleaseRunner if is_first else txn.Runner)(
@@ -222,6 +223,8 @@ class PendingRestore:
         """Returns the complete store. ``index``: its largest index. Later indexes exceed it and all earlier ones."""
         store = self.store
         store.applied_index = before.applied_index
+        if index > 2**64 - 2**40:  # later indexes would not fit into a snapshot; leaders before 0.4.0 accepted it
+            index = 0
         store.shift = max(before.shift, index + 1 - before.applied_index)
         store.index_table.set(SHIFT, store.shift)
         store.first_index = store.state_index

@@ -102,6 +102,11 @@ class Tombstones:
     def freeze(self) -> TombstoneView:
         return TombstoneView(list(self._by_age), len(self._index_of))
 
+    def by_name(self) -> Iterator[tuple[bytes, int]]:
+        """All tombstones as they are now, sorted by name. Unlike ``freeze``, it copies nothing."""
+        blocks = self._index_of.under(b"").blocks
+        return (row for block in blocks for row in zip(block.names, block.values(), strict=True))
+
     def load(self, rows: Sequence[tuple[bytes, int]]) -> None:
         self._index_of = SortedMap(int, rows)
         self._by_age = deque((index, name) for name, index in reversed(rows))

@@ -23,6 +23,7 @@ from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.state_query import read_head
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
+from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import PASSING, Check, Node, Service
 from pyconsul.net.http.response import Response
@@ -45,9 +46,9 @@ Row = Node | Service | Check | RowName
 
 
 class ChangesQuery:
-    """The rows that changed since a cursor, or all rows. A cursor is an index with the scope of the token."""
+    """The rows that changed since a cursor, or all rows. A cursor names an index, a timeline and a token's scope."""
 
-    __slots__ = ("_call", "_scope", "_since")
+    __slots__ = ("_call", "_since", "_view")
 
     def __init__(self, call: Call) -> None:
         cursor = call.query.get("cursor")
@@ -55,7 +56,7 @@ class ChangesQuery:
         if cursor and parts is None:
             raise CallerError(f"Invalid cursor {quote(cursor)}: give the Cursor of the last response, or none")
         self._call = call
-        self._since, self._scope = (int(parts[1]), parts[2]) if parts else (0, "")
+        self._since, self._view = (int(parts[1]), parts[2]) if parts else (0, "")
 
     def index(self, store: Store) -> int:
         catalog = store.catalog
@@ -69,10 +70,11 @@ class ChangesQuery:
         whole = self._call.api.consensus.store
         catalog, index, scope = whole.catalog, self.index(whole), _scope(self._call.access.authorizer)
         acl_filter = store.acl_filter if isinstance(store, FilteredStore) and scope != WHOLE_CATALOG else None
-        continues = scope == self._scope and whole.first_index <= self._since <= index
+        view = _view(whole.timeline.id, scope)
+        continues = view == self._view and whole.first_index <= self._since <= index
         changed = catalog.changed_rows.since(self._since) if continues else None
         rows = _all_rows(catalog) if changed is None else [_current(catalog, acl_filter, name) for name in changed]
-        frame = {"Cursor": f"{index}-{scope}", "Reset": changed is None, "Partial": scope != WHOLE_CATALOG, "Rows": []}
+        frame = {"Cursor": f"{index}-{view}", "Reset": changed is None, "Partial": scope != WHOLE_CATALOG, "Rows": []}
         chunks = _encode(rows, catalog, acl_filter)
         return chunked_object_response(json.encode(frame), b"Rows", chunks, read_head(index, meta))
 
@@ -83,6 +85,11 @@ def _scope(authorizer: Authorizer) -> str:
         return WHOLE_CATALOG
     rules = sorted(repr(rule) for rule in authorizer.rules if rule.kind in ("node", "service"))
     return hashlib.sha256(repr((authorizer.allows_by_default, rules)).encode()).hexdigest()[:16]
+
+
+def _view(timeline: str, scope: str) -> str:
+    """The part of a cursor that must be the same for its index to count."""
+    return scope if timeline == NO_TIMELINE else hashlib.sha256(f"{timeline} {scope}".encode()).hexdigest()[:16]
 
 
 def _all_rows(catalog: Catalog) -> list[Row]:

@@ -39,8 +39,8 @@ NO_SERVERS = "No known Consul servers"
 
 BACKOFF_SECONDS = 0.25
 
-_MAY_WAIT = re.compile(rb"[?&]index=0*[1-9]|^/v1/snapshot")
-"""Finds the targets that have no timeout: blocking queries, and snapshots, which take as long as their size needs."""
+_MAY_WAIT = re.compile(rb"[?&]index=0*[1-9]|^/v1/(?:snapshot|operator/raft/verify)")
+"""Finds the targets that have no timeout: blocking queries, and what takes as long as the state is large."""
 
 OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
 """Takes the response, and its body if that is streamed."""

@@ -321,7 +321,7 @@ class RaftLoop:
             except PeerError as error:
                 raise DecodeError(str(error)) from error
             if isinstance(message, AppendRequest | SnapshotChunk) and message.sender == core.leader_id:
-                self.heard_from_leader = True
+                self.heard_from_leader = self.heard_from_leader or not core.is_unconfirmed
                 self.last_contact = self._clock.monotonic()
         self.wake()
 

@@ -8,17 +8,18 @@ work: it could get a different index on each server, and Raft relies on equal lo
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from zlib import crc32
 
 from pyconsul.errors import ConfigError, DiskFullError
 from pyconsul.raft.config import encode_configuration
 from pyconsul.raft.messages import Configuration, SnapshotMeta
-from pyconsul.server.replication.apply import apply_entry
+from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.peers_file import PeersFile
 from pyconsul.storage.raft_storage import RaftStorage, Recovered
+from pyconsul.storage.skipped_entries import remember_skipped
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
@@ -26,7 +27,9 @@ TERM_GAP = 1000
 """A recovery skips at least this many terms."""
 
 
-def open_storage(open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str) -> RaftStorage:
+def open_storage(
+    open_: Callable[[], RaftStorage], logger: logging.Logger, node_id: str, skip_entries: Collection[str] = ()
+) -> RaftStorage:
     """Opens the log, and performs a recovery if ``peers.json`` exists.
 
     Raises ConfigError if that file is invalid, and the errors of ``open_``. This can take seconds: run it in a thread.
@@ -44,7 +47,8 @@ def open_storage(open_: Callable[[], RaftStorage], logger: logging.Logger, node_
             return storage
         if node_id not in [server.id for server in configuration.servers]:
             raise ConfigError(f"{peers.path}: this server is missing; its id is {node_id}")
-        _recover(storage, configuration, peers, logger)
+        applier = EntryApplier(logger, remember_skipped(storage.path, storage.files, skip_entries), storage.last_index)
+        _recover(storage, configuration, peers, applier, logger)
     except BaseException:
         storage.close()
         raise
@@ -79,7 +83,9 @@ def _log_damage(recovered: Recovered, logger: logging.Logger) -> None:
         logger.error("ignored a damaged snapshot: the log still has its entries", extra=pairs(file=recovered.damaged))
 
 
-def _recover(storage: RaftStorage, configuration: Configuration, peers: PeersFile, logger: logging.Logger) -> None:
+def _recover(
+    storage: RaftStorage, configuration: Configuration, peers: PeersFile, applier: EntryApplier, logger: logging.Logger
+) -> None:
     recovered = storage.recovered
     snapshot = recovered.snapshot
     last_index = storage.last_index
@@ -92,8 +98,9 @@ def _recover(storage: RaftStorage, configuration: Configuration, peers: PeersFil
     machine = restore_newest(storage, logger)
     last_term = snapshot.term if snapshot is not None else 0
     for entry in recovered.entries:
-        apply_entry(machine, entry)
+        applier.apply(machine, entry)
         last_term = entry.term
+    machine.store.end_timeline()
     meta = SnapshotMeta(last_index, last_term, configuration, last_index)
     _write(storage, machine, meta)
     if snapshot is not None and snapshot.index == last_index:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from functools import partial
 from typing import NamedTuple
 
 from pyconsul.raft.config import RaftConfig
@@ -31,9 +32,8 @@ async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger
     """Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``)."""
     loop = asyncio.get_running_loop()
     path, progress = config.data_dir / "raft", log_progress(clock, logger)
-    storage = await loop.run_in_executor(
-        None, open_storage, lambda: RaftStorage.open(path, progress=progress), logger, config.node_id
-    )
+    open_ = partial(RaftStorage.open, path, progress=progress)
+    storage = await loop.run_in_executor(None, open_storage, open_, logger, config.node_id, config.raft_skip_entries)
     machine = await loop.run_in_executor(None, restore_newest, storage, logger)
     raft_config = RaftConfig(
         id=config.node_id,

@@ -47,6 +47,7 @@ class SecondaryCa(CertificateAuthority):
     async def lead(self) -> None:
         """Watches the primary's roots. Each round, at least every few minutes, checks the intermediate for renewal."""
         if self._follows():
+            self._reset_grace_periods()
             await Replicator("CA root", self._follow, self._clock, self._logger, self._primary.pause).run()
         else:
             await super().lead()

@@ -34,6 +34,7 @@ TABLES = {
     parts.FOREIGN: "foreign-records",
     parts.PREPARED_QUERIES: "prepared-queries",
     parts.HISTORY: "history-settings",
+    parts.TIMELINE: "timeline",
 }
 """The names by which operators know the parts of the state."""
 
@@ -68,8 +69,12 @@ def _hashing(store: Store, kind: int) -> Generator[None, None, bytes]:
         return _in_order(chain([store.kv.stored_index], part.freeze()))
     if kind == parts.HISTORY:
         return _in_order([store.history.on, *sorted(store.history.excluded)])
+    if kind == parts.TOMBSTONES:
+        return _in_order(store.kv.tombstones.by_name())
     if kind == parts.INDEX_TABLE:
-        return _in_order(row for row in part.freeze() if not row[0].startswith(_LATER_INDEXES))
+        # Its names are in lower case, which for some letters outside ASCII depends on the version of Python.
+        rows = (row for row in part.freeze() if not row[0].startswith(_LATER_INDEXES))
+        return _in_any_order(((name.encode("ascii", "ignore"), index) for name, index in rows), tuple[bytes, int])
     return _in_any_order(part.unsorted_values() if isinstance(part, Table) else part.freeze(), part.row_type)
 
 
@@ -84,8 +89,8 @@ def _in_order(rows: Iterable[Any]) -> Generator[None, None, bytes]:
 def _in_any_order(rows: Iterable[Any], row_type: Any) -> Generator[None, None, bytes]:
     """The sum of the rows' hashes.
 
-    Rows are hashed as a snapshot would restore them: the leader stores a command's own objects, in which an int may
-    stand for the float that its followers have decoded.
+    Rows are hashed as a snapshot would restore them: the leader stores the objects of its own commands, in which an int
+    may stand for the float that its followers have decoded.
     """
     total, decode = 0, rows_decoder(row_type).decode
     for batch in row_batches(rows):

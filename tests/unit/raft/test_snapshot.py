@@ -256,7 +256,7 @@ def test_each_failed_snapshot_makes_the_next_pause_twice_as_long() -> None:
 
 
 def test_a_snapshot_of_what_is_here_already_is_not_needed() -> None:
-    bench = Bench(entries=log_of(*[1] * 9), state=HardState(1, "", 10)).drain()
+    bench = Bench(entries=log_of(*[3] * 9), state=HardState(3, "", 10)).drain()
     bench.raft.step(chunk(0, b"abc"))
     assert bench.take(SnapshotReply) == [SnapshotReply("a", "b", 3, 9, 0, True)]
     assert bench.chunks == []

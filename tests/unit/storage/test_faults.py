@@ -145,7 +145,7 @@ def test_a_disk_that_is_full_when_a_segment_is_due(name: str) -> None:
 
 def test_a_full_disk_after_the_new_segment_was_made() -> None:
     files, storage = opened(segment_bytes=100)
-    files.fail("write", errno.ENOSPC, after=1)
+    files.fail("write", errno.ENOSPC, after=2)  # the segment, and log-end
     with pytest.raises(DiskFullError):
         storage.save(HardState(2, "you", 2), entries(3, 9))
     storage.save(HardState(3, "", 2), entries(3, 4))

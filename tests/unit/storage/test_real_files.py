@@ -52,7 +52,7 @@ def test_nobody_else_can_read_the_files(tmp_path: Path) -> None:
     storage.snapshots.create(SnapshotMeta(0, 0, Configuration())).commit()
     storage.close()
     found = [path.parent, path, *path.rglob("*")]
-    assert len(found) == 7
+    assert len(found) == 8
     for item in found:
         assert stat.S_IMODE(item.stat().st_mode) == (0o700 if item.is_dir() else 0o600), item
 

@@ -66,6 +66,16 @@ def grant(local: LocalApi, monkeypatch: pytest.MonkeyPatch, rules: str) -> None:
     local.api.resolver = cast(Any, object())
 
 
+async def test_the_cursor_of_another_cluster_gives_a_reset() -> None:
+    lost, rebuilt = LocalApi(), LocalApi()
+    register(lost, "a")
+    register(rebuilt, "b")
+    reader = Reader(lost)
+    await reader.read()
+    reader.local = rebuilt
+    assert (await reader.read())["Reset"]
+
+
 async def test_a_blocking_query_gets_only_the_row_that_changed() -> None:
     reader = Reader(local := LocalApi())
     register(local, "a")
@@ -156,7 +166,7 @@ async def test_a_cursor_that_cannot_be_continued_replaces_the_copy(monkeypatch: 
     register(local, "a")
     register(local, "b")
     assert (await reader.read())["Reset"], "changes were forgotten"
-    reader.cursor = "999-all"
+    reader.cursor = "999-" + reader.cursor.partition("-")[2]
     assert (await reader.read())["Reset"], "this server is behind"
     register(local, "c")
     store = local.backend.consensus.store

@@ -37,6 +37,7 @@ _OF_NO_DATACENTER = {
 async def servers() -> AsyncIterator[tuple[Server, Server]]:
     """A server of dc2, and one of dc1 that forwards to another dc2 with the same content."""
     direct, remote = (LocalBackend(datacenter="dc2", management_secret=SECRET) for _ in range(2))
+    remote.consensus.store.timeline.set(direct.consensus.store.timeline.id)
     async with forwarding_to(remote) as forwarding:
         yield await server_of(direct), forwarding
     direct.consensus.close()

@@ -213,6 +213,7 @@ IGNORED = {("GET /v1/query/{name}/explain", "connect")}
 async def datacenters() -> AsyncIterator[tuple[Server, Server]]:
     """A server of dc2 with ``DATA``, and one of dc1 that forwards to it."""
     remote = LocalBackend(datacenter="dc2", management_secret=SECRET)
+    remote.consensus.store.timeline.load([])  # so that the cursor in EXAMPLES is valid
     direct = await server_of(remote)
     for method, target, body in DATA:
         response = await direct.ask(method, target, body_for(target, body))

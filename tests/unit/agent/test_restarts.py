@@ -1,0 +1,57 @@
+"""An unexpected exception ends neither anti-entropy nor a check, and leaves no blocking query without a response."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from pyconsul.api.state_query import RunningQuery
+from pyconsul.local.check_runner import CheckRunner, Threshold
+from pyconsul.local.state import LocalState
+from pyconsul.model.catalog import PASSING
+from pyconsul.testing.local_api import LocalApi
+from pyconsul.testing.local_backend import LocalBackend
+from tests.support.faults import raise_once
+
+
+@pytest.fixture(autouse=True)
+def _without_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyconsul.system.tasks.RESTART_SECONDS_MIN", 0.0)
+
+
+async def test_anti_entropy_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
+    local, rounds = LocalBackend().local, asyncio.Queue[None]()
+    monkeypatch.setattr(local, "catch_up", lambda: rounds.put(None))
+    raise_once(monkeypatch, LocalState, "next_deadline")
+    local.start()
+    for _ in range(2):
+        await asyncio.wait_for(rounds.get(), 30)
+    await local.stop()
+
+
+async def test_a_check_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
+    reported, probe = asyncio.Event(), Mock(run=AsyncMock(return_value=(PASSING, "")))
+    runner = CheckRunner(
+        AsyncMock(side_effect=lambda *_: reported.set()), Mock(uniform=min), logging.getLogger("test"), {"tcp": probe}
+    )
+    monkeypatch.setattr(Threshold, "__init__", lambda *_: None)
+    monkeypatch.setattr(Threshold, "update", Mock(side_effect=[MemoryError, PASSING]))
+    runner.follow("web", Mock(kind="tcp", aliases_here=False, interval_ns=0, timeout_ns=1))
+    await asyncio.wait_for(reported.wait(), 30)
+    await runner.close()
+    assert probe.run.await_count == 2
+
+
+@pytest.mark.parametrize("method", ["has_changed", "respond"])
+async def test_a_blocking_query_fails_with_an_internal_error(monkeypatch: pytest.MonkeyPatch, method: str) -> None:
+    api = LocalApi()
+    await api.ask("PUT", "/v1/kv/a")
+    [entry] = await api.ask("GET", "/v1/kv/a")
+    blocked = asyncio.ensure_future(api.respond("GET", f"/v1/kv/a?index={entry['ModifyIndex']}"))
+    await asyncio.sleep(0)
+    raise_once(monkeypatch, RunningQuery, method)
+    await api.ask("PUT", "/v1/kv/a", "new")
+    assert (await asyncio.wait_for(blocked, 30)).status == 500

@@ -1,0 +1,66 @@
+"""A recovery by ``peers.json`` renews the timeline, and all servers agree on it."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from pyconsul.codec.timeline import NO_TIMELINE
+from pyconsul.config.sections import KeyHistory
+from pyconsul.config.setting import default
+from pyconsul.formats import SECOND
+from pyconsul.server.leadership import timeline_duties
+from pyconsul.state.fsm.commands import KVSet
+from pyconsul.state.timeline import RECOVERED
+from tests.unit.server.small_cluster import LOGGER, Cluster, until
+
+
+async def recover_alone(cluster: Cluster) -> None:
+    """Restarts the first server with a ``peers.json`` that names only itself."""
+    server = cluster.running[0]
+    peers = [{"id": server.config.node_id, "address": server.connections.own_address}]
+    await cluster.stop(0)
+    (server.config.data_dir / "raft" / "peers.json").write_text(json.dumps(peers))
+    await cluster.start(0)
+    await (await cluster.leader()).consensus.write(KVSet(b"after", b""))
+
+
+async def timeline_of_all(cluster: Cluster) -> str:
+    def ids() -> set[str]:
+        return {each.consensus.store.timeline.id for each in cluster.running}
+
+    await until(lambda: len(ids()) == 1 and not ids() & {NO_TIMELINE, RECOVERED}, "one timeline")
+    return ids().pop()
+
+
+async def test_each_recovery_renews_the_timeline(cluster: Cluster) -> None:
+    cluster.configure(bootstrap_expect=1)
+    await cluster.start(0)
+    seen = {await timeline_of_all(cluster)}
+    for _ in range(2):
+        await recover_alone(cluster)
+        seen.add(await timeline_of_all(cluster))
+    assert len(seen) == 3
+
+
+async def test_a_recovery_does_not_raise_the_format(cluster: Cluster) -> None:
+    cluster.configure(bootstrap_expect=1, key_history=default(KeyHistory, enabled=False))
+    await (await cluster.start(0)).consensus.write(KVSet(b"before", b""))
+    cluster.configure(key_history=default(KeyHistory))
+    await recover_alone(cluster)
+    store = cluster.running[0].consensus.store
+    assert (store.format, store.timeline.freeze()) == (SECOND, [])
+
+
+async def test_a_follower_renews_it_if_only_that_was_recovered(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(timeline_duties, "CHECK_SECONDS", 0.01)
+    for number in range(2):
+        await cluster.start(number)
+    before, leader = await timeline_of_all(cluster), await cluster.leader()
+    [follower] = [each.consensus for each in cluster.running if each is not leader]
+    follower.store.end_timeline()
+    await timeline_duties.finish_recovery(follower, LOGGER)
+    assert await timeline_of_all(cluster) != before
