@@ -1,7 +1,7 @@
 """The program ``pyconsul`` with bugs in its state machine, for tests/process/test_wrong_data.py.
 
 A write of the key ``poison`` raises an exception, half way. While the file that FORGETFUL of the environment names
-exists, writes of keys and deletions of ACL records have no effect. SOURCES: the folder of a release to run instead.
+exists, writes of keys and deletions of ACL records have no effect. It runs a release whose folder is in PYTHONPATH.
 """
 
 from __future__ import annotations
@@ -9,9 +9,6 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-
-if "SOURCES" in os.environ:
-    sys.path.insert(0, os.environ["SOURCES"])
 
 from pyconsul.state.fsm.commands import AclDelete, KVSet
 from pyconsul_cli.main import main

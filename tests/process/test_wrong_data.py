@@ -121,7 +121,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
     snapshots = ("-hcl", 'raft_snapshot_threshold = 20 raft_snapshot_interval = "1ms"')
     with Cluster(tmp_path, extra=(*FLAGS[1:], *PATIENT, *snapshots), token=MANAGEMENT) as cluster:
         for agent in cluster.agents:
-            with_bugs(agent, f"SOURCES={tmp_path / 'release'}")
+            with_bugs(agent, f"PYTHONPATH={tmp_path / 'release'}")
         cluster.start()
         leader, [follower, _] = cluster.leader(), cluster.followers()
         token = asked(leader, "PUT", "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})
@@ -147,7 +147,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
 
         # Neither verification nor repair has closed the way back.
         forgetful(follower).unlink()
-        with_bugs(follower, f"SOURCES={tmp_path / 'release'}")
+        with_bugs(follower, f"PYTHONPATH={tmp_path / 'release'}")
         follower.restart()
         wait_for("the release serves", lambda: follower.kv_get("lost/0") == b"acknowledged")
     cluster.assert_no_tracebacks()

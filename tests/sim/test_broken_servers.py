@@ -28,7 +28,9 @@ from pyconsul.server.replication import disk_writer, ticks
 from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.disk_writer import Batch, DiskWriter
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.tokens import TokenResolver
+from pyconsul.state.fsm import digests
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.storage.raft_storage import RaftStorage
@@ -388,6 +390,27 @@ def a_lost_log_is_not_noticed(patch: Patch) -> None:
         return parted(self, max(hint, self.match + 1), read_round)
 
     patch.setattr(Progress, "rejected", trusting)
+
+
+# Defects
+
+
+@bug
+def an_exception_in_apply_drops_the_entry(patch: Patch) -> None:
+    patch.setattr(EntryApplier, "_was_dropped_by_releases", lambda self, machine, entry, error: True)
+
+
+@bug
+def the_keys_are_not_hashed(patch: Patch) -> None:
+    patch.setattr(digests, "_in_order", lambda rows: digests._in_any_order([], int))
+
+
+@bug
+def a_repair_replaces_nothing(patch: Patch) -> None:
+    async def nothing(self: Snapshotter, meta: SnapshotMeta) -> None:
+        return None
+
+    patch.setattr(Snapshotter, "replace_state", nothing)
 
 
 SHOWN_BY = {

@@ -108,7 +108,7 @@ def test_a_server_that_leaves_is_no_member_of_anything_until_it_is_back() -> Non
         victim = follower(cluster)
         victim.wanted = False
         cluster.gossip.leave(victim)
-        cluster.wait(12.0)
+        cluster.wait(45.0)  # one that has missed the intent to leave learns of it by push-pull
         leader = cluster.leader()
         assert leader is not None
         assert not victim.running

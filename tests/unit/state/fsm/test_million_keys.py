@@ -15,6 +15,7 @@ import pytest
 from pyconsul.model.txn import TxnResult
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.fsm.digests import StateDigests
 from pyconsul.state.store import Store
 
 KEYS = 1_000_000
@@ -64,6 +65,12 @@ def pauses_of_a_snapshot(machine: StateMachine) -> dict[str, float]:
     return {"snapshot": taken_ms, "chunk": longest}
 
 
+def pauses_of_a_verification(machine: StateMachine) -> dict[str, float]:
+    start = thread_time()
+    steps = StateDigests(machine.store).steps()
+    return {"checkpoint": (thread_time() - start) * 1000, "hashing": longest_ms(lambda: next(steps, 0) is None or None)}
+
+
 def pauses_of_a_deletion(machine: StateMachine) -> dict[str, float]:
     kv = machine.store.kv
     remove = c.KVOp("delete-tree", b"app/")
@@ -92,7 +99,7 @@ def long_pauses() -> dict[str, float]:
     start = thread_time()
     machine = filled(KEYS)
     write_ms = (thread_time() - start) * 1000 / KEYS
-    pauses = pauses_of_a_snapshot(machine) | pauses_of_a_deletion(machine)
+    pauses = pauses_of_a_snapshot(machine) | pauses_of_a_verification(machine) | pauses_of_a_deletion(machine)
     return {name: ms / write_ms for name, ms in pauses.items() if ms / write_ms > PAUSE_WRITES_MAX}
 
 
