@@ -1,0 +1,243 @@
+"""RaftLoop: the leader's lease, ReadIndex, and a server that is out of service."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyconsul.errors import NotLeaderError
+from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk
+from pyconsul.server.config import ELECTION_TICKS
+from pyconsul.server.replication.ticks import LATE_TICKS_MAX
+from tests.unit.server.replication.kit import TICK, Cluster, Server, types
+
+
+def confirmation(server: Server) -> list[bool]:
+    outcomes: list[bool] = []
+    server.call(server.raft.confirm_leadership, outcomes.append)
+    return outcomes
+
+
+# The lease
+
+
+def test_only_the_leader_has_a_lease_and_reads_without_a_message(cluster: Cluster) -> None:
+    leader, follower, _ = cluster.start()
+    cluster.isolate(leader)
+    assert leader.raft.lease_is_valid and not follower.raft.lease_is_valid
+    assert (leader.read(lease=True), confirmation(leader), confirmation(follower)) == ([True], [True], [False])
+    assert cluster.held == []
+
+
+def test_the_lease_is_invalid_until_all_committed_entries_are_applied(cluster: Cluster) -> None:
+    """A client may have seen the entry at a follower already."""
+    leader, follower, _ = cluster.start()
+    pause = leader.snapshots.paused()
+    leader.run(pause.__aenter__())
+    leader.write(b"k")
+    assert follower.value(b"k") == b"v" and leader.core.has_lease()
+    assert not leader.raft.lease_is_valid
+    read, confirmed = leader.read(lease=True), confirmation(leader)
+    assert read == confirmed == []
+    leader.run(pause.__aexit__(None, None, None))
+    assert leader.raft.lease_is_valid and read == confirmed == [True]
+
+
+def test_the_lease_is_invalid_while_a_tick_is_overdue(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    cluster.block(LATE_TICKS_MAX * TICK - TICK / 16)
+    assert leader.raft.lease_is_valid
+    cluster.block(TICK / 16)
+    assert not leader.raft.lease_is_valid
+
+
+@pytest.mark.parametrize("ticks", [LATE_TICKS_MAX, 3 * ELECTION_TICKS])
+def test_a_leased_read_that_is_handled_before_an_overdue_tick_needs_a_quorum(cluster: Cluster, ticks: float) -> None:
+    leader, *_ = cluster.start()
+    cluster.isolate(leader)
+    outcomes: list[bool] = []
+    leader.call(lambda: (leader.raft.read_index(outcomes.append, True), cluster.block(ticks * TICK)))
+    assert outcomes == []
+    assert leader.core.has_lease() == (ticks == LATE_TICKS_MAX)
+
+
+@pytest.mark.parametrize("ticks", [1, 2, 5])
+def test_a_leader_counts_the_ticks_of_a_pause_and_a_follower_does_not(cluster: Cluster, ticks: int) -> None:
+    """The lease runs out meanwhile. A follower that was paused has no reason to start an election."""
+    leader, follower, _ = cluster.start()
+    before = leader.core.ticks, follower.core.ticks
+    cluster.block(ticks * TICK)
+    cluster.settle()
+    assert (leader.core.ticks - before[0], follower.core.ticks - before[1]) == (ticks, 1)
+
+
+def test_a_new_leader_is_caught_up_only_when_it_has_applied_an_entry_of_its_term(cluster: Cluster) -> None:
+    former, leader, _ = cluster.start()
+    cluster.hold(lambda message: message.to == leader.id and type(message) is AppendReply)
+    pause = leader.snapshots.paused()
+    leader.run(pause.__aenter__())
+    former.write(b"k")
+    former.core.transfer_leadership(leader.id)
+    cluster.until(lambda: leader.raft.is_leader)
+    leader.run(pause.__aexit__(None, None, None))
+    assert leader.value(b"k") == b"v" and not leader.raft.leads_and_caught_up
+    leader.raft.check_leads()
+    with pytest.raises(NotLeaderError):
+        leader.raft.check_leads(caught_up=True)
+    cluster.release()
+    leader.raft.check_leads(caught_up=True)
+    assert leader.raft.lease_is_valid and not former.raft.leads_and_caught_up
+
+
+def test_without_a_lease_a_quorum_confirms_leadership(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    leader.core.lease_given_up = True
+    cluster.isolate(leader)
+    outcomes = confirmation(leader)
+    assert outcomes == []
+    cluster.release()
+    assert outcomes == [True]
+
+
+def test_leadership_is_not_confirmed_without_a_lease_and_a_quorum(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    cluster.isolate(leader)
+    cluster.until(lambda: not leader.raft.lease_is_valid)
+    outcomes = confirmation(leader)
+    assert leader.raft.is_leader and outcomes == []
+    cluster.until(lambda: outcomes)
+    assert outcomes == [False]
+
+
+# ReadIndex
+
+
+def test_a_consistent_read_waits_for_a_quorum_in_spite_of_the_lease(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    cluster.isolate(leader)
+    outcomes = leader.read()
+    assert outcomes == []
+    cluster.release()
+    assert outcomes == [True]
+
+
+def test_a_read_at_a_follower_waits_until_it_has_applied_the_leaders_commit_index(cluster: Cluster) -> None:
+    leader, follower, _ = cluster.start()
+    cluster.hold(lambda message: message.to == follower.id and type(message) is AppendRequest)
+    assert leader.write(b"k") == [True]
+    outcomes = follower.read(lease=True)
+    assert outcomes == []
+    cluster.release()
+    assert outcomes == [True] and follower.value(b"k") == b"v"
+
+
+def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_share_the_next(cluster: Cluster) -> None:
+    _, follower, _ = cluster.start()
+    cluster.hold(lambda message: type(message) is ReadIndexReply)
+    reads = [follower.read(lease=True), follower.read(lease=True), follower.read(lease=True), follower.read()]
+    assert [request.lease for request in cluster.sent_by(follower, ReadIndexRequest)] == [True, False]
+    cluster.deliver()
+    assert reads == [[True], [], [], [True]]
+    cluster.deliver()
+    assert reads == [[True]] * 4 and len(cluster.sent_by(follower, ReadIndexRequest)) == 3
+
+
+def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_fails_in_the_end(cluster: Cluster) -> None:
+    _, follower, _ = cluster.start()
+    cluster.hold(lambda message: type(message) is ReadIndexRequest)
+    lost, later = follower.read(lease=True), follower.read(lease=True)
+    cluster.heal()
+    cluster.tick()
+    assert (lost, later) == ([], [True])
+    cluster.tick(ELECTION_TICKS - 2)
+    assert lost == []
+    cluster.tick()
+    assert lost == [False]
+
+
+def test_a_read_that_no_quorum_confirms_fails_after_an_election_timeout(cluster: Cluster) -> None:
+    """The followers reply, so the leader stays. But it cannot commit an entry of its term."""
+    former, leader, third = cluster.start()
+    cluster.hold(lambda message: type(message) is AppendRequest and message.entries)
+    former.core.transfer_leadership(leader.id)
+    cluster.until(lambda: leader.raft.is_leader)
+    former.disk.hold()
+    third.disk.hold()
+    cluster.release()
+    outcomes = leader.read()
+    cluster.tick(ELECTION_TICKS)
+    assert outcomes == []
+    cluster.tick()
+    assert outcomes == [False] and leader.raft.is_leader
+
+
+# The age of stale reads
+
+
+def test_last_contact_is_the_last_message_of_the_leader_or_the_end_of_its_lease(cluster: Cluster) -> None:
+    leader, follower, _ = cluster.start()
+    now = leader.process.monotonic
+    cluster.tick(3)
+    leader.write(b"k")
+    written = now()
+    assert leader.raft.last_contact == follower.raft.last_contact == written
+    cluster.hold(lambda message: type(message) is not ReadIndexReply)
+    cluster.tick()
+    follower.receive(ReadIndexReply(leader.id, follower.id, leader.core.term, 1, 1))
+    follower.receive(AppendRequest("c", follower.id, leader.core.term - 1, 0, 0, 0, []))
+    cluster.until(lambda: not leader.core.has_lease())
+    assert (leader.raft.last_contact, follower.raft.last_contact) == (now() - TICK, written)
+
+
+def test_a_restarted_server_has_not_heard_from_a_leader_until_it_follows_or_leads(cluster: Cluster) -> None:
+    leader, follower, _ = cluster.start()
+    follower.restart()
+    assert not follower.raft.heard_from_leader and follower.raft.last_contact == follower.process.monotonic()
+    cluster.tick(2)
+    assert follower.raft.heard_from_leader and leader.raft.heard_from_leader
+
+
+# Out of service
+
+
+def test_a_server_out_of_service_ends_its_reads_and_watches_and_refuses_writes(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    cluster.isolate(leader)
+    read, woken = leader.read(), []
+    leader.raft.machine.store.watches.key(b"k", lambda: woken.append(True))
+    leader.call(leader.raft.take_out_of_service, "diverged")
+    cluster.release()
+    assert (read, woken, types(leader.write(b"k"))) == ([False], [True], [NotLeaderError])
+    assert not (leader.raft.lease_is_valid or leader.raft.leads_and_caught_up or leader.raft.has_failed)
+    assert confirmation(leader) == [False]
+
+
+def test_a_server_that_is_back_in_service_serves_again(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    leader.call(leader.raft.take_out_of_service, "diverged")
+    cluster.isolate(leader)
+    read = leader.read()
+    leader.call(leader.raft.take_out_of_service, "")
+    cluster.release()
+    assert read == leader.write(b"k") == [True] and leader.raft.lease_is_valid
+
+
+def test_a_server_out_of_service_still_counts_for_commits_and_elections(cluster: Cluster) -> None:
+    leader, quarantined, successor = cluster.start()
+    quarantined.call(quarantined.raft.take_out_of_service, "diverged")
+    cluster.isolate(successor)
+    assert leader.write(b"k") == [True]
+    cluster.release()
+    cluster.hold(lambda message: message.to == leader.id)
+    leader.core.transfer_leadership(successor.id)
+    cluster.until(lambda: successor.raft.leads_and_caught_up)
+
+
+def test_a_leader_out_of_service_sends_no_snapshot(cluster: Cluster) -> None:
+    leader, _, follower = cluster.start()
+    cluster.leave_behind(leader, follower)
+    leader.call(leader.raft.take_out_of_service, "diverged")
+    cluster.heal()
+    cluster.tick(ELECTION_TICKS)
+    assert cluster.sent_by(leader, SnapshotChunk) == []
+    leader.call(leader.raft.take_out_of_service, "")
+    cluster.until(lambda: follower.value(b"missed"))
