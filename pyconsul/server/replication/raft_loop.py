@@ -147,6 +147,7 @@ class RaftLoop:
         self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
         self._proposals: list[_Proposal[Any]] = []
         self._pending: dict[int, _Proposal[Any]] = {}
+        self._finished: list[_Proposal[Any]] = []  # taken from ``_pending`` by ``_apply``, and not answered yet
         self._committed: deque[Entry] = deque()
         self._apply_scheduled = False
         self._pump_scheduled = False
@@ -191,6 +192,7 @@ class RaftLoop:
             return
         self.out_of_service = reason
         if reason:
+            self._fail_pending(LeadershipLostError())  # their results would come from this state
             self.reads.fail()
             self.machine.invalidate_reads()
 
@@ -284,6 +286,9 @@ class RaftLoop:
         Then calls ``done(True)``, or ``done(False)`` if that could not be confirmed; retry then. With ``lease``, the
         leader's lease is enough; otherwise a quorum must confirm it.
         """
+        if self._stopped:
+            self._loop.call_soon(done, False)
+            return
         self.reads.add(done, lease)
         self.wake()
 
@@ -473,7 +478,8 @@ class RaftLoop:
 
     def _fail_pending(self, error: PyconsulError) -> None:
         pending, self._pending = self._pending, {}
-        for proposal in pending.values():
+        finished, self._finished = self._finished, []
+        for proposal in (*finished, *pending.values()):
             call_back(proposal.done, error)
         proposals, self._proposals = self._proposals, []
         for proposal in proposals:
@@ -487,7 +493,7 @@ class RaftLoop:
         machine, apply = self.machine, self.applier.apply
         committed = self._committed
         pending = self._pending
-        finished: list[_Proposal[Any]] = []
+        finished = self._finished
         began = self._clock.monotonic()
         deadline = began + APPLY_SECONDS_MAX
         applied = core.applied_index
@@ -516,6 +522,7 @@ class RaftLoop:
             self._leader_term_applied = core.term
         self.times.applied(began, machine.applied)
         self.on_applied()
+        self._finished = []
         for proposal in finished:
             call_back(proposal.done, proposal.outcome)
         self.resume_applying()

@@ -231,3 +231,11 @@ def test_only_the_innermost_frames_of_a_deep_traceback_are_named() -> None:
 
 def test_an_error_that_was_raised_on_purpose_is_described_by_its_text() -> None:
     assert describe(StorageError("check the disk")) == "check the disk"
+
+
+def test_a_write_whose_batch_fails_and_a_read_after_the_failure_are_answered(cluster: Cluster) -> None:
+    [server] = cluster.start("a")
+    server.raft.on_applied = raising(MemoryError())
+    assert types(server.write(b"k")) == [LeadershipLostError]
+    assert server.read() == [False]
+    assert isinstance(server.failure(), MemoryError)
