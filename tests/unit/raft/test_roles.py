@@ -1,0 +1,148 @@
+"""Changes of role and membership: what a server reports, keeps and forgets."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyconsul.errors import CallerError, InvariantError, RetryError
+from pyconsul.raft.config import AddVoter, Configurations, RemoveServer, encode_configuration
+from pyconsul.raft.core import TERM_STEP_MAX, Role
+from pyconsul.raft.messages import (
+    CONFIG,
+    AppendReply,
+    Configuration,
+    Entry,
+    HardState,
+    PreVoteReply,
+    PreVoteRequest,
+    ReadState,
+    VoteReply,
+    VoteRequest,
+)
+from tests.unit.raft.harness import Bench, log_of, members
+
+
+def test_a_vote_in_the_current_term_and_a_new_term_are_each_handed_out_for_storing() -> None:
+    bench = Bench().drain()
+    bench.raft.step(VoteReply("b", "a", 2, False))
+    assert bench.drain().states == [HardState(2)]
+    bench.elapse().raft.step(VoteRequest("b", "a", 2, 1, 1))
+    assert bench.drain().states == [HardState(2), HardState(2, "b")]
+
+
+def test_a_restart_of_a_server_that_lost_its_disk_stores_nothing_anew() -> None:
+    assert Bench(state=HardState(2, "", 0, (2, 9))).raft.ready() is None
+
+
+def test_a_request_from_the_furthest_term_that_one_step_reaches_is_handled() -> None:
+    assert Bench().append(1 + TERM_STEP_MAX, (1, 1)).success
+
+
+def test_without_check_quorum_a_follower_votes_although_it_has_just_heard_its_leader() -> None:
+    bench = Bench(check_quorum=False)
+    bench.append(2, (1, 1))
+    bench.raft.step(VoteRequest("c", "a", 3, 1, 1))
+    assert bench.take(VoteReply) == [VoteReply("a", "c", 3, True)]
+
+
+@pytest.mark.parametrize(("term", "last"), [(2, (2, 2)), (3, (1, 1))])
+def test_a_pre_vote_for_no_later_term_or_a_shorter_log_is_refused_in_the_own_term(
+    term: int, last: tuple[int, int]
+) -> None:
+    bench = Bench(entries=log_of(2)).elapse()
+    bench.raft.step(PreVoteRequest("b", "a", term, *last))
+    assert bench.take(PreVoteReply) == [PreVoteReply("a", "b", 2, False)]
+
+
+def test_a_candidate_that_lost_the_election_knows_no_leader_and_follows_the_winner() -> None:
+    bench = Bench(pre_vote=False)
+    bench.raft.campaign()
+    for voter in "bc":
+        bench.raft.step(VoteReply(voter, "a", 2, False))
+    assert (bench.raft.role, bench.raft.leader_id) == (Role.FOLLOWER, "")
+    assert bench.append(2, (1, 1)).success
+
+
+def test_a_leader_whose_removal_is_committed_knows_no_leader() -> None:
+    bench = Bench().lead()
+    bench.raft.propose_configuration(RemoveServer("a"))
+    bench.ack("b").ack("c")
+    assert (bench.raft.role, bench.raft.leader_id) == (Role.FOLLOWER, "")
+
+
+def test_a_deposed_leader_that_is_elected_again_serves_reads_and_has_no_transfer() -> None:
+    bench = Bench().lead()
+    bench.raft.transfer_leadership("b")
+    bench.append(3, (2, 2))
+    assert not bench.raft.transferring
+    bench.lead().raft.read_index(1)
+    assert bench.ack("b").reads == [ReadState(1, 3)]
+
+
+def test_the_only_voter_has_a_lease_however_long_it_was_paused() -> None:
+    raft = Bench(entries=log_of(configuration=members("a"))).lead().raft
+    raft.paused_for(100)
+    assert raft.has_lease()
+
+
+@pytest.mark.parametrize(
+    ("before", "role"),
+    [
+        (members("a", "b", "c"), Role.PRECANDIDATE),
+        (members("b", "c", nonvoters=["a"]), Role.FOLLOWER),
+        (members("b", "c", "d"), Role.FOLLOWER),
+    ],
+)
+def test_outside_an_uncommitted_configuration_only_a_former_voter_campaigns(before: Configuration, role: Role) -> None:
+    removal = Entry(1, 2, CONFIG, encode_configuration(members("b", "c")))
+    raft = Bench(entries=[*log_of(configuration=before), removal]).raft
+    raft.campaign()
+    assert raft.role is role
+
+
+def test_the_address_of_a_voter_can_change_although_it_does_not_answer() -> None:
+    bench = Bench().lead(settle=False).ack("b")
+    assert bench.raft.propose_configuration(AddVoter("c", "elsewhere:8300")) == 3
+
+
+def test_a_voter_with_only_the_first_entry_counts_for_the_quorum_after_a_removal() -> None:
+    bench = Bench().lead(settle=False).ack("b")
+    with pytest.raises(RetryError):
+        bench.raft.propose_configuration(RemoveServer("b"))
+    assert bench.ack("c", index=1).raft.propose_configuration(RemoveServer("b")) == 3
+
+
+def test_a_leader_refuses_to_transfer_leadership_to_itself_and_says_why() -> None:
+    raft = Bench().lead().raft
+    with pytest.raises(CallerError, match=r"^cannot transfer leadership to the leader itself$"):
+        raft.transfer_leadership("a")
+    assert not raft.transferring
+
+
+def test_a_bootstrapped_configuration_has_the_index_of_the_first_entry() -> None:
+    raft = Bench(entries=[]).raft
+    raft.bootstrap(members("a", "b", "c"))
+    assert (raft.configuration_index, raft.last_index) == (1, 1)
+
+
+@pytest.mark.parametrize(("commit", "hint"), [(1, 2), (3, 4)])
+def test_a_rejection_repeats_the_round_and_hints_at_no_committed_entry(commit: int, hint: int) -> None:
+    bench = Bench(entries=log_of(2, 2, 2, 2), state=HardState(2, "", commit))
+    assert bench.append(3, (5, 3), read_round=7) == AppendReply("a", "b", 3, False, 0, hint, 2, 7)
+
+
+def test_the_previous_configuration_is_the_latest_until_another_follows() -> None:
+    history = Configurations(1, members("a"))
+    assert history.before == members("a")
+    history.append(2, members("a", "b"))
+    assert history.before == members("a")
+    with pytest.raises(InvariantError):
+        history.append(2, members("b"))
+
+
+def test_compaction_up_to_a_configuration_forgets_the_earlier_ones_and_truncation_keeps_it() -> None:
+    history = Configurations(1, members("a"))
+    history.append(5, members("a", "b"))
+    history.compact(5)
+    assert not history.truncate(5)
+    assert (history.before, history.latest) == (members("a", "b"),) * 2

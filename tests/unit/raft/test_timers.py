@@ -1,0 +1,75 @@
+"""When timers expire: after a leader's message, at the edge of a timeout, and after a pause of the process."""
+
+from __future__ import annotations
+
+from pyconsul.raft.core import Role
+from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState
+from tests.unit.raft.harness import Bench
+
+
+def test_a_pause_counts_against_the_lease_together_with_the_ticks_before_it() -> None:
+    bench = Bench().lead().tick(5).ack("b").tick(2)
+    bench.raft.paused_for(bench.raft.config.lease_ticks - 3)
+    assert bench.raft.has_lease()
+    bench.raft.paused_for(1)
+    assert not bench.raft.has_lease()
+
+
+def test_a_pause_brings_the_next_heartbeat_closer() -> None:
+    bench = Bench(heartbeat_ticks=5).lead().tick(2)
+    bench.raft.paused_for(2)
+    assert bench.take(AppendRequest) == []
+    assert len(bench.tick().take(AppendRequest)) == 2
+
+
+def test_a_pause_adds_nothing_to_the_silence_of_followers() -> None:
+    bench = Bench().lead().tick(5).ack("b").tick(2)
+    bench.raft.paused_for(100)
+    assert bench.raft.silent_ticks() == 2
+    assert bench.tick().raft.role is Role.LEADER
+
+
+def test_a_follower_campaigns_a_whole_election_timeout_after_the_last_heartbeat() -> None:
+    bench = Bench()
+    bench.append(2, (1, 1))
+    assert bench.tick(bench.raft.election_timeout - 1).raft.role is Role.FOLLOWER
+    assert bench.tick().raft.role is Role.PRECANDIDATE
+
+
+def test_forwarded_reads_expire_an_election_timeout_after_they_were_sent() -> None:
+    bench = Bench()
+    bench.tick(5).append(2, (1, 1))
+    bench.raft.read_index(1)
+    bench.raft.read_index(2, lease=True)
+    bench.drain().tick(9).append(2, (1, 1))
+    assert bench.reads == []
+    assert bench.tick().drain().reads == [ReadState(1, 0), ReadState(2, 0)]
+
+
+def test_reads_that_refuse_the_lease_wait_for_a_round_although_it_is_valid() -> None:
+    bench = Bench().lead()
+    bench.raft.read_index(1)
+    bench.raft.step(ReadIndexRequest("b", "a", 2, 7))
+    assert bench.raft.has_lease()
+    bench.raft.answer_leased_reads()
+    assert (bench.take(ReadIndexReply), bench.reads) == ([], [])
+    bench.ack("c")
+    assert (bench.take(ReadIndexReply), bench.reads) == ([ReadIndexReply("a", "b", 2, 7, 2)], [ReadState(1, 2)])
+
+
+def test_reads_that_miss_the_lease_share_a_round_with_those_that_wait() -> None:
+    bench = Bench().lead()
+    bench.raft.read_index(1)
+    bench.raft.read_index(2, lease=True)
+    assert bench.ack("b").reads == [ReadState(1, 2), ReadState(2, 2)]
+
+
+def test_a_new_leader_has_no_lease_until_a_round_is_confirmed() -> None:
+    bench = Bench().lead(settle=False).ack("b", read_round=0)
+    assert (bench.raft.commit_index, bench.raft.has_lease()) == (2, False)
+    assert bench.ack("b").raft.has_lease()
+
+
+def test_a_leader_that_hears_nobody_remembers_a_limited_number_of_rounds() -> None:
+    rounds = Bench(check_quorum=False).lead().tick(2000).raft.rounds
+    assert len(rounds.begun) == rounds.LIMIT
