@@ -108,7 +108,7 @@ def test_a_new_segment_begins_when_the_last_one_has_reached_its_size(room: int, 
     files, _ = written()
     files, wal = written(replayed(files).end + room)
     wal.append(None, entries(3, 3))
-    assert len(files.names(ROOT)) == segments
+    assert len(replayed(files).segments) == segments
 
 
 def test_segments_are_numbered_from_one_and_name_their_first_index() -> None:
