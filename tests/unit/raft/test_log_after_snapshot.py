@@ -253,3 +253,11 @@ def test_the_target_of_a_leadership_transfer_takes_over_once_a_snapshot_complete
     assert bench.take(TimeoutNow) == []
     bench.raft.step(SnapshotReply("c", "a", 3, 6, 0, True))
     assert bench.take(TimeoutNow) == [TimeoutNow("a", "c", 3)]
+
+
+def test_a_leadership_transfer_goes_on_when_the_leader_finishes_installing_a_snapshot() -> None:
+    bench = restored(2, 2)
+    bench.raft.step(chunk(7, 0, 1))
+    bench.drain().lead().raft.transfer_leadership("c")
+    bench.raft.snapshot_installed(meta(7))
+    assert bench.raft.transferring

@@ -4,22 +4,27 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.errors import CallerError, InvariantError, RetryError
+from pyconsul.errors import CallerError, InvariantError, PeerError, RetryError
 from pyconsul.raft.config import AddVoter, Configurations, RemoveServer, encode_configuration
 from pyconsul.raft.core import TERM_STEP_MAX, Role
 from pyconsul.raft.messages import (
     CONFIG,
+    AnyMessage,
     AppendReply,
+    AppendRequest,
     Configuration,
     Entry,
     HardState,
     PreVoteReply,
     PreVoteRequest,
     ReadState,
+    SnapshotChunk,
+    SnapshotMeta,
+    SnapshotReply,
     VoteReply,
     VoteRequest,
 )
-from tests.unit.raft.harness import Bench, log_of, members
+from tests.unit.raft.harness import Bench, entry, log_of, members
 
 
 def test_a_vote_in_the_current_term_and_a_new_term_are_each_handed_out_for_storing() -> None:
@@ -146,3 +151,32 @@ def test_compaction_up_to_a_configuration_forgets_the_earlier_ones_and_truncatio
     history.compact(5)
     assert not history.truncate(5)
     assert (history.before, history.latest) == (members("a", "b"),) * 2
+
+
+def test_a_server_that_lost_its_disk_names_a_candidate_only_after_withholding_a_vote_from_it() -> None:
+    raft = Bench(state=HardState(2, "", 0, (2, 9))).elapse().raft
+    assert not raft.withheld_from
+    raft.step(PreVoteRequest("b", "a", 3, 8, 2))
+    assert raft.withheld_from == "b"
+
+
+@pytest.mark.parametrize(
+    ("message", "fault"),
+    [
+        (AppendReply("b", "a", 2, True, 9), "confirms entries that it was never sent"),
+        (AppendRequest("b", "a", 3, 2, 2, 0, [entry(3, 4)]), "sent entries that do not follow each other"),
+        (AppendRequest("b", "a", 3, 2, 2, 0, [entry(4, 3)]), "sent entries of term 4 in term 3"),
+        (AppendRequest("b", "a", 3, 0, 2, 0, []), "sent term 2 for the position before the first entry"),
+        (SnapshotReply("b", "a", 2, 9, 0, True), "installed a snapshot that cannot exist"),
+        (SnapshotChunk("b", "a", 3, SnapshotMeta(9, 3, members("b")), 0, b"xx", 1, True), "sent a chunk outside"),
+        (SnapshotChunk("b", "a", 3, SnapshotMeta(9, 4, members("b")), 0, b"x", 1, True), "sent a snapshot of term 4"),
+        (SnapshotChunk("b", "a", 3, SnapshotMeta(0, 3, members("b")), 0, b"x", 1, True), "sent a snapshot up to"),
+    ],
+)
+def test_an_impossible_message_deposes_no_leader_and_the_error_names_sender_and_fault(
+    message: AnyMessage, fault: str
+) -> None:
+    raft = Bench().lead().raft
+    with pytest.raises(PeerError, match=f"^b {fault}"):
+        raft.step(message)
+    assert (raft.role, raft.term) == (Role.LEADER, 2)

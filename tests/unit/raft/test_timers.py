@@ -73,3 +73,18 @@ def test_a_new_leader_has_no_lease_until_a_round_is_confirmed() -> None:
 def test_a_leader_that_hears_nobody_remembers_a_limited_number_of_rounds() -> None:
     rounds = Bench(check_quorum=False).lead().tick(2000).raft.rounds
     assert len(rounds.begun) == rounds.LIMIT
+
+
+def test_a_pause_starts_no_election_at_a_follower() -> None:
+    bench = Bench()
+    bench.raft.paused_for(100)
+    assert bench.tick().raft.role is Role.FOLLOWER
+
+
+def test_an_unsent_read_is_still_forwarded_when_the_same_leader_begins_a_later_term() -> None:
+    bench = Bench()
+    bench.append(2, (1, 1))
+    bench.raft.read_index(1)
+    bench.raft.step(AppendRequest("b", "a", 3, 1, 1, 0, []))
+    assert [(message.to, message.term) for message in bench.take(ReadIndexRequest)] == [("b", 3)]
+    assert bench.reads == []
