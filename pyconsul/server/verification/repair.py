@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 
 from pyconsul.errors import PeerError, PyconsulError, RetryError, StorageError
@@ -20,8 +21,6 @@ from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.verification.messages import READ_SNAPSHOT, SnapshotPart, SnapshotRequest, ask
-from pyconsul.state.archive.container import ArchiveWriter, Meta
-from pyconsul.state.archive.state_writer import write_state
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
@@ -153,6 +152,11 @@ class Repair:
 
     async def _save_copy(self) -> Path:
         """Writes the paused state as an archive, like ``snapshot save``. Raises StorageError."""
+        for name in ("container", "state_writer"):  # rarely needed, and slow to import
+            await self._in_thread(import_module, f"pyconsul.state.archive.{name}")
+        from pyconsul.state.archive.container import ArchiveWriter, Meta
+        from pyconsul.state.archive.state_writer import write_state
+
         store = self._raft.machine.store
         index = store.state_index
 

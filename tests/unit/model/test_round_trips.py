@@ -123,7 +123,7 @@ async def datacenters() -> AsyncIterator[Datacenters]:
 
 
 def test_every_part_of_the_store_is_covered() -> None:
-    no_records = {parts.INDEX_TABLE, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY}
+    no_records = {parts.INDEX_TABLE, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY, parts.TIMELINE}
     assert RECORDS.keys() == {part for part, _, _ in VIEWS} == Store().parts.keys() - no_records
 
 

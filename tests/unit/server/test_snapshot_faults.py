@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
 
-from pyconsul.errors import DiskFullError, PyconsulError, StorageError
+from pyconsul.errors import DiskFullError, LeadershipLostError, PyconsulError, StorageError
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.storage.snapshots import SnapshotStore
@@ -74,7 +75,8 @@ async def test_a_broken_disk_is_fatal_while_a_snapshot_is_taken(cluster: Cluster
     leader, _ = await cluster.lose_a_follower()
     error = StorageError("broken")
     fail_once("create", error)
-    await write_until(leader, lambda: cluster.fatal)
+    with suppress(LeadershipLostError):  # the write that is pending at the failure
+        await write_until(leader, lambda: cluster.fatal)
     assert cluster.fatal.pop() is error
 
 
