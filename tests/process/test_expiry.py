@@ -375,7 +375,7 @@ def history(site: Site, name: str):
     yield 30 * DAY - HOUR
     site.server.kv_put(name, b"new")
     assert values() == [b"new", b"old"]
-    yield 2 * HOUR
+    yield DAY  # the age limit goes by hours, and has a grace period
     wait_for("the old change is dropped", lambda: values() == [b"new"])
 
 

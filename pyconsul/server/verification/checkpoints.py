@@ -15,15 +15,16 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 from pyconsul.system.time_slices import SLICE_SECONDS
 
+RESTARTED = "it has restarted meanwhile"
 REPLACED = "its state was replaced meanwhile"
 
 
 class Checkpoints:
-    """``current``: the checkpoint since the last ``prepare``. ``seconds``: the CPU time that the last hashes took."""
+    """``seconds``: the CPU time that the last hashes took."""
 
     def __init__(self, raft: RaftLoop, clock: Clock, tasks: Tasks, logger: logging.Logger) -> None:
-        self.current = Checkpoint()
         self.seconds = 0.0
+        self._current = Checkpoint(error=RESTARTED)
         self._raft = raft
         self._clock = clock
         self._tasks = tasks
@@ -33,26 +34,33 @@ class Checkpoints:
         self._hashing: asyncio.Task[None] | None = None
         raft.on_noop = self._reached
 
+    @property
+    def current(self) -> Checkpoint:
+        """The checkpoint since the last ``prepare``."""
+        if self._after is not None and self._epoch is not self._raft.machine.store.epoch:
+            return Checkpoint(error=REPLACED)  # by a snapshot, which may cover the no-op entry
+        return self._current
+
     def prepare(self, after: int) -> None:
         """The next checkpoint is at the first no-op entry after this index."""
         if self._hashing is not None:
             self._hashing.cancel()
-        self.current, self._after = Checkpoint(), after
+        self._current, self._after, self._epoch = Checkpoint(), after, self._raft.machine.store.epoch
 
     def is_of_present_state(self, index: int) -> bool:
         """Whether the checkpoint is at this index, and no snapshot has replaced the state since."""
-        return self.current.index == index and self._epoch is self._raft.machine.store.epoch
+        return self._current.index == index and self._epoch is self._raft.machine.store.epoch
 
     def _reached(self) -> None:
         store = self._raft.machine.store
         if self._after is not None and store.applied_index > self._after:
             began = self._clock.monotonic()
-            self.current, self._after, self._epoch = Checkpoint(store.applied_index), None, store.epoch
+            self._current, self._after, self._epoch = Checkpoint(store.applied_index), None, store.epoch
             digests = StateDigests(store)
             self._hashing = self._tasks.start(self._hash(digests, self._clock.monotonic() - began))
 
     async def _hash(self, digests: StateDigests, worked: float) -> None:
-        index, now = self.current.index, self._clock.monotonic
+        index, now = self._current.index, self._clock.monotonic
         try:
             began = now()
             for _ in digests.steps():
@@ -61,11 +69,11 @@ class Checkpoints:
                     await asyncio.sleep(REST_SHARE * SLICE_SECONDS)
                     began = now()
                     if not self.is_of_present_state(index):  # the former state is being freed
-                        self.current = Checkpoint(index, error=REPLACED)
+                        self._current = Checkpoint(index, error=REPLACED)
                         return
         except Exception as error:  # it only reads, so the state is as good as it was
             self._logger.error("failed to hash the state", extra=pairs(index=index, error=locate(error)))
-            self.current = Checkpoint(index, error=f"it has failed to hash its state: {type(error).__name__}")
+            self._current = Checkpoint(index, error=f"it has failed to hash its state: {type(error).__name__}")
         else:
             self.seconds = worked + now() - began
-            self.current = Checkpoint(index, digests.tables)
+            self._current = Checkpoint(index, digests.tables)

@@ -206,13 +206,15 @@ class Verifier:
                 replica.why_not = f"it does not reply: {error}"
                 return
             waited = self._clock.monotonic() - began
-            if checkpoint.index != index:
+            if checkpoint.error:
+                replica.why_not = checkpoint.error
+            elif checkpoint.index != index:
                 if checkpoint.index or waited >= REACH_SECONDS_MAX:
                     replica.why_not = f"it has not applied entry {index} in time"
             elif checkpoint.tables is not None:
                 replica.tables = checkpoint.tables
-            elif checkpoint.error or waited >= HASH_SECONDS_MAX:
-                replica.why_not = checkpoint.error or "it has not hashed its state in time"
+            elif waited >= HASH_SECONDS_MAX:
+                replica.why_not = "it has not hashed its state in time"
 
     async def _send_outcome(self, replica: Replica, outcome: Outcome) -> None:
         try:
