@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.raft.messages import AppendReply, AppendRequest
+from pyconsul.raft.messages import AppendReply, AppendRequest, HardState
 from pyconsul.raft.progress import Progress, SendState
-from tests.unit.raft.harness import Bench, log_of
+from tests.unit.raft.harness import Bench, log_of, members
 
 
 def replicating(match: int = 5) -> Progress:
@@ -125,3 +125,9 @@ def test_followers_at_the_same_index_share_one_batch_of_entries() -> None:
     bench.raft.propose([b"x", b"y"])
     to_b, to_c = bench.take(AppendRequest)
     assert to_b.entries is to_c.entries
+
+
+def test_a_follower_that_answers_its_first_probe_is_sent_even_the_lowest_commit_index_again() -> None:
+    bench = Bench(entries=log_of(configuration=members(*"abcde")), state=HardState(1, "", 1))
+    bench.lead(votes="bc", settle=False).forget().ack("b")
+    assert [(message.to, message.commit) for message in bench.take(AppendRequest)] == [("b", 1)]

@@ -180,3 +180,16 @@ def test_an_impossible_message_deposes_no_leader_and_the_error_names_sender_and_
     with pytest.raises(PeerError, match=f"^b {fault}"):
         raft.step(message)
     assert (raft.role, raft.term) == (Role.LEADER, 2)
+
+
+def test_an_empty_log_is_no_unconfirmed_recovery_in_any_term() -> None:
+    assert not Bench(entries=[], state=HardState(3)).raft.is_unconfirmed
+
+
+def test_a_change_of_configuration_is_put_off_with_the_reason_before_the_first_commit_and_in_a_transfer() -> None:
+    bench = Bench().lead(settle=False)
+    with pytest.raises(RetryError, match=r"^the leader has not committed an entry of its term yet$"):
+        bench.raft.propose_configuration(RemoveServer("c"))
+    bench.ack("b").raft.transfer_leadership("b")
+    with pytest.raises(RetryError, match=r"^leadership is being transferred$"):
+        bench.raft.propose_configuration(RemoveServer("c"))

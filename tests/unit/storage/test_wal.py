@@ -12,7 +12,14 @@ from pyconsul.errors import DiskFullError, InvariantError, StorageError
 from pyconsul.raft.messages import CONFIG, NORMAL, Entry, HardState
 from pyconsul.storage.files import Guard
 from pyconsul.storage.recovery import Replay, replay
-from pyconsul.storage.segment import HEADER_BYTES, MAX_SEGMENT_BYTES, decode_header, read_batches
+from pyconsul.storage.segment import (
+    COMMIT_FRAME_BYTES,
+    FRAME_BYTES,
+    HEADER_BYTES,
+    MAX_SEGMENT_BYTES,
+    decode_header,
+    read_batches,
+)
 from pyconsul.storage.stored_data import LARGE_BYTES
 from pyconsul.storage.wal import Wal
 from tests.unit.storage.test_faults import ROOT, FaultyFiles, entries
@@ -129,6 +136,16 @@ def test_space_is_preallocated_once_so_that_later_batches_do_not_grow_the_file()
     for index in range(2, 30):
         wal.append(None, entries(index, index))
     assert (files.calls.count("reserve"), len(files.contents(path))) == (1, size)
+
+
+@pytest.mark.parametrize(("excess", "reservations"), [(0, 1), (1, 2)])
+def test_more_space_is_preallocated_only_for_a_batch_that_does_not_fit(excess: int, reservations: int) -> None:
+    files = FaultyFiles()
+    files.reserves = True
+    wal = open_log(files)
+    wal.append(None, entries(1, 1))
+    wal.append(None, [Entry(1, 2, NORMAL, bytes(ROOMY - FRAME_BYTES - COMMIT_FRAME_BYTES + excess))])
+    assert files.calls.count("reserve") == reservations
 
 
 def test_preallocation_that_failed_is_not_tried_again_in_the_same_segment() -> None:
