@@ -6,6 +6,7 @@ import pytest
 
 from pyconsul.errors import InvariantError
 from pyconsul.raft.config import encode_configuration
+from pyconsul.raft.core import Role
 from pyconsul.raft.log import Log
 from pyconsul.raft.messages import (
     CONFIG,
@@ -261,3 +262,15 @@ def test_a_leadership_transfer_goes_on_when_the_leader_finishes_installing_a_sna
     bench.drain().lead().raft.transfer_leadership("c")
     bench.raft.snapshot_installed(meta(7))
     assert bench.raft.transferring
+
+
+def test_a_candidate_whose_log_a_snapshot_replaces_becomes_a_follower_without_a_leader() -> None:
+    bench = restored()
+    bench.raft.step(chunk(9, 0, 1))
+    bench.drain().raft.campaign()
+    assert not bench.raft.snapshot_installed(meta(9))
+    assert (bench.raft.role, bench.raft.leader_id) == (Role.FOLLOWER, "")
+
+
+def test_a_recovery_snapshot_of_a_single_entry_is_unconfirmed_in_a_later_term() -> None:
+    assert Bench(entries=[], state=HardState(3), snapshot=meta(1)).raft.is_unconfirmed
