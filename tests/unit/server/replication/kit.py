@@ -98,10 +98,13 @@ class _Loop(SimLoop):
     def __init__(self, server: Server) -> None:
         super().__init__(server.process)
         self._executor, self._unhandled = server.executor, server.unhandled
+        self.is_starting = True
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
         if self.process.dead:
             raise Crash(False)
+        if executor is None and not self.is_starting:
+            self._unhandled.append(AssertionError(f"{func} runs in the default pool, so it may overtake other jobs"))
         future = self.create_future()
 
         def job() -> None:
@@ -172,6 +175,7 @@ class Server:
         in_memory = SimpleNamespace(open=partial(RaftStorage.open, files=self.files, segment_bytes=SEGMENT_BYTES))
         with mock.patch.object(startup, "RaftStorage", in_memory):
             stored = self.run(startup.open_stored(config, clock, seeded_random(ord(self.id)), LOGGER))
+        loop.is_starting = False
         self.storage, machine, self.core, applier = stored
         writer = _Writer(
             self.storage, loop, self.core.stored, lambda error: self.raft.fail(error), lambda full: self.on_full(full)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -14,7 +16,7 @@ from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.replication import snapshot_policy, snapshotter
 from pyconsul.server.replication.snapshotter import REST_SECONDS_MAX, REST_SHARE, RETAIN_SECONDS, Snapshotter
 from pyconsul.state.fsm.commands import RestoreEnd
-from pyconsul.state.store import PendingRestore
+from pyconsul.state.store import PendingRestore, Store
 from tests.unit.server.replication.kit import LOGGER, TRAILING, Cluster, Server, logged, raising
 
 CHUNK_BYTES = 100
@@ -246,6 +248,38 @@ def test_an_installed_snapshot_wakes_the_watches_which_then_see_the_new_state(cl
     cluster.until(lambda: follower.value(b"missed"))
     assert seen == [b"v"]
     assert old.kv.get(b"old") is None, "the replaced state is freed"
+
+
+def test_a_large_replaced_state_is_freed_in_steps_but_without_a_pause(cluster: Cluster) -> None:
+    [server] = cluster.start("a")
+    store, steps = Store(), []
+
+    def dismantle() -> Iterator[None]:
+        for number in range(3):
+            steps.append(number)
+            server.process.loop.call_soon(steps.append, "other work")
+            yield
+
+    with mock.patch.object(type(store.kv), "dismantle", lambda _: dismantle()):
+        server.run(server.snapshots.dismantle(store))
+    assert steps == [0, "other work", 1, "other work", 2, "other work"]
+
+
+def test_the_operator_can_follow_a_snapshot_from_the_leader_to_the_follower_in_the_logs(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    leader, _, follower = cluster.start()
+    at = {"index": cluster.leave_behind(leader, follower)}
+    cluster.heal()
+    cluster.until(lambda: follower.value(b"missed"))
+    assert [(record.message, record.pairs) for record in caplog.records] == [
+        ("starting snapshot up to", at),
+        ("snapshot complete up to", at),
+        ("Installing remote snapshot", at),
+        ("restoring snapshot", {**at, "bytes": leader.storage.snapshots.newest()[1]}),
+        ("restored snapshot", at),
+        ("Installed remote snapshot", at),
+    ]
 
 
 def test_entries_that_waited_to_be_applied_are_not_applied_again_after_a_snapshot(cluster: Cluster) -> None:

@@ -1,0 +1,127 @@
+"""Peers: whose messages are accepted, where messages go, and which connections are kept."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from pyconsul.raft.config import AddNonVoter, Change, RemoveServer
+from pyconsul.raft.messages import AppendRequest, VoteReply
+from pyconsul.raft.progress import SendState
+from pyconsul.server.config import ELECTION_TICKS
+from tests.unit.server.replication.kit import Cluster, Server, address
+
+
+def change(leader: Server, what: Change) -> None:
+    leader.call(leader.core.propose_configuration, what)
+    leader.call(leader.raft.wake)
+
+
+def later_term(sender: str, to: str) -> AppendRequest:
+    return AppendRequest(sender, to, 9, 0, 0, 0, [])
+
+
+@pytest.mark.parametrize(("sender", "is_accepted"), [("a", True), ("gossiped", True), ("b", False), ("other", False)])
+def test_a_member_accepts_messages_only_from_peers_and_servers_that_gossip_knows(
+    cluster: Cluster, sender: str, is_accepted: bool
+) -> None:
+    _, follower = cluster.start("ab")
+    cluster.isolate(follower)
+    follower.raft.peers.known_addresses.update(gossiped="g:8300", b=address("b"))
+    follower.receive(later_term(sender, follower.id))
+    assert (follower.core.term == 9) is is_accepted
+
+
+@pytest.mark.parametrize("ignored", [later_term("other", "b"), later_term("a", "other")])
+def test_an_ignored_message_does_not_affect_the_next_one_of_its_batch(cluster: Cluster, ignored: AppendRequest) -> None:
+    _, follower = cluster.start("ab")
+    cluster.isolate(follower)
+    follower.receive(ignored, AppendRequest("a", "b", 5, 0, 0, 0, []))
+    assert follower.core.term == 5
+
+
+def test_a_new_server_follows_any_leader_and_replies_once_gossip_knows_its_address(cluster: Cluster) -> None:
+    [leader] = cluster.start("a")
+    new = cluster.add("b")
+    new.start()
+    change(leader, AddNonVoter(new.id, address(new.id)))
+    cluster.until(lambda: new.core.leader_id == leader.id)
+    assert cluster.sent_by(new, object) == []
+    new.raft.peers.known_addresses[leader.id] = address(leader.id)
+    cluster.until(lambda: new.core.last_index == leader.core.last_index)
+    assert (leader.connections, new.connections) == ({address(new.id)}, {address(leader.id)})
+
+
+def test_a_message_goes_to_the_address_from_gossip_rather_than_that_of_the_configuration(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    sent = []
+    leader.transport.send = lambda to, payload: sent.append((to, msgspec.msgpack.decode(payload, type=VoteReply).to))
+    leader.raft.peers.known_addresses["b"] = "moved:8300"
+    for to in "bcx":
+        leader.raft.peers.send(VoteReply(leader.id, to, 2, False))
+    assert sent == [("moved:8300", "b"), (address("c"), "c")]
+
+
+def test_a_broken_connection_makes_the_leader_probe_only_the_follower_at_that_address(cluster: Cluster) -> None:
+    leader, follower, _ = cluster.start()
+    cluster.isolate(follower)
+    leader.write(b"k")
+    cluster.held.clear()
+    leader.call(leader.transport.on_lost, address(follower.id))
+    states = {peer.id: peer.state for peer in leader.core.progress().values()}
+    assert states == {"b": SendState.PROBE, "c": SendState.REPLICATE}
+
+
+def test_the_leader_keeps_the_connection_to_a_removed_server_until_that_knows_of_its_removal(cluster: Cluster) -> None:
+    leader, follower, removed = cluster.start()
+    leader.raft.peers.known_addresses[removed.id] = address(removed.id)
+    cluster.isolate(removed)
+    change(leader, RemoveServer(removed.id))
+    cluster.tick(2)
+    assert (leader.connections, follower.connections) == ({address("b"), address("c")}, {address("a")})
+    cluster.release()
+    cluster.tick(2)
+    assert removed.core.commit_index == leader.core.configuration_index
+    assert leader.connections == {address("b")}
+
+
+def test_a_removed_server_that_gossip_does_not_know_learns_of_its_removal_at_its_former_address(
+    cluster: Cluster,
+) -> None:
+    leader, _, removed = cluster.start()
+    change(leader, RemoveServer(removed.id))
+    cluster.tick(ELECTION_TICKS + 1)
+    assert removed.core.commit_index == leader.core.configuration_index and not removed.core.is_voter
+    assert leader.raft.peers.address_of(removed.id) is None
+
+
+def test_the_connections_to_removed_servers_that_are_silent_are_closed_each_after_an_election_timeout(
+    cluster: Cluster,
+) -> None:
+    leader, *_ = cluster.start("abcde")
+    cluster.hold(lambda message: message.to in "de")
+    change(leader, RemoveServer("d"))
+    change(leader, RemoveServer("e"))
+    cluster.tick(ELECTION_TICKS - 1)
+    assert leader.connections == set(map(address, "bcde"))
+    cluster.tick(2)
+    assert leader.connections == set(map(address, "bc"))
+
+
+def test_connections_are_not_reviewed_while_the_set_of_peers_stays_the_same(cluster: Cluster) -> None:
+    leader, _, removed = cluster.start()
+    cluster.isolate(removed)
+    change(leader, RemoveServer(removed.id))
+    reviews: list[set[str]] = []
+    leader.transport.keep_only = reviews.append
+    cluster.tick(3 * ELECTION_TICKS)
+    assert reviews == [{address("b")}]
+
+
+def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_announced_once(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    seen = []
+    leader.raft.on_configuration = lambda: seen.append(leader.connections)
+    change(leader, AddNonVoter("c", "moved:8300"))
+    cluster.tick(2)
+    assert seen == [{address("b"), "moved:8300"}]
