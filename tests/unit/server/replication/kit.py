@@ -103,8 +103,8 @@ class _Loop(SimLoop):
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
         if self.process.dead:
             raise Crash(False)
-        if executor is None and not self.is_starting:
-            self._unhandled.append(AssertionError(f"{func} runs in the default pool, so it may overtake other jobs"))
+        if not self.is_starting and (executor is None or executor._max_workers > 1):
+            self._unhandled.append(AssertionError(f"{func} runs in a pool of threads, so it may overtake other jobs"))
         future = self.create_future()
 
         def job() -> None:

@@ -59,6 +59,25 @@ def test_much_ends_in_steps(command: Command[Any]) -> None:
         assert not (catalog.nodes() or catalog.services() or catalog.checks())
 
 
+def test_many_checks_of_a_node_are_deleted_in_entries_of_their_own_before_the_node() -> None:
+    machine = filled(1, 0, 0)
+    for number in range(ROWS_AT_ONCE):
+        machine.store.registration.put_check(1, Check("big", f"n{number}", "n", PASSING))
+    catalog, left = machine.store.catalog, []
+    for index, part in enumerate(list(split_cascade(Deregister("big"), machine.store)), 2):
+        machine.apply(index, part)
+        left.append(len(catalog.checks()))
+    assert left == [2, 1] and [check.check_id for check in catalog.checks()] == ["c0"]
+
+
+def test_many_services_of_a_node_are_deleted_in_entries_of_their_own_before_the_node() -> None:
+    machine, left = filled(2 * ROWS_AT_ONCE + 1, 0, 0), []
+    for index, part in enumerate(list(split_cascade(Deregister("big"), machine.store)), 2):
+        machine.apply(index, part)
+        left.append(len(machine.store.catalog.services_of_node("big")))
+    assert left == [ROWS_AT_ONCE + 1, 1, 0]
+
+
 def test_little_ends_at_once() -> None:
     store = filled(ROWS_AT_ONCE, 3, 10).store
     for command in (Deregister("big"), Deregister("big", "s1"), Deregister("none"), FAILS, Register(NODE)):

@@ -13,13 +13,14 @@ import pytest
 from pyconsul.errors import DiskFullError
 from pyconsul.formats import FOURTH, THIRD
 from pyconsul.server.replication.disk_writer import DiskWriter
-from pyconsul.server.replication.history_pager import HistoryPager
+from pyconsul.server.replication.history_pager import NOT_REMOVED, PAGES_BATCH, SHARE, HistoryPager
 from pyconsul.state import history
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.history_reader import KeyVersion, NotRetainedError
 from pyconsul.state.history_rows import PAGE
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.memory_files import MemoryFiles
+from tests.unit.server.replication.kit import logged
 from tests.unit.state.test_history import HOUR, Server, holds
 from tests.unit.storage.test_crash_points import Stopped, StoppingFiles
 from tests.unit.storage.test_faults import ROOT, FaultyFiles
@@ -102,6 +103,58 @@ def test_pages_do_not_gather_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     assert sum(page.data is not None for page in server.store.history.pages) < 700
 
 
+@pytest.mark.parametrize(("page_bytes", "writes"), [(1000, 400), (100, 600)])
+def test_one_job_at_a_time_writes_a_batch_of_pages_or_a_share_of_a_backlog(
+    monkeypatch: pytest.MonkeyPatch, page_bytes: int, writes: int
+) -> None:
+    monkeypatch.setattr(history, "PAGE_BYTES", page_bytes)
+    jobs: list[Callable[[], None]] = []
+    monkeypatch.setattr(Writer, "run", lambda _, job: jobs.append(job))
+    server = PagedServer(MemoryFiles())
+    for number in range(writes):
+        server.do(c.KVSet(b"a", b"%d" % number), HOUR)
+    server.tick(3)
+    [job] = jobs
+    job()
+    waiting = len(server.store.history.pages)
+    assert len(server.paths()) == (PAGES_BATCH if page_bytes == 1000 else waiting // SHARE) < waiting
+    server.tick()
+    assert len(jobs) == 2
+
+
+def test_a_series_of_failed_writes_is_logged_once_and_a_new_one_again(caplog: pytest.LogCaptureFixture) -> None:
+    files = FaultyFiles()
+    server = PagedServer(files)
+    for series in (1, 2):
+        files.fail("create", errno.EIO, times=10**6)
+        server.tick(3)
+        assert caplog.messages == ["the history of keys stays in memory"] * series
+        files.fail("create", errno.EIO, times=0)
+        server.tick()
+        for number in range(WRITES):
+            server.do(c.KVSet(b"b", b"%d" % number), HOUR)
+    assert [str(FOLDER) in each["error"] for each in logged(caplog, "stays in memory")] == [True] * 2
+
+
+def test_a_page_that_cannot_be_removed_is_logged_and_the_others_are_removed(caplog: pytest.LogCaptureFixture) -> None:
+    files = FaultyFiles()
+    server = PagedServer(files)
+    server.tick()
+    files.fail("remove", errno.EACCES, times=1)
+    server.do(c.HistoryKeep(True, server.store.history.pages[-2].index, 0))
+    server.tick()
+    assert len(server.paths()) == 2
+    assert [str(server.paths()[0]) in each["error"] for each in logged(caplog, NOT_REMOVED)] == [True]
+
+
+def test_the_report_of_damaged_pages_has_their_number_and_their_last_index(caplog: pytest.LogCaptureFixture) -> None:
+    server = PagedServer(MemoryFiles())
+    first, _, last, *_ = server.store.history.pages
+    first.damage, last.damage = "first cause", "second cause"
+    server.tick()
+    assert logged(caplog, "damaged pages") == [{"pages": 2, "up_to": last.index, "error": "first cause"}]
+
+
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS, errno.EACCES, errno.EMFILE])
 @pytest.mark.parametrize("call", ["create", "write", "remove", "make_dir"])
 def test_an_error_of_a_write_loses_nothing(call: str, code: int, caplog: pytest.LogCaptureFixture) -> None:
@@ -128,6 +181,7 @@ def test_a_file_that_cannot_be_removed_does_not_prevent_a_start(caplog: pytest.L
     server = PagedServer(files)
     server.tick()
     assert caplog.messages == ["former values of keys stay on the disk"] and server.known() == WRITES
+    assert logged(caplog, NOT_REMOVED) == [{"error": str(server.storage.history.startup_error)}]
 
 
 def test_a_crash_at_any_point_leaves_an_empty_folder() -> None:

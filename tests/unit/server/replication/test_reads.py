@@ -98,6 +98,18 @@ def test_without_a_lease_a_quorum_confirms_leadership(cluster: Cluster) -> None:
     assert outcomes == [True]
 
 
+def test_a_lease_confirms_leadership_without_a_quorum_once_the_committed_entries_are_applied(cluster: Cluster) -> None:
+    leader, *_ = cluster.start()
+    pause = leader.snapshots.paused()
+    leader.run(pause.__aenter__())
+    leader.write(b"k")
+    cluster.isolate(leader)
+    outcomes = confirmation(leader)
+    assert outcomes == []
+    leader.run(pause.__aexit__(None, None, None))
+    assert outcomes == [True]
+
+
 def test_leadership_is_not_confirmed_without_a_lease_and_a_quorum(cluster: Cluster) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)

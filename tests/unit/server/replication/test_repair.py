@@ -159,6 +159,20 @@ def test_replace_state_keeps_the_vote_and_applies_only_the_entries_after_the_sna
     assert follower.core.last_index == leader.core.last_index
 
 
+def test_the_entries_that_a_snapshot_covers_are_passed_over_in_the_batch_that_applies_the_next(
+    cluster: Cluster,
+) -> None:
+    leader, follower = diverged(cluster)
+    batches = []
+    follower.raft.on_applied = lambda: batches.append(follower.value(b"later"))
+    with paused(follower):
+        leader.write(b"covered", b"too")
+        meta = download(leader, follower)
+        leader.write(b"later")
+        follower.run(follower.snapshots.replace_state(meta))
+    assert batches == [b"v"]
+
+
 def test_replace_state_removes_an_own_snapshot_at_the_same_index(cluster: Cluster) -> None:
     leader, follower = diverged(cluster)
     index = follower.take_snapshot()

@@ -11,7 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from pyconsul.errors import StorageError
-from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotReply
+from pyconsul.raft.messages import AppendRequest, ChunkRequest, Configuration, SnapshotChunk, SnapshotReply
+from pyconsul.raft.messages import Server as Member
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.replication import snapshot_policy, snapshotter
 from pyconsul.server.replication.snapshotter import REST_SECONDS_MAX, REST_SHARE, RETAIN_SECONDS, Snapshotter
@@ -56,6 +57,15 @@ def test_the_servers_take_their_snapshots_at_the_threshold_and_at_different_inde
     assert snapshots_while_writing(cluster, leader, 16) == {"a": [6, 12, 18], "b": [10, 16], "c": [8, 14]}
 
 
+def test_the_first_entry_of_a_log_counts_towards_the_threshold(cluster: Cluster) -> None:
+    server = cluster.add("a", snapshot_threshold=1, snapshot_interval_seconds=0.0)
+    server.core.bootstrap(Configuration((Member("a", "a:8300", True), Member("b", "b:8300", True))))
+    server.start()
+    server.receive(AppendRequest("b", "a", 2, 1, 1, 1, []))
+    cluster.tick()
+    assert server.snapshots.last_index == 1
+
+
 def test_a_snapshot_waits_for_the_interval_since_the_last_one(cluster: Cluster) -> None:
     [server] = cluster.start("a", snapshot_threshold=4, snapshot_interval_seconds=0.5)
     assert snapshots_while_writing(cluster, server, 18) == {"a": [4, 12, 20]}
@@ -80,6 +90,17 @@ def test_large_entries_cause_a_snapshot_when_they_outweigh_the_last_one(
     last = leader.take_snapshot()
     size = leader.storage.snapshots.newest()[1]
     assert snapshots_while_writing(cluster, leader, 8, b"x" * 1000)["a"] == [last, last + max(3, size // 1000 + 1)]
+
+
+@pytest.mark.parametrize(("missing", "snapshots"), [(1, 0), (0, 1)])
+def test_the_first_snapshot_is_due_when_the_bytes_in_the_log_reach_the_limit(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, missing: int, snapshots: int
+) -> None:
+    [server] = cluster.start("a")
+    server.write(b"k")
+    monkeypatch.setattr(snapshot_policy, "LOG_BYTES", server.core.log.bytes_added + missing)
+    cluster.tick()
+    assert len(server.snapshot_files()) == snapshots
 
 
 def test_no_snapshot_is_taken_while_a_restore_is_only_partly_in_the_log(cluster: Cluster) -> None:
@@ -165,7 +186,7 @@ def test_small_pieces_of_a_snapshot_are_written_together_up_to_a_size_and_a_coun
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
-    sizes = [60, 40, 99, 0, 1, 150, *[0] * snapshotter.GROUP_PIECES_MAX, 7]
+    sizes = [60, 39, 1, 99, 0, 1, 150, *[0] * snapshotter.GROUP_PIECES_MAX, 7]
     monkeypatch.setattr(server.raft.machine, "snapshot", lambda: (b"x" * size for size in sizes))
     written: list[bytes] = []
     monkeypatch.setattr("pyconsul.storage.snapshots.SnapshotWriter.write", lambda _, data: written.append(data))
@@ -181,7 +202,8 @@ def test_a_snapshot_on_a_full_disk_leaves_no_file_and_the_next_one_succeeds(
     server.write(*keys(5))
     server.fail_disk(operation=operation)
     server.take_snapshot()
-    assert len(logged(caplog, "failed to take snapshot")) == 1
+    [record] = logged(caplog, "failed to take snapshot")
+    assert str(server.path) in record["error"]
     assert (server.snapshot_files(), server.core.first_index) == ([], 1)
     server.mend_disk()
     assert server.take_snapshot() == server.snapshots.last_index
@@ -445,13 +467,17 @@ def test_a_transfer_starts_over_when_the_earlier_chunks_are_gone(cluster: Cluste
     cluster.until(lambda: follower.value(b"missed"))
 
 
-def test_a_snapshot_that_was_damaged_on_the_way_is_refused_and_sent_again(cluster: Cluster) -> None:
+def test_a_snapshot_that_was_damaged_on_the_way_is_refused_and_sent_again(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
     leader, _, follower = cluster.start()
     index = cluster.leave_behind(leader, follower)
     hold_chunks(cluster)
     chunk: Any = cluster.held.pop()
     follower.receive(replace(chunk, data=chunk.data[:-1] + bytes([chunk.data[-1] ^ 1])))
     assert (follower.snapshots.last_index, follower.snapshots.installing) == (0, False)
+    [record] = logged(caplog, "failed to install snapshot")
+    assert record["index"] == index and "checksum" in record["error"]
     cluster.release()
     cluster.until(lambda: follower.value(b"missed"))
     assert leader.snapshots.last_index == index
@@ -477,5 +503,7 @@ def test_a_leader_that_cannot_read_its_snapshot_goes_on_and_tries_again(
         patch.setattr(leader.files, "read", raising(OSError(errno.EIO, "I/O error")))
         cluster.heal()
         cluster.tick(ELECTION_TICKS)
-    assert logged(caplog, "failed to read snapshot") and chunks(cluster, leader) == []
+    record, *_ = logged(caplog, "failed to read snapshot")
+    assert record["index"] == leader.snapshots.last_index and "I/O error" in record["error"]
+    assert chunks(cluster, leader) == []
     cluster.until(lambda: follower.value(b"missed"))

@@ -71,6 +71,20 @@ def test_the_acknowledgement_of_a_repeated_append_waits_for_the_save_in_flight(c
     assert [reply.match for reply in cluster.sent_by(follower, AppendReply)][:2] == [append.entries[0].index] * 2
 
 
+def test_the_acknowledgement_of_a_repeated_append_waits_for_the_last_of_several_saves(cluster: Cluster) -> None:
+    leader, follower = cluster.start("ab")
+    follower.disk.hold()
+    leader.write(b"first")
+    leader.write(b"second")
+    repeated = [each for each in cluster.sent_by(leader, AppendRequest) if each.entries][-1]
+    cluster.isolate(follower)
+    follower.disk.step()
+    follower.receive(repeated)
+    assert [reply.match for reply in cluster.held] == [leader.core.last_index - 1]
+    follower.disk.release()
+    assert [reply.match for reply in cluster.held[1:]] == [leader.core.last_index] * 2
+
+
 def test_a_repeated_append_is_acknowledged_without_the_disk_if_no_save_is_in_flight(cluster: Cluster) -> None:
     leader, follower, _ = cluster.start()
     leader.write(b"k")
@@ -203,6 +217,13 @@ def test_stop_fails_the_pending_requests_and_ends_all_work(cluster: Cluster) -> 
     cluster.tick(3)
     assert follower.core.last_index == leader.core.last_index
     assert leader.value(b"1") is None and leader.core.ticks == ticks and not leader.raft.has_failed
+
+
+def test_a_server_that_is_stopped_before_its_start_ignores_a_leader(cluster: Cluster) -> None:
+    server = cluster.add("b")
+    server.call(server.raft.stop)
+    server.receive(AppendRequest("a", "b", 2, 0, 0, 0, []))
+    assert server.core.term == 0
 
 
 def test_the_last_voter_that_resigns_fails_its_requests_and_never_campaigns_again(cluster: Cluster) -> None:
