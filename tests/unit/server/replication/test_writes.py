@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -318,6 +319,32 @@ def test_a_long_log_is_applied_in_slices_with_other_work_in_between(
     server.open()
     slow_down(server, 0.6 * APPLY_SECONDS_MAX, monkeypatch)
     assert applied_per_iteration(server, 24) == [2] * 12
+
+
+def test_resuming_while_a_slice_is_scheduled_adds_no_second_one_to_an_iteration(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    [server] = cluster.start("a")
+    server.write(*(b"%d" % number for number in range(20)))
+    server.write(b"records the commit index")
+    server.crash()
+    server.open()
+    slow_down(server, 0.6 * APPLY_SECONDS_MAX, monkeypatch)
+    server.raft.on_applied = server.raft.resume_applying
+    assert applied_per_iteration(server, 24) == [2] * 12
+
+
+def test_the_writes_of_one_iteration_schedule_one_callback(cluster: Cluster) -> None:
+    [leader] = cluster.start("a")
+    command, loop, outcomes = KVSet(b"k", b"v"), leader.process.loop, []
+
+    def scheduled_by_three_writes() -> int:
+        with mock.patch.object(loop, "call_soon", wraps=loop.call_soon) as call_soon:
+            for _ in range(3):
+                leader.raft.propose(command, encode(command), outcomes.append)
+        return call_soon.call_count
+
+    assert leader.call(scheduled_by_three_writes) == 1 and outcomes == [True] * 3
 
 
 def test_the_progress_of_a_long_replay_is_logged_once_a_second(
