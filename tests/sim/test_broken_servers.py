@@ -423,7 +423,7 @@ SHOWN_BY = {
     "a_write_is_sent_again_when_its_answer_is_lost": 2,
     "default_reads_do_not_wait_for_what_is_committed": 2,
     "default_reads_need_no_lease": 2,
-    "late_ticks_are_counted_once": 68,
+    "late_ticks_are_counted_once": 257,
     "lock_delays_are_not_kept": 5,
     "merged_batches_keep_the_oldest_hard_state": 41,
     "refused_writes_are_kept_for_later": 5,
