@@ -205,4 +205,5 @@ def test_tokens_and_warnings_come_from_other_datacenters(start: Start, old_consu
     other = start("-datacenter=dc3", f"-retry-join-wan={new.address}")
     wait_for("dc3 is reached", lambda: asked(new, "GET", "/v1/catalog/nodes?dc=dc3"))
     answer = new.request("PUT", "/v1/snapshot?dc=dc3", old.request("GET", "/v1/snapshot").body)
-    assert "ChunkingState" in answer.headers["x-pyconsul-warnings"] and "ChunkingState" in other.log()
+    assert "ChunkingState" in answer.headers["x-pyconsul-warnings"]
+    wait_for("the warning is in the log of dc3", lambda: "ChunkingState" in other.log())

@@ -230,7 +230,9 @@ def outcomes_of(seeds: range) -> Counter[tuple[Role, str]]:
     return outcomes
 
 
-@pytest.mark.parametrize("runs", [300, pytest.param(10_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "runs", [300, pytest.param(1500, marks=pytest.mark.slow), pytest.param(10_000, marks=pytest.mark.soak)]
+)
 def test_a_message_is_accepted_or_refused_without_a_change_or_causes_a_documented_stop(runs: int) -> None:
     first = seed_of_commit.seed()
     outcomes = outcomes_of(range(first, first + runs))
