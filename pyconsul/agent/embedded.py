@@ -24,7 +24,7 @@ from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import HCL_FLAG
 from pyconsul.errors import ConfigError
-from pyconsul.net.loop import loop_factory
+from pyconsul.net.loop import run_own_loop
 from pyconsul.storage.text_file import TextFile
 
 log = logging.getLogger("agent")
@@ -163,16 +163,7 @@ class Server:
             started.set_result(None)
             await self.wait_stopped()
 
-        def run() -> None:
-            try:
-                with asyncio.Runner(loop_factory=loop_factory()) as runner:
-                    runner.run(serve())
-            except BaseException as error:
-                if started.done():
-                    raise
-                started.set_exception(error)
-
-        thread = threading.Thread(target=run, name="pyconsul server", daemon=True)
+        thread = threading.Thread(target=run_own_loop, args=(serve, started), name="pyconsul server", daemon=True)
         thread.start()
         started.result()
         self._thread = thread

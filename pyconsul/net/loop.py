@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from typing import Any
 
 
 def loop_factory() -> type[asyncio.AbstractEventLoop] | None:
@@ -13,3 +16,14 @@ def loop_factory() -> type[asyncio.AbstractEventLoop] | None:
         return None
 
     return uvloop.Loop
+
+
+def run_own_loop(main: Callable[[], Coroutine[Any, Any, None]], started: Future[Any]) -> None:
+    """Runs ``main`` on a new event loop, for a thread. An exception before ``started`` is resolved goes to that."""
+    try:
+        with asyncio.Runner(loop_factory=loop_factory()) as runner:
+            runner.run(main())
+    except BaseException as error:
+        if started.done():
+            raise
+        started.set_exception(error)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections.abc import Callable
 
 from pyconsul.errors import PyconsulError
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.tasks import poll_until
 
 TRANSFER_SECONDS_MAX = 2.0
 REMOVED_SECONDS_MAX = 5.0
@@ -28,14 +27,14 @@ async def transfer_leadership(raft: RaftLoop, clock: Clock, logger: logging.Logg
         logger.warning("no other server can take over leadership", extra=pairs(error=error))
         return
     raft.wake()
-    if await _until(lambda: not raft.is_leader, TRANSFER_SECONDS_MAX, clock):
+    if await poll_until(lambda: not raft.is_leader, TRANSFER_SECONDS_MAX, clock, POLL_SECONDS):
         logger.info("leadership was transferred", extra=pairs(leader=core.leader_id))
 
 
 async def step_down(raft: RaftLoop, clock: Clock) -> None:
     """Steps down without a successor, as soon as the pending writes are done."""
     raft.proposals_max = 0
-    await _until(lambda: not raft.is_writing, TRANSFER_SECONDS_MAX, clock)
+    await poll_until(lambda: not raft.is_writing, TRANSFER_SECONDS_MAX, clock, POLL_SECONDS)
     raft.resign()
 
 
@@ -43,13 +42,7 @@ async def until_removed(raft: RaftLoop, clock: Clock) -> None:
     """Waits until the leader has removed this server from the Raft configuration."""
     core = raft.core
     if len(core.configuration.servers) > 1:
-        await _until(lambda: all(each.id != core.id for each in core.configuration.servers), REMOVED_SECONDS_MAX, clock)
-
-
-async def _until(condition: Callable[[], bool], seconds_max: float, clock: Clock) -> bool:
-    deadline = clock.monotonic() + seconds_max
-    while not condition():
-        if clock.monotonic() >= deadline:
-            return False
-        await asyncio.sleep(POLL_SECONDS)
-    return True
+        await poll_until(
+            lambda: all(each.id != core.id for each in core.configuration.servers), REMOVED_SECONDS_MAX, clock,
+            POLL_SECONDS,
+        )  # fmt: skip

@@ -52,10 +52,7 @@ class SystemClock:
 
 
 class GracePeriod(Generic[K]):
-    """Delays what the wall clock says is due, until it has said so at every check for a while of monotonic time.
-
-    Every action that follows from the wall clock and cannot be undone goes through one.
-    """
+    """Delays what the wall clock says is due, until it has said so at every check for a while of monotonic time."""
 
     def __init__(self, clock: Clock, seconds: float = GRACE_SECONDS) -> None:
         self._clock = clock

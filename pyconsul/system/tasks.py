@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from pyconsul.errors import InvariantError, PyconsulError
-from pyconsul.system.failures import reported_as
+from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 Item = TypeVar("Item")
@@ -20,8 +20,6 @@ NamedWork = tuple[str, Callable[[], Awaitable[None]]]
 RESTART_SECONDS_MIN, RESTART_SECONDS_MAX = 1.0, 60.0
 """The backoff of a supervised task that keeps failing."""
 
-_REPORT = reported_as("a background task")
-
 
 async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item]:
     """The items, yielding to the event loop after each ``size`` of them, so that long work does not block it."""
@@ -29,6 +27,16 @@ async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item
         yield item
         if number % size == 0:
             await asyncio.sleep(0)
+
+
+async def poll_until(condition: Callable[[], bool], seconds_max: float, clock: Clock, pause_seconds: float) -> bool:
+    """Waits until the condition holds. Returns False if it has not within ``seconds_max``."""
+    deadline = clock.monotonic() + seconds_max
+    while not condition():
+        if clock.monotonic() >= deadline:
+            return False
+        await asyncio.sleep(pause_seconds)
+    return True
 
 
 @contextmanager
@@ -67,7 +75,7 @@ class Tasks:
 
     __slots__ = ("_on_failure", "_running")
 
-    def __init__(self, on_failure: Callable[[BaseException], None] = _REPORT) -> None:
+    def __init__(self, on_failure: Callable[[BaseException], None]) -> None:
         self._on_failure = on_failure
         self._running: set[asyncio.Task[None]] = set()  # the event loop has only weak references to tasks
 

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.net.http.server import HttpServer
-from pyconsul.net.loop import loop_factory
+from pyconsul.net.loop import run_own_loop
 from pyconsul.testing.config import Settings
 from pyconsul.testing.local_backend import LocalBackend, LocalServer, local_server
 
@@ -71,16 +71,7 @@ def running_in_thread(
         await backend.local.stop()
         await stop.wait()  # the block may use the event loop until it ends
 
-    def run() -> None:
-        try:
-            with asyncio.Runner(loop_factory=loop_factory()) as runner:
-                runner.run(run_server())
-        except BaseException as error:
-            if started.done():
-                raise
-            started.set_exception(error)
-
-    thread = threading.Thread(target=run, daemon=True)
+    thread = threading.Thread(target=run_own_loop, args=(run_server, started), daemon=True)
     thread.start()
     running, end = started.result(DEADLINE_S)
     try:

@@ -8,11 +8,9 @@ from collections import deque
 from pyconsul.model.history import Gap
 from pyconsul.state.history_limits import expired
 from pyconsul.state.store import Store
-from pyconsul.system.clock import Clock
+from pyconsul.system.clock import GRACE_SECONDS, Clock
 from pyconsul.system.log import pairs
 
-GRACE_SECONDS = 3600.0
-"""For this long, in monotonic time, the wall clock must agree that a change has expired. At most ``max_age``."""
 STEP_SECONDS_MAX = 3600
 """The granularity of the age limit is a tenth of it, and at most this."""
 JUMP_SECONDS = 60.0
@@ -20,7 +18,10 @@ JUMP_SECONDS = 60.0
 
 
 class HistoryExpiry:
-    """For one leadership. Call ``due`` regularly: each call is a reading of the clocks."""
+    """For one leadership. Call ``due`` regularly: each call is a reading of the clocks.
+
+    The wall clock must agree for ``GRACE_SECONDS`` of monotonic time, at most ``max_age``, that a change has expired.
+    """
 
     def __init__(self, clock: Clock, logger: logging.Logger, max_age_seconds: float) -> None:
         self._clock = clock

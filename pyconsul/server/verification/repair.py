@@ -24,7 +24,7 @@ from pyconsul.server.verification.messages import READ_SNAPSHOT, SnapshotPart, S
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import Tasks
+from pyconsul.system.tasks import Tasks, poll_until
 
 DIVERGED = "this server's state differs from that of the other servers (pyconsul operator raft verify)"
 TRANSFER_SECONDS_MAX = 10.0
@@ -219,11 +219,8 @@ class Repair:
             raise PeerError(f"the snapshot at index {meta.index} is not of this server's log")
 
     async def _until(self, condition: Callable[[], bool], seconds_max: float, what: str) -> None:
-        deadline = self._clock.monotonic() + seconds_max
-        while not condition():
-            if self._clock.monotonic() >= deadline:
-                raise RetryError(f"this server has waited in vain for {seconds_max:g} s until {what}")
-            await asyncio.sleep(POLL_SECONDS)
+        if not await poll_until(condition, seconds_max, self._clock, POLL_SECONDS):
+            raise RetryError(f"this server has waited in vain for {seconds_max:g} s until {what}")
 
     # At a server of the majority
 

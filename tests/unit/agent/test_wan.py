@@ -15,12 +15,18 @@ from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 
 
 async def test_a_flood_join_that_failed_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "FLOOD_JOIN_SECONDS", 0.0)
-    clock, random, tasks, logger = SystemClock(), seeded_random(1), Tasks(), logging.getLogger("test")
+    clock, random, tasks, logger = (
+        SystemClock(),
+        seeded_random(1),
+        Tasks(reported_as("a test")),
+        logging.getLogger("test"),
+    )
     router = WanRouter("dc1", str, Dialer(), random)
     wan = Wan(GossipConfig(name="a.dc1", bind_address="127.0.0.1"), "dc1", router, clock, random, tasks, logger)
     tags = {"role": SERVER_ROLE, "wan_join_port": "8302"}

@@ -15,6 +15,7 @@ from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.tags import ServerInfo
+from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 
 CONFIG = ServerConfig(
@@ -39,7 +40,9 @@ def work(peers: dict[str, list[str]], *servers: ServerInfo) -> Bootstrapper:
     raft: Any = SimpleNamespace(core=SimpleNamespace(last_index=1, configuration=own))
     membership: Any = SimpleNamespace(servers=lambda: list(servers))
     consensus: Any = None
-    return Bootstrapper(CONFIG, raft, consensus, pool, lambda: membership, Tasks(), logging.getLogger("test"))
+    return Bootstrapper(
+        CONFIG, raft, consensus, pool, lambda: membership, Tasks(reported_as("a test")), logging.getLogger("test")
+    )
 
 
 @pytest.mark.parametrize(

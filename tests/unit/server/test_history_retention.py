@@ -15,7 +15,6 @@ from pyconsul.formats import FIFTH, FOURTH, SECOND, THIRD
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
-from pyconsul.server.leadership.history_expiry import GRACE_SECONDS
 from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.state import history_limits
 from pyconsul.state.fsm.apply import StateMachine
@@ -24,6 +23,7 @@ from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVDelete, KVDel
 from pyconsul.state.fsm.required_format import required_format
 from pyconsul.state.history_reader import HistoryReader
 from pyconsul.state.store import Store
+from pyconsul.system.clock import GRACE_SECONDS
 from pyconsul.testing.config import agent_config
 
 LIMIT = 1 << 20

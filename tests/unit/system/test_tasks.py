@@ -7,11 +7,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from pyconsul.errors import InvariantError, StorageError
+from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks, errors_logged
 
 
 async def test_all_have_ended_after_stop() -> None:
-    tasks, ended = Tasks(), []
+    tasks, ended = Tasks(reported_as("a test")), []
 
     async def work(name: str) -> None:
         try:
@@ -29,7 +30,7 @@ async def test_all_have_ended_after_stop() -> None:
 
 
 async def test_a_task_may_stop_its_owner() -> None:
-    tasks = Tasks()
+    tasks = Tasks(reported_as("a test"))
     other = tasks.start(asyncio.sleep(3600))
     await asyncio.wait_for(tasks.start(tasks.stop()), 10)
     assert other.cancelled()
