@@ -239,7 +239,7 @@ class Raft:
             return
         self.contact_elapsed += 1
         self.election_elapsed += 1
-        on_read.expire(self)
+        on_read.retry(self)
         if self.election_elapsed >= self.election_timeout and on_config.may_campaign(self):
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 

@@ -17,6 +17,9 @@ from pyconsul.system.clock import Random
 if TYPE_CHECKING:
     from pyconsul.raft.core import Raft
 
+ATTEMPTS = 10
+"""A follower sends a request this often, once per election timeout, before it gives up."""
+
 
 class Rounds:
     """The leader's rounds in this term. ``begun``: (round, tick of its start) of the unconfirmed ones, oldest first."""
@@ -72,6 +75,18 @@ class LeaderReads:
         self.sharing = []
 
 
+class SentRequest:
+    """A follower's request for a read index, which all ``contexts`` share. ``tick``: when it was first sent."""
+
+    __slots__ = ("attempts", "contexts", "lease", "tick")
+
+    def __init__(self, contexts: list[int], lease: bool, tick: int) -> None:
+        self.contexts = contexts
+        self.lease = lease
+        self.tick = tick
+        self.attempts = 0
+
+
 class FollowerReads:
     """Read requests at a follower.
 
@@ -84,17 +99,17 @@ class FollowerReads:
     def __init__(self, random: Random) -> None:
         self.leased: list[int] = []
         self.waiting: list[int] = []
-        self.inflight: dict[int, tuple[int, list[int]]] = {}
+        self.inflight: dict[int, SentRequest] = {}
         self.number = random.getrandbits(40) << 20
 
     def __len__(self) -> int:
         unsent = len(self.waiting) + len(self.leased)
-        return unsent + sum(len(contexts) for _, contexts in self.inflight.values())
+        return unsent + sum(len(request.contexts) for request in self.inflight.values())
 
     def fail(self, raft: Raft) -> None:
         """Refuses all requests, because the leader changed."""
-        for _, contexts in self.inflight.values():
-            raft.read_states += [ReadState(context, 0) for context in contexts]
+        for request in self.inflight.values():
+            raft.read_states += [ReadState(context, 0) for context in request.contexts]
         raft.read_states += [ReadState(context, 0) for context in self.waiting + self.leased]
         self.inflight = {}
         self.leased = []
@@ -182,11 +197,13 @@ def on_read_index_request(raft: Raft, message: ReadIndexRequest) -> None:
 
 
 def on_read_index_reply(raft: Raft, message: ReadIndexReply) -> None:
-    _, contexts = raft.follower_reads.inflight.pop(message.context, (0, []))
-    if contexts and message.index:
+    request = raft.follower_reads.inflight.pop(message.context, None)
+    if request is None:
+        return
+    if message.index:
         # A read index is an entry of the leader's own term. It may arrive before any entry was compared.
         raft.log.check_against_leader(message.index, message.term)
-    raft.read_states += [ReadState(context, message.index) for context in contexts]
+    raft.read_states += [ReadState(context, message.index) for context in request.contexts]
 
 
 def flush(raft: Raft) -> None:
@@ -203,17 +220,26 @@ def flush(raft: Raft) -> None:
 def _forward_to_leader(raft: Raft, contexts: list[int], lease: bool) -> None:
     reads = raft.follower_reads
     reads.number += 1
-    reads.inflight[reads.number] = (raft.ticks, contexts)
-    raft.messages.append(ReadIndexRequest(raft.id, raft.leader_id, raft.term, reads.number, lease))
+    request = reads.inflight[reads.number] = SentRequest(contexts, lease, raft.ticks)
+    _send(raft, reads.number, request)
 
 
-def expire(raft: Raft) -> None:
-    """Refuses requests that got no reply within an election timeout, because a message was lost."""
+def _send(raft: Raft, number: int, request: SentRequest) -> None:
+    request.attempts += 1
+    raft.messages.append(ReadIndexRequest(raft.id, raft.leader_id, raft.term, number, request.lease))
+
+
+def retry(raft: Raft) -> None:
+    """Repeats requests that got no reply within an election timeout, and at last refuses them.
+
+    The reply may be lost, or only late. Any copy was sent after its reads began, so the reply to any copy counts.
+    """
     inflight = raft.follower_reads.inflight
-    while inflight:
-        number = next(iter(inflight))
-        tick, contexts = inflight[number]
-        if raft.ticks - tick < raft.config.election_ticks:
-            return
-        del inflight[number]
-        raft.read_states += [ReadState(context, 0) for context in contexts]
+    for number, request in list(inflight.items()):
+        if raft.ticks - request.tick < request.attempts * raft.config.election_ticks:
+            continue
+        if request.attempts < ATTEMPTS:
+            _send(raft, number, request)
+        else:
+            del inflight[number]
+            raft.read_states += [ReadState(context, 0) for context in request.contexts]

@@ -12,13 +12,14 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.catalog import Coordinate
 from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.server_health import HealthReport
 from pyconsul.model.session import Session
 from pyconsul.model.verification import Verification
 from pyconsul.server.leaderless import Leaderless
@@ -42,7 +43,7 @@ class ReadMode(Enum):
 class ReadMeta(msgspec.Struct, frozen=True, gc=False):
     """Information about a read, for its response headers.
 
-    ``last_contact_ms``: time since the last contact with the leader; 0 unless it is a stale read at a follower.
+    ``last_contact_ms``: the staleness of the state; 0 unless it is a stale read at a follower.
     ``forwarded``: Consul would have forwarded this read to another server, so errors get a prefix.
     """
 
@@ -99,8 +100,36 @@ class KeyringResponse(msgspec.Struct, frozen=True):
     error: str
 
 
+class HealthApi(Protocol):
+    """The health of this server (server/health.py)."""
+
+    def refusal(self, mode: ReadMode) -> NoLeaderError | None:
+        """Why a watcher in this mode must not wait for changes of this server's state; None if it may."""
+
+    def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
+        """Calls ``changed`` after each change of the health or of the leader. Returns the function that ends this."""
+
+    def report(self) -> HealthReport: ...
+
+
+class AlwaysHealthy:
+    """``HealthApi`` where there is no replica that could fall behind."""
+
+    def refusal(self, mode: ReadMode) -> NoLeaderError | None:
+        return None
+
+    def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
+        return lambda: None
+
+    def report(self) -> HealthReport:
+        return HealthReport()
+
+
 class ConsensusApi(Protocol):
     """Reads and writes of the replicated state."""
+
+    @property
+    def health(self) -> HealthApi: ...
 
     @property
     def store(self) -> Store:

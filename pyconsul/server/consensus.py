@@ -29,6 +29,7 @@ from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.server.callbacks import call_back
 from pyconsul.server.command_checks import KEY_WRITES, as_logged
 from pyconsul.server.format_gate import FormatGate
+from pyconsul.server.health import ServerHealth
 from pyconsul.server.held_requests import HeldRequests
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -59,6 +60,7 @@ class Consensus:
     def __init__(
         self,
         raft: RaftLoop,
+        health: ServerHealth,
         expiry: Expiry,
         pool: rpc_methods.RpcPool,
         clock: Clock,
@@ -67,6 +69,7 @@ class Consensus:
         describe_peer: Callable[[str], tuple[str, str] | None],
     ) -> None:
         self.raft = raft
+        self.health = health
         self.pool = pool
         self.format_gate = FormatGate(raft, pool)
         self._expiry = expiry
@@ -132,15 +135,10 @@ class Consensus:
             return meta
         return await result_of(lambda done: self.read_then(mode, done))
 
-    def no_leader_error(self) -> NoLeaderError:
-        """The error after the hold timeout. Clients retry elsewhere by its first words, so another cause follows."""
-        error, reason = NoLeaderError(), self.raft.out_of_service
-        return NoLeaderError(f"{error}: {reason}") if reason else error
-
     def store_in_service(self) -> Store:
         """``store``, for a use that is not preceded by ``read``. Raises NoLeaderError."""
         if self.raft.out_of_service:
-            raise self.no_leader_error()
+            raise self.health.error()
         return self.raft.machine.store
 
     def confirmed_meta(self) -> ReadMeta:
@@ -252,7 +250,8 @@ class Consensus:
                     raise
             except (NoLeaderError, NotLeaderError):
                 pass  # held below, like any request without a leader
-            await self.held_requests.pause(deadline)
+            if not await self.held_requests.pause(deadline):
+                raise self.health.error()
 
     def propose_for(self, command: Command[R], data: bytes, done: Callable[[R | PyconsulError], None]) -> None:
         """``propose`` for a forwarded command. Its audit header gets this server's time."""
@@ -300,7 +299,7 @@ class Consensus:
         core = self.raft.core
         if self.raft.is_leader:
             return self._default_meta
-        age = self._clock.monotonic() - self.raft.last_contact
+        age = self.health.staleness_seconds
         return ReadMeta(known_leader=bool(core.leader_id), last_contact_ms=int(age * 1000), forwarded=False)
 
     def raft_rows(self) -> tuple[list[rpc_methods.RaftRow], int]:
@@ -366,7 +365,7 @@ class _HeldRead:
             self.hold()
 
     def _expired(self) -> None:
-        self._done(self._consensus.no_leader_error())
+        self._done(self._consensus.health.error())
 
 
 class _Write(msgspec.Struct, Generic[R], eq=False):
@@ -426,4 +425,4 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
         self._consensus.held_requests.hold(self._deadline, self.route, self._expired)
 
     def _expired(self) -> None:
-        self._done(self._consensus.no_leader_error())
+        self._done(self._consensus.health.error())

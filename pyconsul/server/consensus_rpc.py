@@ -30,6 +30,7 @@ class ConsensusHandlers:
         server.register(rpc_methods.STATUS_PEERS, self._on_status_peers)
         server.register(rpc_methods.PEER_IDS, self._on_peer_ids)
         server.register(rpc_methods.RAFT_CONFIGURATION, self._on_raft_configuration)
+        server.register_for_clients(rpc_methods.SERVER_HEALTH, self._on_health)
 
     def _on_apply(self, argument: bytes, reply: Reply) -> None:
         consensus, done = self._consensus, partial(send_reply, reply)
@@ -56,6 +57,9 @@ class ConsensusHandlers:
 
     def _on_status_peers(self, argument: None, reply: Reply) -> None:
         _send_if(reply, True, self._consensus.peer_addresses)
+
+    def _on_health(self, argument: None, reply: Reply) -> None:
+        send_reply(reply, self._consensus.health.report())
 
     def _on_peer_ids(self, argument: None, reply: Reply) -> None:
         _send_if(reply, True, lambda: [each.id for each in self._consensus.raft.core.configuration.servers])

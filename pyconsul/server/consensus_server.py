@@ -21,10 +21,11 @@ from pyconsul.server import leaving
 from pyconsul.server.bootstrapper import Bootstrapper, Discover
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.ca_rpc import ForwardingCa
-from pyconsul.server.config import ELECTION_TICKS, ServerConfig
+from pyconsul.server.config import ServerConfig
 from pyconsul.server.connections import Connections
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_rpc import ConsensusHandlers
+from pyconsul.server.health import ServerHealth
 from pyconsul.server.leadership.duties import LeaderDuties
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.timeline_duties import finish_recovery
@@ -75,6 +76,7 @@ class ConsensusServer:
         self.metrics = metrics or Metrics()
         self.connections = Connections(config, clock, self.metrics, logger)
         self.consensus: Consensus
+        self.health: ServerHealth
         self.operators: Operators
         self.verifier: Verifier
         self.ca: ForwardingCa
@@ -116,15 +118,16 @@ class ConsensusServer:
         )
         self.raft = raft = RaftLoop(
             core, machine, self._writer, transport, self.snapshots, clock, self._raft_logger, config.tick_seconds,
-            ELECTION_TICKS, applier, self._failed, metrics=self.metrics,
+            applier, self._failed, metrics=self.metrics,
         )  # fmt: skip
         self._full_disk = FullDisk(raft, pool, config.data_dir, self._tasks, self._raft_logger)
         self._expiry = Expiry(
             clock, logger, lambda: raft.machine.store, lambda command, done: self.consensus.submit_here(command, done),
             config.session_ttl_min_seconds,
         )  # fmt: skip
+        self.health = ServerHealth(raft, clock, self._raft_logger)
         self.consensus = consensus = Consensus(
-            raft, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
+            raft, self.health, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
         )
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (
@@ -151,6 +154,7 @@ class ConsensusServer:
         )  # fmt: skip
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
+        raft.on_tick = self.health.tick
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
         files = QuarantineFiles(self._storage.path, self._storage.files)
@@ -250,6 +254,7 @@ class ConsensusServer:
             self.consensus.submit_here(
                 SECONDARY, self._secondary_recorded
             )  # before the first node makes the state look old
+        self.health.update()
         self.consensus.held_requests.wake()
 
     def _service_changed(self) -> None:
@@ -258,6 +263,7 @@ class ConsensusServer:
             self._applied()
         elif self._expiry.active:
             self.duties.end()
+        self.health.update()
         self.consensus.held_requests.wake()
 
     def _secondary_recorded(self, result: bool | PyconsulError) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from pyconsul.errors import NoLeaderError
 from pyconsul.server.callbacks import call_back
 from pyconsul.system.clock import Clock, Random
 
@@ -45,8 +44,8 @@ class HeldRequests:
         held.timer = self._loop.call_later(pause, held.wake)
         self._held[held] = None
 
-    async def pause(self, deadline: float) -> None:
-        """Waits until there may be a leader. Raises NoLeaderError after the deadline."""
+    async def pause(self, deadline: float) -> bool:
+        """Waits until there may be a leader. Returns False after the deadline."""
         future: asyncio.Future[bool] = self._loop.create_future()
 
         def resolve(in_time: bool) -> None:
@@ -54,8 +53,7 @@ class HeldRequests:
                 future.set_result(in_time)
 
         self.hold(deadline, lambda: resolve(True), lambda: resolve(False))
-        if not await future:
-            raise NoLeaderError
+        return await future
 
     def wake(self) -> None:
         """Retries all held requests: this server's role or the known leader has changed."""

@@ -1,7 +1,7 @@
 """ReadIndex: reads wait until the leader confirms an index and the store has reached it. See raft/on_read.py.
 
-All reads of one event loop iteration share a round. If a round is not confirmed within an election timeout, its reads
-fail and are retried.
+All reads of one event loop iteration share a round. If a round is refused or takes too long, its reads fail and
+are retried.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import ReadState
 from pyconsul.server.callbacks import call_back
 
-BEHIND_SECONDS_MAX = 15.0
-"""A follower that is this far behind cannot store anything: its disk may be full."""
+WAIT_SECONDS_MAX = 7.0
+"""How long a round waits for its index, and then for the store to reach it."""
 
 ReadDone = Callable[[bool], None]
 
@@ -22,14 +22,11 @@ ReadDone = Callable[[bool], None]
 class ReadRounds:
     """``begun`` counts the rounds. Reads added while it stays the same share the next round."""
 
-    def __init__(
-        self, core: Raft, monotonic: Callable[[], float], tick_seconds: float, election_seconds: float
-    ) -> None:
+    def __init__(self, core: Raft, monotonic: Callable[[], float], tick_seconds: float) -> None:
         self.begun = 0
         self._core = core
         self._monotonic = monotonic
         self._tick_seconds = tick_seconds
-        self._election_seconds = election_seconds
         self._waiting: list[ReadDone] = []
         self._waiting_for_lease: list[ReadDone] = []
         self._rounds: dict[int, tuple[float, list[ReadDone]]] = {}
@@ -76,10 +73,9 @@ class ReadRounds:
             _finish(heappop(late)[3], True)
 
     def expire(self, now: float) -> None:
-        limit = now - self._election_seconds
+        limit = now - WAIT_SECONDS_MAX
         for context in [context for context, (since, _) in self._rounds.items() if since < limit]:
             _finish(self._rounds.pop(context)[1], False)
-        limit = now - BEHIND_SECONDS_MAX
         stuck = [each for each in self._until_applied if each[2] < limit]
         if stuck:
             self._until_applied = [each for each in self._until_applied if each[2] >= limit]

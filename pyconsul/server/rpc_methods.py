@@ -19,11 +19,12 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.formats import FIRST, SECOND, THIRD
+from pyconsul.formats import FIFTH, FIRST, SECOND, THIRD
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.ca import Certificate
 from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.server_health import HealthReport
 from pyconsul.model.session import Session
 from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
@@ -72,6 +73,9 @@ REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replicatio
 
 HAS_DISK_SPACE = Method[None, bool]("status.has-room", FIRST)
 """Result: whether the server has free disk space."""
+
+SERVER_HEALTH = Method[None, HealthReport]("status.health", FIFTH)
+"""Client agents may call it, too."""
 
 INIT_CA = Method[None, None]("authority.begin", SECOND)
 """The reply comes when there is a root."""

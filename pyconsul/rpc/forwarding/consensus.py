@@ -9,7 +9,7 @@ from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulErr
 from pyconsul.model.session import Session
 from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, CatalogSlice
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
-from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.server.backend import AlwaysHealthy, RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.store import Store
@@ -24,6 +24,7 @@ class ClientConsensus:
     """
 
     is_leader = False
+    health = AlwaysHealthy()
 
     def __init__(
         self, rpc: ClientRpc, node: str, secret_for: Callable[[Command[Any] | None], str] = lambda command: ""

@@ -51,6 +51,7 @@ class ForwardedConsensus:
 
     def __init__(self, inner: ConsensusApi) -> None:
         self._inner = inner
+        self.health = inner.health
 
     @property
     def store(self) -> Store:

@@ -109,7 +109,6 @@ class RaftLoop:
         clock: Clock,
         logger: logging.Logger,
         tick_seconds: float,
-        election_ticks: int,
         applier: EntryApplier,
         on_failure: Callable[[BaseException], None],
         metrics: Metrics | None = None,
@@ -119,6 +118,7 @@ class RaftLoop:
         self.on_soft_state: Callable[[SoftState], None] = _ignore
         self.on_applied: Callable[[], None] = _nothing
         self.on_configuration: Callable[[], None] = _nothing
+        self.on_tick: Callable[[], None] = _nothing
         self.on_noop: Callable[[], None] = _nothing
         """Called when the state is exactly at a no-op entry."""
         self.out_of_service = ""
@@ -151,8 +151,8 @@ class RaftLoop:
         self._committed: deque[Entry] = deque()
         self._apply_scheduled = False
         self._pump_scheduled = False
-        self._saves_in_flight = 0
-        self.reads = ReadRounds(core, clock.monotonic, tick_seconds, tick_seconds * election_ticks)
+        self.saves_begun = self.saves_done = 0
+        self.reads = ReadRounds(core, clock.monotonic, tick_seconds)
         self._tick_handle: asyncio.TimerHandle | None = None
         self._ticks = Ticks(clock.monotonic, tick_seconds)
         self._progress_logged = 0.0
@@ -373,6 +373,7 @@ class RaftLoop:
         self.peers.tick()
         self._snapshots.tick(now)
         self.machine.tidy()
+        self.on_tick()
         self.wake()
 
     def _pump(self) -> None:
@@ -424,7 +425,7 @@ class RaftLoop:
         if ready.snapshot_chunk is not None:
             # Stored before what is saved below, so that its acknowledgement does not go out earlier.
             self._snapshots.receive(ready.snapshot_chunk)
-        behind = self._saves_in_flight or ready.snapshot_chunk is not None
+        behind = self.saves_done < self.saves_begun or ready.snapshot_chunk is not None
         if ready.hard_state is not None or ready.entries or (ready.messages_after_sync and behind):
             self._save(ready)
         else:
@@ -442,11 +443,11 @@ class RaftLoop:
     def _save(self, ready: Ready) -> None:
         messages = ready.messages_after_sync
         last = ready.entries[-1] if ready.entries else None
-        self._saves_in_flight += 1
+        self.saves_begun += 1
         began, count = self._clock.monotonic(), len(ready.entries)
 
         def saved() -> None:
-            self._saves_in_flight -= 1
+            self.saves_done += 1
             self.times.saved(began, count)
             for message in messages:
                 self.peers.send(message)

@@ -15,8 +15,9 @@ from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.raft.messages import ReadState
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.consensus import Consensus
+from pyconsul.server.health import ServerHealth
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.read_rounds import BEHIND_SECONDS_MAX, ReadRounds
+from pyconsul.server.read_rounds import WAIT_SECONDS_MAX, ReadRounds
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import SystemClock, seeded_random
 
@@ -46,8 +47,9 @@ class Raft:
 def site(hold_seconds: float = 5.0) -> tuple[Raft, Consensus, dict[str, ReadMeta | PyconsulError]]:
     raft = Raft()
     leader = Expiry(SystemClock(), logging.getLogger("test"), cast(Any, None), cast(Any, None), 10.0)
+    health = ServerHealth(raft, SystemClock(), logging.getLogger("test"))
     consensus = Consensus(
-        cast(RaftLoop, raft), leader, cast(Any, None), SystemClock(), seeded_random(1), hold_seconds, lambda _: None
+        cast(RaftLoop, raft), health, leader, None, SystemClock(), seeded_random(1), hold_seconds, lambda _: None
     )
     return raft, consensus, {}
 
@@ -125,12 +127,12 @@ def test_reads_do_not_wait_without_end_for_what_is_not_applied() -> None:
     """As at a follower whose disk is full."""
     now, answers = 0.0, []
     core: Any = SimpleNamespace(applied_index=5, read_index=lambda context, lease=False: None)
-    rounds = ReadRounds(core, lambda: now, 0.05, 1.0)
+    rounds = ReadRounds(core, lambda: now, 0.05)
     for index in (9, 6):
         rounds.add(lambda good, index=index: answers.append((index, good)), lease=False)  # type: ignore[misc]
         rounds.begin()
         rounds.confirmed(ReadState(rounds.begun, index))
-        now += BEHIND_SECONDS_MAX * 0.6
+        now += WAIT_SECONDS_MAX * 0.6
     rounds.expire(now)
     assert answers == [(9, False)]
     core.applied_index = 6

@@ -1,0 +1,221 @@
+"""The one health state of a server. docs/design/server-health.md gives the reasons for its rules and thresholds.
+
+Durations are counted in ticks that the event loop has really run. So they grow with ``raft_multiplier``, and a server
+that is merely busy does not find itself sick.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import NoLeaderError
+from pyconsul.model.server_health import (
+    BEHIND,
+    DISK_FULL,
+    DISK_STALLED,
+    NO_LEADER,
+    OUT_OF_SERVICE,
+    HealthReport,
+    Problem,
+)
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.callbacks import call_back
+from pyconsul.server.config import ELECTION_TICKS, HEARTBEAT_TICKS
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+
+if TYPE_CHECKING:  # client agents do not load it
+    from pyconsul.server.replication.raft_loop import RaftLoop
+
+PROBE_TICKS = 8
+"""A follower makes a read of its own this often, to learn how long its clients would wait."""
+
+BEHIND_TICKS = ELECTION_TICKS
+"""It is behind when such a read takes this long, although it hears the leader."""
+
+HEARD_TICKS = 3 * HEARTBEAT_TICKS
+"""After a longer silence the leader is to blame, and an election is near."""
+
+FAR_BEHIND_TICKS = 100
+"""From here on, the leader also serves the stale reads of a follower."""
+
+CUT_OFF_TICKS = 40
+"""An election takes less. After this long without a leader, the other servers may have one."""
+
+STALLED_TICKS = 40
+"""The disk is stalled when a save takes this long."""
+
+RECOVERY_TICKS = 60
+"""A server counts as behind, or its disk as stalled, until it has stayed below half of the threshold for this long."""
+
+REASONS = {
+    NO_LEADER: "this server knows no leader",
+    BEHIND: "this server is behind the leader",
+    DISK_FULL: "this server's disk is full",
+    DISK_STALLED: "this server's disk is stalled: writes to the log take seconds",
+}
+WARNINGS = {
+    BEHIND: "this server is behind the leader, and forwards requests to it",
+    DISK_STALLED: "the disk is stalled: this server does not count as a copy of new writes",
+}
+"""The other problems are logged where they are found."""
+RECOVERIES = {BEHIND: "this server keeps up with the leader again", DISK_STALLED: "the disk keeps up again"}
+CUT_OFF = "still no leader: blocking queries and streams end unless they allow stale data"
+
+
+class Threshold:
+    """Hysteresis: it is exceeded when a delay reaches ``limit``, and until delays have been short for a while."""
+
+    __slots__ = ("_good_ticks", "_limit", "is_exceeded")
+
+    def __init__(self, limit: int) -> None:
+        self.is_exceeded = False
+        self._limit = limit
+        self._good_ticks = 0
+
+    def tick(self, delay: int) -> None:
+        self._good_ticks = 0 if 2 * delay >= self._limit else self._good_ticks + 1
+        self.is_exceeded = delay >= self._limit or (self.is_exceeded and self._good_ticks < RECOVERY_TICKS)
+
+
+class ServerHealth:
+    """Implements ``HealthApi`` (server/backend.py). ``tick`` is called after each tick of Raft."""
+
+    def __init__(self, raft: RaftLoop, clock: Clock, logger: logging.Logger) -> None:
+        self.reads: Problem | None = Problem(NO_LEADER, REASONS[NO_LEADER], int(clock.wall() * SECOND))
+        self.storage: Problem | None = None
+        self.is_cut_off = False
+        self._is_far_behind = False
+        self._raft = raft
+        self._clock = clock
+        self._logger = logger
+        self._watchers: dict[Callable[[], None], None] = {}
+        self._behind, self._stalled = Threshold(BEHIND_TICKS), Threshold(STALLED_TICKS)
+        self._ticks = 0
+        self._leader = ""
+        self._leader_tick = 0
+        """When ``_leader`` last changed."""
+        self._contact, self._contact_tick = raft.last_contact, 0
+        self._probe_tick = 0
+        self._unconfirmed_tick: int | None = 0
+        """When the first probe after the newest confirmed one began."""
+        self._confirmed_tick = -FAR_BEHIND_TICKS  # at the start, the state may have any age
+        self._current_at = clock.monotonic()
+        """When the newest confirmed probe began: the state has all that was committed by then."""
+        self._saves_done, self._save_tick = 0, 0
+
+    # HealthApi
+
+    def refusal(self, mode: ReadMode) -> NoLeaderError | None:
+        reads = self.reads
+        if reads is None:
+            return None
+        if reads.kind == NO_LEADER:
+            refuses = self.is_cut_off and mode is not ReadMode.STALE
+        else:
+            refuses = reads.kind == OUT_OF_SERVICE or self._is_far_behind or mode is not ReadMode.STALE
+        return self.error() if refuses else None
+
+    def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
+        self._watchers[changed] = None
+        return partial(self._watchers.pop, changed, None)
+
+    def report(self) -> HealthReport:
+        return HealthReport(self.reads, self.storage, int(self.staleness_seconds * 1000))
+
+    # For the server
+
+    @property
+    def staleness_seconds(self) -> float:
+        """The time since the last contact with the leader; if the state lags, since it was last known to be current."""
+        raft = self._raft
+        if raft.is_leader:
+            return 0.0
+        waits = self._unconfirmed_tick is not None and self._ticks - self._unconfirmed_tick > HEARTBEAT_TICKS
+        lags = waits or self._behind.is_exceeded
+        return self._clock.monotonic() - (min(self._current_at, raft.last_contact) if lags else raft.last_contact)
+
+    def error(self) -> NoLeaderError:
+        """The error for a request that was not served. Clients retry by its first words, so the cause follows them."""
+        raft, error = self._raft, NoLeaderError()
+        problem = self.storage or self.reads
+        if raft.out_of_service:
+            return NoLeaderError(f"{error}: {raft.out_of_service}")
+        if problem is not None and problem.kind != NO_LEADER:
+            return NoLeaderError(f"{error}: {problem.reason}")
+        if raft.core.leader_id and not raft.is_leader:
+            return NoLeaderError(f"{error}: the leader does not answer this server")
+        return error
+
+    def tick(self) -> None:
+        raft = self._raft
+        self._ticks = now = self._ticks + 1
+        if raft.last_contact != self._contact:
+            self._contact, self._contact_tick = raft.last_contact, now
+        if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun:
+            self._saves_done, self._save_tick = raft.saves_done, now
+        self._stalled.tick(now - self._save_tick)
+        if raft.is_leader:
+            self._confirmed(now, raft.last_contact, True)
+        elif raft.core.leader_id:
+            if self._unconfirmed_tick is None:
+                self._behind.tick(0)
+            elif now - self._contact_tick <= HEARD_TICKS:
+                self._behind.tick(now - max(self._unconfirmed_tick, self._leader_tick))
+            if now - self._probe_tick >= PROBE_TICKS:
+                self._probe()
+        elif self._unconfirmed_tick is None:
+            self._unconfirmed_tick = now
+        self.update()
+
+    def update(self) -> None:
+        """Derives the state, and tells the watchers if it or the leader has changed."""
+        raft, now = self._raft, self._ticks
+        leader = raft.core.leader_id
+        changed = leader != self._leader
+        if changed:
+            self._leader, self._leader_tick = leader, now
+            self._probe_tick = now - PROBE_TICKS
+        if raft.is_leader:
+            self._behind.is_exceeded = False
+        before = self.reads, self.storage, self.is_cut_off, self._is_far_behind
+        is_behind = self._behind.is_exceeded
+        reads = OUT_OF_SERVICE if raft.out_of_service else NO_LEADER if not leader else BEHIND if is_behind else ""
+        self.reads = self._problem(self.reads, reads)
+        storage = DISK_FULL if raft.disk_full else DISK_STALLED if self._stalled.is_exceeded else ""
+        self.storage = self._problem(self.storage, storage)
+        is_cut_off = not leader and now - self._leader_tick >= CUT_OFF_TICKS
+        if is_cut_off and not self.is_cut_off and raft.heard_from_leader:
+            self._logger.warning(CUT_OFF)
+        self.is_cut_off = is_cut_off
+        self._is_far_behind = is_behind and (self._is_far_behind or now - self._confirmed_tick >= FAR_BEHIND_TICKS)
+        if changed or before != (self.reads, self.storage, self.is_cut_off, self._is_far_behind):
+            for watcher in list(self._watchers):
+                call_back(watcher)
+
+    def _problem(self, before: Problem | None, kind: str) -> Problem | None:
+        if (before.kind if before else "") == kind:
+            return before
+        if kind in WARNINGS:
+            self._logger.warning(WARNINGS[kind])
+        elif before is not None and not kind and before.kind in RECOVERIES:
+            seconds = self._clock.wall() - before.since_ns / SECOND
+            self._logger.info(RECOVERIES[before.kind], extra=pairs(after=f"{seconds:.0f}s"))
+        if not kind:
+            return None
+        return Problem(kind, REASONS.get(kind) or self._raft.out_of_service, int(self._clock.wall() * SECOND))
+
+    def _probe(self) -> None:
+        self._probe_tick = self._ticks
+        if self._unconfirmed_tick is None:
+            self._unconfirmed_tick = self._ticks
+        self._raft.read_index(partial(self._confirmed, self._ticks, self._clock.monotonic()), lease=True)
+
+    def _confirmed(self, tick: int, began: float, confirmed: bool) -> None:
+        if confirmed and tick > self._confirmed_tick:
+            self._confirmed_tick, self._current_at = tick, began
+            self._unconfirmed_tick = None if tick >= self._probe_tick else min(tick + PROBE_TICKS, self._probe_tick)
