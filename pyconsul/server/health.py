@@ -41,7 +41,7 @@ HEARD_TICKS = 3 * HEARTBEAT_TICKS
 """After a longer silence the leader is to blame, and an election is near."""
 
 FAR_BEHIND_TICKS = 100
-"""From here on, the leader also serves the stale reads of a follower."""
+"""The leader also serves a follower's stale reads if it answers, and the follower's state is this much older."""
 
 CUT_OFF_TICKS = 40
 """An election takes less. After this long without a leader, the other servers may have one."""
@@ -94,7 +94,8 @@ class ServerHealth:
         self._clock = clock
         self._logger = logger
         self._watchers: dict[Callable[[], None], None] = {}
-        self._behind, self._stalled = Threshold(BEHIND_TICKS), Threshold(STALLED_TICKS)
+        self._behind, self._far_behind = Threshold(BEHIND_TICKS), Threshold(FAR_BEHIND_TICKS)
+        self._stalled = Threshold(STALLED_TICKS)
         self._ticks = 0
         self._leader = ""
         self._leader_tick = 0
@@ -159,6 +160,7 @@ class ServerHealth:
         if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun:
             self._saves_done, self._save_tick = raft.saves_done, now
         self._stalled.tick(now - self._save_tick)
+        self._far_behind.tick(now - self._confirmed_tick if raft.reads.are_behind else 0)
         if raft.is_leader:
             self._confirmed(now, raft.last_contact, True)
         elif raft.core.leader_id:
@@ -192,7 +194,7 @@ class ServerHealth:
         if is_cut_off and not self.is_cut_off and raft.heard_from_leader:
             self._logger.warning(CUT_OFF)
         self.is_cut_off = is_cut_off
-        self._is_far_behind = is_behind and (self._is_far_behind or now - self._confirmed_tick >= FAR_BEHIND_TICKS)
+        self._is_far_behind = is_behind and self._far_behind.is_exceeded
         if changed or before != (self.reads, self.storage, self.is_cut_off, self._is_far_behind):
             for watcher in list(self._watchers):
                 call_back(watcher)

@@ -47,7 +47,16 @@ from pyconsul.model.session import Session
 from pyconsul.model.verification import AGREES, ServerVerdict, Verification
 from pyconsul.net.http.server import HttpServer
 from pyconsul.net.loop import loop_factory
-from pyconsul.server.backend import AlwaysHealthy, HealthApi, KeyringResponse, MemberInfo, RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.server.backend import (
+    AlwaysHealthy,
+    HealthApi,
+    KeyringResponse,
+    MemberInfo,
+    RaftPeer,
+    ReadMeta,
+    ReadMode,
+    result_of,
+)
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.leaderless import Leaderless
 from pyconsul.server.leadership.acl_duties import AclDuties

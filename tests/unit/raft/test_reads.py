@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.raft.core import Role
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState, TimeoutNow
-from pyconsul.raft.on_read import FollowerReads
+from pyconsul.raft.on_read import ATTEMPTS, FollowerReads
 from pyconsul.system.clock import seeded_random
 from tests.unit.raft.harness import Bench, log_of, members
 
@@ -130,16 +130,32 @@ def test_questions_end_with_the_leader_they_were_put_to() -> None:
         assert {state.index for state in bench.reads} == {0}
 
 
-def test_a_question_without_an_answer_is_given_up_after_an_election_timeout() -> None:
+def test_a_read_index_request_without_a_reply_is_repeated_and_at_last_refused() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.read_index(1)
     bench.drain()
-    for _ in range(2):
+    for _ in range(2 * ATTEMPTS):
+        assert bench.reads == []
         bench.tick(5)
         bench.append(1, (1, 1))
+    requests = bench.take(ReadIndexRequest)
+    assert requests == [requests[0]] * ATTEMPTS
     assert bench.reads == [ReadState(1, 0)]
     assert bench.raft.leader_id == "b"
+
+
+def test_a_read_index_reply_counts_once_although_it_is_several_election_timeouts_late() -> None:
+    bench = Bench()
+    bench.append(1, (1, 1))
+    bench.raft.read_index(1)
+    [request] = bench.take(ReadIndexRequest)
+    for _ in range(6):
+        bench.tick(5)
+        bench.append(1, (1, 1))
+    for _ in range(2):
+        bench.raft.step(ReadIndexReply("b", "a", 1, request.context, 1))
+    assert bench.drain().reads == [ReadState(1, 1)]
 
 
 def test_servers_without_a_leader_refuse_and_so_does_who_is_asked_by_mistake() -> None:

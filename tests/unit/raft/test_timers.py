@@ -36,14 +36,14 @@ def test_a_follower_campaigns_a_whole_election_timeout_after_the_last_heartbeat(
     assert bench.tick().raft.role is Role.PRECANDIDATE
 
 
-def test_forwarded_reads_expire_an_election_timeout_after_they_were_sent() -> None:
+def test_forwarded_reads_are_repeated_an_election_timeout_after_they_were_sent() -> None:
     bench = Bench()
     bench.tick(5).append(2, (1, 1))
     bench.raft.read_index(1)
     bench.raft.read_index(2, lease=True)
-    bench.drain().tick(9).append(2, (1, 1))
-    assert bench.reads == []
-    assert bench.tick().drain().reads == [ReadState(1, 0), ReadState(2, 0)]
+    sent = bench.take(ReadIndexRequest)
+    assert len(sent) == 2 and bench.tick(9).append(2, (1, 1)).take(ReadIndexRequest) == []
+    assert bench.tick().take(ReadIndexRequest) == sent and bench.reads == []
 
 
 def test_reads_that_refuse_the_lease_wait_for_a_round_although_it_is_valid() -> None:

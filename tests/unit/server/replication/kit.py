@@ -186,7 +186,7 @@ class Server:
         self.snapshots = Snapshotter(self.storage, LOGGER, self.timing, clock)
         self.metrics = Metrics()
         self.raft: RaftLoop = self.call(
-            RaftLoop, self.core, machine, writer, self.transport, self.snapshots, clock, LOGGER, TICK, ELECTION_TICKS,
+            RaftLoop, self.core, machine, writer, self.transport, self.snapshots, clock, LOGGER, TICK,
             applier, self.failures.append, self.metrics,
         )  # fmt: skip
         self.on_full = self.raft.set_disk_full

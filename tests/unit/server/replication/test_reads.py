@@ -7,6 +7,7 @@ import pytest
 from pyconsul.errors import NotLeaderError
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk
 from pyconsul.server.config import ELECTION_TICKS
+from pyconsul.server.read_rounds import WAIT_SECONDS_MAX
 from pyconsul.server.replication.ticks import LATE_TICKS_MAX
 from tests.unit.server.replication.kit import TICK, Cluster, Server, types
 
@@ -153,7 +154,7 @@ def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_shar
     assert reads == [[True]] * 4 and len(cluster.sent_by(follower, ReadIndexRequest)) == 3
 
 
-def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_fails_in_the_end(cluster: Cluster) -> None:
+def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_is_repeated(cluster: Cluster) -> None:
     _, follower, _ = cluster.start()
     cluster.hold(lambda message: type(message) is ReadIndexRequest)
     lost, later = follower.read(lease=True), follower.read(lease=True)
@@ -163,10 +164,10 @@ def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_fails_in_t
     cluster.tick(ELECTION_TICKS - 2)
     assert lost == []
     cluster.tick()
-    assert lost == [False]
+    assert lost == [True]
 
 
-def test_a_read_that_no_quorum_confirms_fails_after_an_election_timeout(cluster: Cluster) -> None:
+def test_a_read_that_no_quorum_confirms_fails_in_the_end(cluster: Cluster) -> None:
     """The followers reply, so the leader stays. But it cannot commit an entry of its term."""
     former, leader, third = cluster.start()
     cluster.hold(lambda message: type(message) is AppendRequest and message.entries)
@@ -176,9 +177,9 @@ def test_a_read_that_no_quorum_confirms_fails_after_an_election_timeout(cluster:
     third.disk.hold()
     cluster.release()
     outcomes = leader.read()
-    cluster.tick(ELECTION_TICKS)
+    cluster.tick(round(WAIT_SECONDS_MAX / TICK) - 1)
     assert outcomes == []
-    cluster.tick()
+    cluster.tick(2)
     assert outcomes == [False] and leader.raft.is_leader
 
 
