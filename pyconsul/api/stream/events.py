@@ -10,10 +10,20 @@ from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.codec.utf8 import to_text
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry, serialize_entry
+from pyconsul.net.http.response import EVENT_STREAM_HEAD, Response
 from pyconsul.state.catalog import spelling_of
 
 Item = KVEntry | Health | bytes
 """Bytes are the name of a deleted key."""
+
+MEDIA_TYPE = "text/event-stream"
+HEAD = EVENT_STREAM_HEAD + b"Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\n"
+"""The last one keeps nginx from buffering."""
+
+BOUNDARY = b"\n\n"
+"""Ends each event, and occurs nowhere else."""
+RETRY_MS = 1000
+"""How long a standard client waits before it reconnects."""
 
 HEARTBEAT = b": heartbeat\n\n"
 
@@ -34,8 +44,13 @@ def reset(reason: str) -> bytes:
     return b"event: reset\nid: 0\ndata: %b\n\n" % json.encode({"Reason": reason})
 
 
-def end(status: int, error: str) -> bytes:
-    return b"event: end\ndata: %b\n\n" % json.encode({"Status": status, "Error": error})
+def is_temporary(status: int) -> bool:
+    return status >= 500 or status == 429
+
+
+def end(error: Response) -> bytes:
+    retry = b"retry: %d\n" % RETRY_MS if is_temporary(error.status) else b""
+    return b"event: end\n%bdata: %b\n\n" % (retry, json.encode({"Status": error.status, "Error": to_text(error.body)}))
 
 
 class ServerSentEvents:

@@ -15,16 +15,13 @@ from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.net.http.response import EVENT_STREAM_HEAD, StreamedResponse
+from pyconsul.net.http.response import StreamedResponse
 from pyconsul.net.http.streaming import PIECE_BYTES
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.recent_changes import Selection
 
 HEARTBEAT_SECONDS = 10.0
 NAMES_MAX = 256
-
-HEAD = EVENT_STREAM_HEAD + b"Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\n"
-"""The last one keeps nginx from buffering."""
 
 INTERRUPTED = "the last snapshot was not complete"
 
@@ -72,8 +69,7 @@ class ChangeStream:
             if isinstance(ending, ResetError):
                 reset = events.reset(str(ending))
             elif ending is not None and not self._is_stopping:
-                response = error_response(ending)
-                yield events.end(response.status, response.body.decode())
+                yield events.end(error_response(ending))
                 return
 
     def stop(self) -> None:
@@ -137,13 +133,13 @@ async def stream(call: Call) -> StreamedResponse:
     if index and (index > store.state_index or (timeline and not store.timeline.includes(timeline, index))):
         await consensus.read(ReadMode.CONSISTENT)  # the previous server may have been ahead of this one
     changes = ChangeStream(call, index)
-    return StreamedResponse(head=HEAD, pieces=changes.pieces(), hurry=changes.stop)
+    return StreamedResponse(head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop)
 
 
 class StreamRead(Read):
     """A read whose response has no end."""
 
-    media_type = "text/event-stream"
+    media_type = events.MEDIA_TYPE
     own_parameters = MappingProxyType(
         {
             "kv": (TEXTS, "A prefix of keys; empty for all keys"),

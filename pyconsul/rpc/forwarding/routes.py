@@ -17,6 +17,7 @@ from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import EVENT_STREAM_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.rpc.forwarding.client_side import ClientRpc
+from pyconsul.rpc.forwarding.event_relay import EventRelay, asks_for_events
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
 from pyconsul.rpc.forwarding.request_settings import SETTINGS_HEADER, RequestSettings
 from pyconsul.rpc.forwarding.response_body import ResponseBody
@@ -25,18 +26,22 @@ from pyconsul.rpc.forwarding.response_body import ResponseBody
 class ForwardedResponse(Deferred):
     """The response to a forwarded request."""
 
-    __slots__ = ("_exchange", "_sends_body")
+    __slots__ = ("_exchange", "_relay", "_sends_body")
 
     def __init__(self, rpc: ClientRpc, node: str, request: Request) -> None:
         super().__init__()
         self._sends_body = request.method != b"HEAD"
-        body, headers = request.body, request.headers
+        relay = self._relay = EventRelay(request) if asks_for_events(request) else None
+        body, headers = request.body, (relay or request).headers
         if request.method not in READ_METHODS:
             headers = {**headers, CLIENT_HEADER: request.peer.encode()}
         self._exchange = rpc.http(
             node, request.method, request.target, headers, body, request.announced, self._on_response,
             request.stream if body is not None else None,
         )  # fmt: skip
+
+    def resolve(self, response: Response) -> None:
+        super().resolve(response if self._relay is None else self._relay.relayed(response))
 
     def cancel(self) -> None:
         self._exchange.cancel()
@@ -78,6 +83,7 @@ class ForwardedEndpoint(Endpoint):
     def __init__(self, endpoint: Endpoint, forward: Forward) -> None:
         super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
         self.error_head = endpoint.error_head
+        self.media_type = endpoint.media_type
         self.body = endpoint.body
         self.parameters = endpoint.parameters
         self.bounds_staleness = False

@@ -1,0 +1,49 @@
+"""A client agent tells the reader of ``/v1/stream`` of an outage in a way that a standard SSE client survives."""
+
+import pytest
+
+from pyconsul.errors import RpcError
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import StreamedResponse, text_response
+from pyconsul.rpc.forwarding.event_relay import EventRelay
+
+LOST = b'event: end\nretry: 1000\ndata: {"Status":500,"Error":"rpc error making call: EOF"}\n\n'
+
+
+def relay(headers=()):
+    return EventRelay(Request(b"GET", b"/v1/stream?kv=", dict(headers)))
+
+
+def lost_after(*pieces):
+    async def body():
+        for piece in pieces:
+            yield piece
+        raise RpcError("EOF", sent=True)
+
+    return relay().relayed(StreamedResponse(pieces=body())).pieces
+
+
+@pytest.mark.parametrize("pieces", [(), (b"id: 1\n\n",), (b"id: 1\n", b"\n")])
+async def test_a_server_that_is_lost_between_events_gives_end(pieces):
+    assert [piece async for piece in lost_after(*pieces)] == [*pieces, LOST]
+
+
+@pytest.mark.parametrize("last", [b"data: {", b"data: {}\n"])
+async def test_a_server_that_is_lost_within_an_event_breaks_the_response(last):
+    with pytest.raises(RpcError):
+        _ = [piece async for piece in lost_after(b"id: 1\n\n", last)]
+
+
+def test_a_temporary_failure_is_a_200_that_keeps_the_last_id():
+    response = relay({b"last-event-id": b"7"}).relayed(text_response(500, "rpc error making call: EOF"))
+    assert (response.status, response.body) == (200, b"id: 7\n" + LOST)
+    assert response.head.startswith(b"Content-Type: text/event-stream\r\n")
+
+
+@pytest.mark.parametrize(("status", "agent"), [(400, b"curl"), (403, b"curl"), (404, b"curl"), (500, b"pyconsul")])
+def test_lasting_failures_and_our_own_clients_keep_the_status(status, agent):
+    assert relay({b"user-agent": agent}).relayed(text_response(status, "no")).status == status
+
+
+def test_the_server_is_asked_for_the_status():
+    assert relay({b"user-agent": b"curl"}).headers == {b"user-agent": b"pyconsul"}
