@@ -14,6 +14,7 @@ from pyconsul.codec.fields import (
     Kind,
 )
 from pyconsul.model.common import INDEXES
+from pyconsul.model.server_health import Problem
 
 _DURATION_TEXT = DURATION._replace(read=lambda value: format_duration(DURATION.read(value)), serialize=None)
 """Stored in Go's notation."""
@@ -70,10 +71,16 @@ class AutopilotServer(msgspec.Struct, array_like=True, frozen=True):
     release: str = ""
 
 
-class AutopilotState(msgspec.Struct, array_like=True, frozen=True):
+class PlainAutopilotState(msgspec.Struct, array_like=True, frozen=True):
     """``servers`` in the order of the Raft configuration. ``failure_tolerance``: how many voters may fail from now on
-    without the cluster losing its majority."""
+    without the cluster losing its majority. Servers before format 5 exchange only this much."""
 
     healthy: bool
     failure_tolerance: int
     servers: list[AutopilotServer]
+
+
+class AutopilotState(PlainAutopilotState, frozen=True):
+    """``problems``: what the sick servers report, by their IDs, the cause first."""
+
+    problems: dict[str, list[Problem]] = {}

@@ -31,11 +31,12 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.timeline_duties import finish_recovery
 from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
+from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.failures import describe
-from pyconsul.server.replication.full_disk import FullDisk
 from pyconsul.server.replication.history_pager import HistoryPager
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.replication.sick_disk import SickDisk
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.replication.startup import open_stored
 from pyconsul.server.replication.withheld_votes import WithheldVotes
@@ -94,7 +95,8 @@ class ConsensusServer:
         self._writer: DiskWriter
         self._local_ca: CertificateAuthority
         self._expiry: Expiry
-        self._full_disk: FullDisk
+        self._peer_health: PeerHealth
+        self._sick_disk: SickDisk
         self._kept_own_data = False
         self._tasks = Tasks(lambda error: self.raft.fail(error))
 
@@ -110,7 +112,7 @@ class ConsensusServer:
         self._storage = storage
         self._writer = DiskWriter(
             storage, asyncio.get_running_loop(), core.stored, lambda error: self.raft.fail(error),
-            lambda full: self._full_disk.changed(full),
+            lambda full: self._sick_disk.set_full(full),
         )  # fmt: skip
         self.snapshots = Snapshotter(storage, self._raft_logger, config.raft, clock)
         transport = self.connections.create_raft_transport(
@@ -120,7 +122,6 @@ class ConsensusServer:
             core, machine, self._writer, transport, self.snapshots, clock, self._raft_logger, config.tick_seconds,
             applier, self._failed, metrics=self.metrics,
         )  # fmt: skip
-        self._full_disk = FullDisk(raft, pool, config.data_dir, self._tasks, self._raft_logger)
         self._expiry = Expiry(
             clock, logger, lambda: raft.machine.store, lambda command, done: self.consensus.submit_here(command, done),
             config.session_ttl_min_seconds,
@@ -129,6 +130,8 @@ class ConsensusServer:
         self.consensus = consensus = Consensus(
             raft, self.health, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
         )
+        self._peer_health = peers = PeerHealth(raft, self.health, pool, consensus.format_gate.format_of, clock, logger)
+        self._sick_disk = SickDisk(raft, self.health, peers, config.data_dir, clock, self._tasks, self._raft_logger)
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (
             CertificateAuthority(*ca_arguments)
@@ -139,8 +142,8 @@ class ConsensusServer:
         self.ca = ForwardingCa(consensus, self._local_ca)
         self.bootstrap = Bootstrapper(config, raft, consensus, pool, lambda: self.membership, self._tasks, logger)
         self.duties = LeaderDuties(
-            config, consensus, self._expiry, self._local_ca, self.bootstrap, lambda: self.membership, clock,
-            self._tasks, logger,
+            config, consensus, self._expiry, self._local_ca, self.bootstrap, lambda: self.membership, peers.problems,
+            clock, self._tasks, logger,
         )  # fmt: skip
         if primary is not None:
             self.duties.replication = SecondaryReplication(
@@ -150,7 +153,7 @@ class ConsensusServer:
         self.verifier = await self._open_verifier(logger.getChild("verification"))
         self.operators = Operators(
             consensus, raft, clock, self.duties.autopilot_state, config.data_dir, self.duties.replication_status,
-            self.verifier,
+            self.verifier, peers.successor,
         )  # fmt: skip
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
@@ -159,7 +162,7 @@ class ConsensusServer:
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
         files = QuarantineFiles(self._storage.path, self._storage.files)
         repair = Repair(self.raft, self.snapshots, files, self.connections.pool, self._clock, self._tasks, logger)
-        repair.on_service = self._service_changed
+        repair.on_service, repair.healthy_voters = self._service_changed, self._peer_health.healthy_voters
         await repair.open()
         return Verifier(self.consensus, repair, self.config.raft_verification, self._clock, logger)
 
@@ -168,7 +171,7 @@ class ConsensusServer:
         core, connections = self.raft.core, self.connections
         founds = await self.bootstrap.should_bootstrap_alone(discover)
         handlers = ConsensusHandlers(self.consensus, self._expiry)
-        for part in (handlers, self.operators, self.verifier, self.ca, self._full_disk):
+        for part in (handlers, self.operators, self.verifier, self.ca, self._peer_health):
             part.register(connections.rpc)
         await connections.listen()
         self._writer.start()
@@ -184,6 +187,7 @@ class ConsensusServer:
         self.raft.start()
         self._tasks.start(self._tick_loop())
         self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
+        self._tasks.supervise("health reports", self._peer_health.watch, self._logger)
         self._tasks.supervise("timeline", lambda: finish_recovery(self.consensus, self._logger), self._logger)
 
     def configure(self, config: ServerConfig) -> None:
@@ -196,7 +200,7 @@ class ConsensusServer:
 
     async def prepare_leave(self) -> None:
         """Transfers leadership to another server, if one can take it."""
-        await leaving.transfer_leadership(self.raft, self._clock, self._logger)
+        await leaving.transfer_leadership(self.raft, self._peer_health.successor(), self._clock, self._logger)
 
     async def refuse_requests(self) -> None:
         """The last voter steps down after leaving, so that clients fail over. It then serves only stale reads."""

@@ -15,14 +15,14 @@ REMOVED_SECONDS_MAX = 5.0
 POLL_SECONDS = 0.02
 
 
-async def transfer_leadership(raft: RaftLoop, clock: Clock, logger: logging.Logger) -> None:
-    """Transfers leadership, if this server is the leader and another can take over."""
+async def transfer_leadership(raft: RaftLoop, to: str | None, clock: Clock, logger: logging.Logger) -> None:
+    """Transfers leadership, if this server is the leader and another can take over. ``to``: None for any."""
     core = raft.core
     if not raft.is_leader or len(core.voters) < 2:
         return
     logger.info("transferring leadership to another server")
     try:
-        core.transfer_leadership(None)
+        core.transfer_leadership(to)
     except PyconsulError as error:  # the others elect a leader after we are gone
         logger.warning("no other server can take over leadership", extra=pairs(error=error))
         return

@@ -9,7 +9,7 @@ from typing import cast
 
 from pyconsul.errors import CallerError, LeadershipLostError, NotLeaderError, RetryError
 from pyconsul.model.acl import Token
-from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.verification import Verification
 from pyconsul.net.rpc import Reply, RpcServer
@@ -36,7 +36,7 @@ POLL_SECONDS = 0.01
 
 class Operators:
     """Implements OperatorApi (server/backend.py). ``state()`` returns autopilot's state, None unless this server is the
-    leader. ``replication()`` returns the status of ACL replication.
+    leader. ``replication()`` returns the status of ACL replication. ``successor()``: see server/peer_health.py.
     """
 
     def __init__(
@@ -48,6 +48,7 @@ class Operators:
         data_dir: Path,
         replication: Callable[[], ReplicationStatus | None],
         verifier: Verifier,
+        successor: Callable[[], str | None],
     ) -> None:
         self._consensus = consensus
         self._raft = raft
@@ -55,6 +56,7 @@ class Operators:
         self._state = state
         self._replication = replication
         self._verifier = verifier
+        self._successor = successor
         self._reset_file = TextFile(data_dir / RESET_FILE)
         self._replies = ReplyTasks()
         self.stop = self._replies.stop
@@ -65,7 +67,13 @@ class Operators:
         async def here() -> AutopilotState | None:
             return self._state()
 
-        return await self._consensus.at_leader(rpc_methods.AUTOPILOT_STATE, None, here)
+        formats, leader_id = self._consensus.format_gate, self._raft.core.leader_id
+        if (formats.format_of(leader_id) if leader_id else formats.oldest()) >= rpc_methods.AUTOPILOT_STATE.since:
+            return await self._consensus.at_leader(rpc_methods.AUTOPILOT_STATE, None, here)
+        state = await self._consensus.at_leader(rpc_methods.PLAIN_AUTOPILOT_STATE, None, here)
+        if state is None or isinstance(state, AutopilotState):
+            return state
+        return AutopilotState(state.healthy, state.failure_tolerance, state.servers)
 
     async def remove_peer(self, id_: str | None, address: str) -> None:
         request = RemovePeerRequest(id_, address)
@@ -96,6 +104,7 @@ class Operators:
 
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.AUTOPILOT_STATE, self._on_state)
+        server.register(rpc_methods.PLAIN_AUTOPILOT_STATE, self._on_plain_state)
         server.register(rpc_methods.REMOVE_PEER, self._on_remove)
         server.register(rpc_methods.TRANSFER_LEADER, self._on_transfer)
         server.register(rpc_methods.BOOTSTRAP_ACL, self._on_bootstrap)
@@ -103,6 +112,11 @@ class Operators:
 
     def _on_state(self, argument: None, reply: Reply) -> None:
         send_reply(reply, self._state() if self._consensus.is_leader else NotLeaderError())
+
+    def _on_plain_state(self, argument: None, reply: Reply) -> None:
+        state = self._state()
+        plain = state and PlainAutopilotState(state.healthy, state.failure_tolerance, state.servers)
+        send_reply(reply, plain if self._consensus.is_leader else NotLeaderError())
 
     def _on_replication(self, argument: None, reply: Reply) -> None:
         send_reply(reply, self._replication() if self._consensus.is_leader else NotLeaderError())
@@ -181,7 +195,7 @@ class Operators:
         if to and all(each.id != to for each in core.configuration.servers):
             raise CallerError(f"Could not find address for server id {to}", 500)
         try:
-            core.transfer_leadership(to or None)
+            core.transfer_leadership(to or self._successor())
         except CallerError as error:
             raise CallerError(str(error), 500) from error
         self._raft.wake()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.errors import PyconsulError
+from pyconsul.model import server_health
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server import rpc_methods
 
@@ -25,6 +26,9 @@ NOT_A_PEER = "This server is not in the Raft configuration."
 RESTORING = "This server is restoring a snapshot from the leader."
 BEHIND = "This server is catching up with the leader."
 DISK_FULL = "This server's disk is full."
+DISK_STALLED = "This server's disk is stalled: writes to the log take seconds."
+APPLIES_SLOWLY = "It has committed entries left to apply."
+RECEIVES_SLOWLY = "The leader's messages reach it late, or did so moments ago."
 LEADER_DISK_FULL = "The leader's disk is full."
 STALLED = "Writes are not committed: the servers' disks may be full or stalled."
 NO_QUORUM = "No quorum confirms that this server is still the leader."
@@ -47,18 +51,29 @@ async def why_not_ready(server: ConsensusServer, node: str) -> str:
 
 
 def _known_reason(server: ConsensusServer) -> str:
+    """A leader with a stalled disk is ready while writes are committed. So slow disks leave one server ready."""
     raft, core = server.raft, server.raft.core
-    if raft.out_of_service:
-        return f"Out of service: {raft.out_of_service}."
+    reads, storage = server.health.reads, server.health.storage
+    if reads is not None and reads.kind == server_health.OUT_OF_SERVICE:
+        return f"Out of service: {reads.reason}."
     if not server.consensus.leader_address():
         return NO_LEADER
-    if raft.disk_full:
+    if storage is not None and storage.kind == server_health.DISK_FULL:
         return DISK_FULL
     if server.snapshots.installing:
         return RESTORING
     if all(each.id != core.id for each in core.configuration.servers):
         return NOT_A_PEER
-    return STALLED if raft.uncommitted_seconds >= STALLED_SECONDS else ""
+    if raft.uncommitted_seconds >= STALLED_SECONDS:
+        return STALLED
+    if storage is not None and not raft.is_leader:
+        return DISK_STALLED
+    return _behind(server) if reads is not None else ""
+
+
+def _behind(server: ConsensusServer) -> str:
+    core = server.raft.core
+    return f"{BEHIND} {APPLIES_SLOWLY if core.applied_index < core.commit_index else RECEIVES_SLOWLY}"
 
 
 async def _ask_leader(server: ConsensusServer) -> str:
@@ -76,9 +91,10 @@ async def _ask_leader(server: ConsensusServer) -> str:
 
 
 def _unconfirmed(server: ConsensusServer) -> str:
+    """The health state takes a while to change. A server that has just started must not seem ready meanwhile."""
     raft = server.raft
     if raft.core.applied_index < raft.core.commit_index or raft.reads.are_behind:
-        return BEHIND
+        return "" if raft.leads_and_caught_up else _behind(server)  # that leader is merely busy
     return NO_QUORUM if raft.is_leader else UNCONFIRMED
 
 

@@ -21,7 +21,7 @@ from pyconsul.errors import (
 )
 from pyconsul.formats import FIFTH, FIRST, SECOND, THIRD
 from pyconsul.model.acl import Token
-from pyconsul.model.autopilot import AutopilotState
+from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
 from pyconsul.model.ca import Certificate
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.server_health import HealthReport
@@ -57,7 +57,8 @@ RaftRow = tuple[str, str, str, bool, str, bool, int]
 RAFT_CONFIGURATION = Method[None, tuple[list[RaftRow], int]]("operator.raft-configuration", FIRST)
 """Result: the peers, and the index, as ConsensusApi.raft_configuration returns them."""
 
-AUTOPILOT_STATE = Method[None, AutopilotState | None]("operator.autopilot-state", FIRST)
+AUTOPILOT_STATE = Method[None, AutopilotState | None]("operator.autopilot-problems", FIFTH)
+PLAIN_AUTOPILOT_STATE = Method[None, PlainAutopilotState | None]("operator.autopilot-state", FIRST)
 
 REMOVE_PEER = Method[RemovePeerRequest, None]("operator.remove-peer", FIRST)
 """The reply comes when the change is committed."""

@@ -14,7 +14,7 @@ from pyconsul.codec.fields import Reader
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError, CallerError, DecodeError
-from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer
+from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer, AutopilotState
 from pyconsul.model.verification import Verification
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
@@ -67,7 +67,7 @@ async def remove_peer(call: Call) -> Response:
 
 
 async def transfer_leader(call: Call) -> Response:
-    """Transfers leadership to the server ``id``, or to the most up-to-date one."""
+    """Transfers leadership to the server ``id``, or to the most up-to-date healthy one."""
     await call.api.backend.operators.transfer_leadership(call.query.get("id"))
     return json_response({"Success": True})
 
@@ -140,7 +140,7 @@ async def autopilot_health(call: Call) -> Response:
     health = {
         "Healthy": state.healthy,
         "FailureTolerance": state.failure_tolerance,
-        "Servers": [_health_fields(server) for server in state.servers],
+        "Servers": [_health_fields(server) | _problem_fields(state, server) for server in state.servers],
     }
     return json_response(health, 200 if state.healthy else 429)
 
@@ -156,11 +156,20 @@ async def autopilot_state(call: Call) -> Response:
             "Healthy": state.healthy,
             "FailureTolerance": state.failure_tolerance,
             "OptimisticFailureTolerance": state.failure_tolerance,
-            "Servers": {server.id: _state_fields(server) for server in state.servers},
+            "Servers": {server.id: _state_fields(server) | _problem_fields(state, server) for server in state.servers},
             "Leader": leader[0] if leader else "",
             "Voters": [*(server.id for server in state.servers if server.leader and server.voter), *others],
         }
     )
+
+
+def _problem_fields(state: AutopilotState, server: AutopilotServer) -> dict[str, Any]:
+    """Nothing for a server without problems, whose fields are thus those of Consul."""
+    problems = [
+        {"Kind": each.kind, "Reason": each.reason, "Since": format_time(each.since_ns // SECOND * SECOND)}
+        for each in state.problems.get(server.id, ())
+    ]
+    return {"Problems": problems} if problems else {}
 
 
 def _health_fields(server: AutopilotServer) -> dict[str, Any]:

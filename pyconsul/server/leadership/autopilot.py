@@ -1,8 +1,8 @@
 """Autopilot's decisions: which servers are healthy, which are promoted to voters, which are removed. No IO.
 
 A server is healthy if it is alive in gossip, its last contact with the leader is recent, its last entry is from the
-leader's term, and its log is at most ``max_trailing_logs`` entries behind. A new server is promoted after it was
-healthy for the stabilization time (docs/reference/operator.md, "Autopilot").
+leader's term, its log is at most ``max_trailing_logs`` entries behind, and it reports no problem (server/health.py).
+A new server is promoted after it was healthy for the stabilization time (docs/reference/operator.md, "Autopilot").
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import DecodeError
 from pyconsul.gossip import member
 from pyconsul.model.autopilot import DEFAULTS, AutopilotServer, AutopilotState
+from pyconsul.model.server_health import Problem
 
 ALIVE, LEFT, FAILED, NONE = "alive", "left", "failed", "none"
 _STATUS_NAMES = {member.ALIVE: ALIVE, member.LEAVING: LEFT, member.LEFT: LEFT, member.FAILED: FAILED}
@@ -63,13 +64,17 @@ class Autopilot:
         self._since: dict[str, tuple[bool, int, int]] = {}  # id -> healthy, and monotonic and wall time of the change
         self._dead: set[str] = set()
 
-    def update(self, now_ns: int, wall_ns: int, samples: Sequence[AutopilotServer], policy: Policy) -> AutopilotState:
-        """Computes the health of all servers from the leader's current view of them."""
+    def update(
+        self, now_ns: int, wall_ns: int, samples: Sequence[AutopilotServer], policy: Policy,
+        problems: dict[str, list[Problem]] | None = None,
+    ) -> AutopilotState:  # fmt: skip
+        """Computes the health of all servers from the leader's current view of them, and their ``problems`` by ID."""
+        problems = problems or {}
         leader = next((sample for sample in samples if sample.leader), None)
         servers = []
         since = {}
         for sample in samples:
-            healthy = leader is not None and _is_healthy(sample, leader, policy)
+            healthy = leader is not None and sample.id not in problems and _is_healthy(sample, leader, policy)
             known = self._since.get(sample.id)
             changed = known if known is not None and known[0] == healthy else (healthy, now_ns, wall_ns)
             since[sample.id] = changed
@@ -77,7 +82,7 @@ class Autopilot:
         self._since = since
         voters = [server for server in servers if server.voter]
         tolerance = sum(1 for server in voters if server.healthy) - (len(voters) // 2 + 1)
-        self.state = AutopilotState(all(server.healthy for server in servers), max(0, tolerance), servers)
+        self.state = AutopilotState(all(server.healthy for server in servers), max(0, tolerance), servers, problems)
         return self.state
 
     def promotions(self, now_ns: int, policy: Policy) -> list[str]:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.model.autopilot import AutopilotServer, AutopilotState
+from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddVoter, RemoveServer
 from pyconsul.server.config import HEARTBEAT_TICKS
 from pyconsul.server.leadership.autopilot import NONE, Autopilot, Policy, policy_of, status_name
@@ -39,6 +40,7 @@ class AutopilotRunner:
         tick_seconds: float,
         membership: Callable[[], Membership | None],
         format_of: Callable[[str], int],
+        problems: Callable[[], dict[str, list[Problem]]],
     ) -> None:
         self._raft = raft
         self._clock = clock
@@ -46,6 +48,7 @@ class AutopilotRunner:
         self._tick_seconds = tick_seconds
         self._membership = membership
         self._format_of = format_of
+        self._problems = problems
         now = clock.monotonic()
         self._autopilot = Autopilot(int(now * SECOND))
         self._cleanup_at = now + CLEANUP_SECONDS
@@ -69,7 +72,8 @@ class AutopilotRunner:
         now = self._clock.monotonic()
         policy = self.policy()
         before = self.state
-        state = self._autopilot.update(int(now * SECOND), int(self._clock.wall() * SECOND), self._samples(), policy)
+        wall_ns = int(self._clock.wall() * SECOND)
+        state = self._autopilot.update(int(now * SECOND), wall_ns, self._samples(), policy, self._problems())
         self._log_health_changes(before, state)
         self._promote(int(now * SECOND), policy)
         replaced = self._has_replacement(state)
@@ -116,16 +120,19 @@ class AutopilotRunner:
         return samples
 
     def _log_health_changes(self, before: AutopilotState | None, state: AutopilotState) -> None:
-        old = {server.id: server.healthy for server in before.servers} if before is not None else {}
+        old = {server.id: (server.healthy, _reason(before, server)) for server in before.servers} if before else {}
         for server in state.servers:
-            if old.get(server.id, True) != server.healthy:
-                self._logger.info(
+            reason = _reason(state, server)
+            if old.get(server.id, (True, "")) != (server.healthy, reason):
+                self._logger.log(
+                    logging.WARNING if reason else logging.INFO,
                     "server is healthy again" if server.healthy else "server is not healthy",
                     extra=pairs(
                         id=server.id,
                         name=server.name,
                         status=server.node_status,
                         trails_by=max(0, self._raft.core.last_index - server.last_index),
+                        **({"reason": reason} if reason else {}),
                     ),
                 )
 
@@ -163,3 +170,7 @@ class AutopilotRunner:
         # Reconciliation removes it from Raft and the catalog, as after any leave.
         self._logger.info("attempting removal of failed server", extra=pairs(id=server.id, name=server.name))
         await membership.force_leave(server.name)
+
+
+def _reason(state: AutopilotState, server: AutopilotServer) -> str:
+    return "; ".join(problem.reason for problem in state.problems.get(server.id, ()))

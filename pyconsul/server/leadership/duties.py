@@ -12,6 +12,7 @@ from functools import partial
 from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.replication import ReplicationStatus
+from pyconsul.model.server_health import Problem
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.config import ServerConfig
@@ -46,6 +47,7 @@ class LeaderDuties:
         ca: CertificateAuthority,
         bootstrap: Bootstrapper,
         membership: Callable[[], Membership | None],
+        problems: Callable[[], dict[str, list[Problem]]],
         clock: Clock,
         tasks: Tasks,
         logger: logging.Logger,
@@ -56,6 +58,7 @@ class LeaderDuties:
         self._ca = ca
         self._bootstrap = bootstrap
         self._membership = membership
+        self._problems = problems
         self._clock = clock
         self._tasks = tasks
         self._logger = logger
@@ -117,7 +120,7 @@ class LeaderDuties:
         consensus.held_requests.wake()  # lock requests were held until now
         self._loop = LeaderLoop(
             config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._bootstrap.may_join,
-            consensus.format_gate.format_of, since,
+            consensus.format_gate.format_of, self._problems, since,
         )  # fmt: skip
         secondary = self._started_as = self.secondary
         keeps = keeps_own_data(config, consensus.store)

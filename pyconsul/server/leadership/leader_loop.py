@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pyconsul.errors import InvariantError, PyconsulError, RetryError
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.autopilot import DEFAULTS
+from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddNonVoter, AddVoter
 from pyconsul.raft.config import RemoveServer as RemovePeer
 from pyconsul.server.config import ServerConfig
@@ -63,12 +64,14 @@ class LeaderLoop:
         write: Callable[[Command[bool]], Awaitable[bool]],
         may_join: Callable[[ServerInfo], Awaitable[bool]],
         format_of: Callable[[str], int],
+        problems: Callable[[], dict[str, list[Problem]]],
         since: float | None = None,
     ) -> None:
         """``may_join``: whether a server may be added to the Raft configuration. ``format_of``: the data format of a
-        server there, by its ID. ``since``: when this server became the leader, unless it is now."""
+        server there, by its ID. ``problems``: those of the sick servers.
+        ``since``: when this server became the leader, unless it is now."""
         self.autopilot = AutopilotRunner(
-            raft, clock, logger.getChild("autopilot"), config.tick_seconds, membership, format_of
+            raft, clock, logger.getChild("autopilot"), config.tick_seconds, membership, format_of, problems
         )  # fmt: skip
         self._config = config
         self._raft = raft

@@ -15,6 +15,7 @@ from pathlib import Path
 from pyconsul.errors import PeerError, PyconsulError, RetryError, StorageError
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import SnapshotMeta
+from pyconsul.raft.progress import Progress
 from pyconsul.server.replication.failures import describe
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshotter import Snapshotter
@@ -49,6 +50,7 @@ class Repair:
         self.error = ""
         self.count = 0
         self.on_service: Callable[[], None] = lambda: None
+        self.healthy_voters: Callable[[], list[Progress]] = list
         self.on_done: Callable[[], None] = lambda: None
         self._raft = raft
         self._snapshots = snapshots
@@ -116,7 +118,8 @@ class Repair:
             for peer in core.progress().values()
             if peer.id in core.voters and core.ticks - peer.last_contact < core.config.election_ticks
         ]
-        if successors := [each for each in in_contact if each in self._majority] or in_contact:
+        agreeing = [each for each in in_contact if each in self._majority] or in_contact
+        if successors := [peer.id for peer in self.healthy_voters() if peer.id in agreeing] or agreeing:
             core.transfer_leadership(successors[core.random.randrange(len(successors))])
             self._raft.wake()
 

@@ -7,6 +7,7 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.model.autopilot import DEFAULTS, AutopilotServer
+from pyconsul.model.server_health import DISK_STALLED, Problem
 from pyconsul.server.leadership.autopilot import (
     FAILED,
     LEFT,
@@ -61,6 +62,19 @@ class TestHealth:
         state = Autopilot(0).update(0, WALL, [LEADER, follower("b", **change), follower("c")], POLICY)
         assert (state.healthy, state.failure_tolerance) == (False, 0)
         assert [server.healthy for server in state.servers] == [True, False, True]
+
+    @pytest.mark.parametrize("sick", ["a", "b"])
+    def test_a_server_with_a_problem_does_not_count_and_is_not_removed(self, sick: str) -> None:
+        autopilot, problems = Autopilot(0), {sick: [Problem(DISK_STALLED, "slow", WALL)]}
+        state = autopilot.update(0, WALL, [LEADER, follower("b"), follower("c")], POLICY, problems)
+        assert (state.healthy, state.failure_tolerance, state.problems) == (False, 0, problems)
+        assert [server.id for server in state.servers if not server.healthy] == [sick]
+        assert autopilot.removals(POLICY, unknown_are_gone=True, at_once=True) == []
+
+    def test_a_newcomer_with_a_problem_is_not_promoted(self) -> None:
+        autopilot, problems = Autopilot(0), {"b": [Problem(DISK_STALLED, "slow", WALL)]}
+        autopilot.update(0, WALL, [LEADER, newcomer("b"), newcomer("c")], POLICY, problems)
+        assert autopilot.promotions(0, POLICY) == ["c"]
 
     def test_just_within_the_limits_is_healthy(self) -> None:
         edge = follower("b", last_contact_ns=SECOND // 5, last_index=750)

@@ -30,13 +30,13 @@ async def test_a_duty_is_not_retried() -> None:
 
 
 async def test_reconciliation_ends(raft: Mock) -> None:
-    loop = LeaderLoop(Mock(), raft, SystemClock(), LOG, Mock(), AsyncMock(), AsyncMock(), Mock(), None)
+    loop = LeaderLoop(Mock(), raft, SystemClock(), LOG, Mock(), AsyncMock(), AsyncMock(), Mock(), dict)
     with pytest.raises(InvariantError):
         await loop._act(RemoveServer("s2"), "")
 
 
 async def test_autopilot_ends_in_a_promotion_and_in_a_removal(raft: Mock) -> None:
-    runner = AutopilotRunner(raft, SystemClock(), LOG, 0.1, Mock(), Mock())
+    runner = AutopilotRunner(raft, SystemClock(), LOG, 0.1, Mock(), Mock(), dict)
     runner._autopilot = Mock(promotions=lambda *_: ["s2"])
     with pytest.raises(InvariantError):
         runner._promote(0, Mock())

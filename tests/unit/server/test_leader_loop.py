@@ -59,6 +59,7 @@ async def leading(
         write,
         may_join,
         lambda id_: FORMAT,
+        dict,
         since,
     )
     running = asyncio.create_task(loop.run())

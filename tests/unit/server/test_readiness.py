@@ -40,6 +40,7 @@ async def test_reasons(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Non
         await reports(other, "")
     with monkeypatch.context() as patch:
         patch.setattr(leader.raft, "disk_full", True)
+        patch.setattr(leader._sick_disk, "_transfer", lambda *arguments: None)
         await reports(follower, readiness.LEADER_DISK_FULL)
     with monkeypatch.context() as patch:
         patch.setattr(follower.snapshots, "installing", True)
@@ -47,7 +48,7 @@ async def test_reasons(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Non
     with monkeypatch.context() as patch:
         patch.setattr(follower.raft, "_apply", lambda: None)
         await leader.consensus.write(KVSet(b"a", b"", 0))
-        await reports(follower, readiness.BEHIND)
+        await reports(follower, f"{readiness.BEHIND} {readiness.APPLIES_SLOWLY}")
     await leader.consensus.write(KVSet(b"b", b"", 0))
     await reports(follower, "")
 

@@ -1,54 +1,20 @@
-"""A leader with a full disk transfers leadership, but only if a quorum has the space to elect its successor."""
+"""A leader with a full or stalled disk transfers leadership, but only if a healthy quorum can elect its successor."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections.abc import Callable
-from functools import partial
-from types import SimpleNamespace
-from typing import Any
 
-import msgspec
 import pytest
 
-from pyconsul.errors import OverloadedError, RpcError
+from pyconsul.errors import OverloadedError
 from pyconsul.raft.config import DemoteVoter
 from pyconsul.raft.messages import AppendRequest, TimeoutNow
-from pyconsul.server.replication.full_disk import CALL_SECONDS_MAX, FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS, FullDisk
-from pyconsul.system.tasks import Tasks
-from tests.unit.server.replication.kit import LOGGER, Cluster, Server, logged, types
-
-
-class Disks:
-    """Gives each server a FullDisk, and carries the queries between them.
-
-    ``asked``: the queried servers so far. ``delays``: the seconds after which a server's response arrives.
-    """
-
-    def __init__(self, cluster: Cluster) -> None:
-        self.asked: list[str] = []
-        self.delays: dict[str, float] = {}
-        self._cluster = cluster
-        self._handlers: dict[str, dict[Any, Callable[..., None]]] = {}
-        pool: Any = SimpleNamespace(client=lambda to: SimpleNamespace(invoke=partial(self._invoke, to)))
-        for server in cluster.servers.values():
-            full_disk = FullDisk(server.raft, pool, server.path.parent, Tasks(server.failures.append), LOGGER)
-            full_disk.register(SimpleNamespace(register=self._handlers.setdefault(server.id, {}).__setitem__))
-            server.on_full = full_disk.changed
-
-    async def _invoke(self, to: str, method: Any, argument: None, seconds: float) -> bool:
-        server_id = self._cluster.servers[to].id
-        self.asked.append(server_id)
-        replies = []
-        self._handlers[server_id][method](argument, lambda error, result: replies.append((error, result)))
-        delay = self.delays.get(server_id, 0.0)
-        await asyncio.sleep(min(delay, seconds))
-        if delay > seconds:
-            raise RpcError("no response", sent=True)
-        [(error, result)] = replies
-        assert error is None
-        return msgspec.msgpack.decode(result, type=bool)
+from pyconsul.server.health import RECOVERY_TICKS, STALLED_TICKS
+from pyconsul.server.peer_health import CALL_SECONDS_MAX
+from pyconsul.server.replication import sick_disk
+from pyconsul.server.replication.sick_disk import FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS
+from tests.unit.server.replication.health_kit import Disks
+from tests.unit.server.replication.kit import TICK, Cluster, Server, logged, types
 
 
 def report_full(*servers: Server, full: bool = True) -> None:
@@ -183,3 +149,95 @@ def test_a_full_disk_is_logged_as_an_error_with_its_effect_on_the_role(
     ]
     assert logged(caplog, "no space left") == [{"below": each.path.parent} for each in (follower, leader)]
     assert len(logged(caplog, "space on the device again")) == 1
+
+
+def test_servers_of_an_older_release_are_asked_for_their_disk_space(cluster: Cluster) -> None:
+    leader, full, successor, _, _ = cluster.start("abcde")
+    Disks(cluster, older="bcde")
+    report_full(full, leader)
+    assert successors(cluster) == [successor.id]
+
+
+def test_a_server_that_is_out_of_service_does_not_get_the_leadership(cluster: Cluster) -> None:
+    leader, quarantined, successor, _, _ = cluster.start("abcde")
+    Disks(cluster)
+    quarantined.call(quarantined.raft.take_out_of_service, "it differs")
+    cluster.tick()
+    report_full(leader)
+    assert successors(cluster) == [successor.id]
+
+
+def stall(cluster: Cluster, leader: Server, *others: Server) -> list[object]:
+    """Holds their disks until they count as stalled. Returns the outcome of the write that waits for them."""
+    for server in (leader, *others):
+        server.disk.hold()
+    outcome = leader.write(b"k")
+    cluster.tick(STALLED_TICKS)
+    return outcome
+
+
+def test_a_leader_with_a_hung_disk_transfers_leadership_and_says_why(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    leader, successor, _ = cluster.start()
+    Disks(cluster)
+    assert stall(cluster, leader) == [True]
+    assert successor.raft.is_leader and successor.write(b"later") == [True]
+    assert leader.core.leader_id == successor.id, "it can forward requests without its disk"
+    [line] = logged(caplog, "transferring leadership")
+    assert line["id"] == successor.id and "stalled" in line["reason"]
+
+
+@pytest.mark.parametrize("also_stalled", [1, 2])
+def test_leadership_stays_if_the_disks_of_a_quorum_stall(cluster: Cluster, also_stalled: int) -> None:
+    leader, *followers = cluster.start()
+    Disks(cluster)
+    stall(cluster, leader, *followers[:also_stalled])
+    cluster.wait(2 * RETRY_SECONDS)
+    assert successors(cluster) == [] and leader.raft.lease_is_valid
+
+
+def test_disks_that_stall_a_moment_later_than_that_of_the_leader_do_not_count_as_healthy(cluster: Cluster) -> None:
+    leader, *followers = cluster.start()
+    disks = Disks(cluster)
+    for server in (leader, *followers):
+        server.disk.hold()
+    cluster.hold(lambda message: type(message) is AppendRequest)
+    leader.write(b"k")
+    cluster.tick(4)
+    cluster.release()
+    cluster.tick(STALLED_TICKS - 4)
+    assert disks.asked and list(disks.peers[leader.id].problems()) == [leader.id]
+    assert successors(cluster) == []
+
+
+def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = (STALLED_TICKS + RECOVERY_TICKS) * TICK + 2
+    monkeypatch.setattr(sick_disk, "BACKOFF_SECONDS_MIN", first)
+    slow, other, _ = cluster.start()
+    Disks(cluster)
+    times = []
+    for _ in range(3):
+        stall(cluster, slow)
+        cluster.until(lambda: not slow.raft.is_leader or cluster.tick())
+        times.append(cluster.runtime.now)
+        slow.disk.release()
+        cluster.tick(RECOVERY_TICKS + 1)
+        other.call(other.core.transfer_leadership, slow.id)
+        cluster.until(lambda: slow.raft.leads_and_caught_up)
+    assert first <= times[1] - times[0] <= first + RETRY_SECONDS
+    assert 2 * first <= times[2] - times[1] <= 2 * first + RETRY_SECONDS
+
+
+def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: Cluster) -> None:
+    slow, other, _ = cluster.start()
+    Disks(cluster)
+    stall(cluster, slow)
+    slow.disk.release()
+    other.call(other.core.transfer_leadership, slow.id)
+    cluster.until(lambda: slow.raft.leads_and_caught_up)
+    report_full(slow)
+    cluster.wait(RETRY_SECONDS)
+    assert other.raft.is_leader

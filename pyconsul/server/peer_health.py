@@ -1,0 +1,105 @@
+"""What the leader knows of the health of all servers: its own, and the reports that it fetches from the others."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import PyconsulError
+from pyconsul.model.server_health import DISK_FULL, NO_LEADER, HealthReport, Problem
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.raft.messages import Server
+from pyconsul.raft.progress import Progress
+from pyconsul.server.backend import HealthApi
+from pyconsul.server.health import REASONS
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.rpc_methods import HAS_DISK_SPACE, SERVER_HEALTH, RpcPool
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+
+POLL_SECONDS = 1.0
+CALL_SECONDS_MAX = 1.0
+
+
+class PeerHealth:
+    """``format_of(id)``: the format that a server reads. An older release tells only whether its disk is full."""
+
+    def __init__(
+        self, raft: RaftLoop, own: HealthApi, pool: RpcPool, format_of: Callable[[str], int], clock: Clock,
+        logger: logging.Logger,
+    ) -> None:  # fmt: skip
+        self._raft = raft
+        self._own = own
+        self._pool = pool
+        self._format_of = format_of
+        self._clock = clock
+        self._logger = logger
+        self._reports: dict[str, HealthReport] = {}
+
+    def register(self, server: RpcServer) -> None:
+        server.register(HAS_DISK_SPACE, self._on_has_disk_space)
+
+    def _on_has_disk_space(self, argument: None, reply: Reply) -> None:
+        send_reply(reply, not self._raft.disk_full)
+
+    async def watch(self) -> None:
+        """Keeps the reports current while this server leads, until it is cancelled."""
+        while True:
+            await self.refresh()
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def refresh(self) -> set[str]:
+        """Asks the servers that are in contact, and returns the IDs of those that have replied.
+
+        One that replies to Raft but not to this keeps its last report: silence is no recovery.
+        """
+        in_contact = self._in_contact()
+        self._reports = {id_: report for id_, report in self._reports.items() if id_ in in_contact}
+        asked = [each for each in self._raft.core.configuration.servers if each.id in in_contact]
+        replied = await asyncio.gather(*map(self._ask, asked))
+        return {each.id for each, has_replied in zip(asked, replied, strict=True) if has_replied}
+
+    def problems(self) -> dict[str, list[Problem]]:
+        """Those of each sick server by its ID, the cause first.
+
+        That a server knows no leader is left out: the leader sees it sooner, as a lack of contact.
+        """
+        reports = {**self._reports, self._raft.core.id: self._own.report()}
+        found = {
+            id_: [each for each in (report.storage, report.reads) if each is not None and each.kind != NO_LEADER]
+            for id_, report in reports.items()
+        }
+        return {id_: problems for id_, problems in found.items() if problems}
+
+    def healthy_voters(self) -> list[Progress]:
+        """The other voters that are in contact and have reported no problem, those with the longest log first."""
+        sick, voters = self.problems(), self._raft.core.voters
+        healthy = [peer for peer in self._in_contact().values() if peer.id in voters and peer.id not in sick]
+        return sorted(healthy, key=lambda peer: (-peer.match, -peer.last_contact))
+
+    def successor(self) -> str | None:
+        """The best target for a transfer of leadership. None if no voter is healthy; then Raft chooses."""
+        return next((peer.id for peer in self.healthy_voters()), None)
+
+    def _in_contact(self) -> dict[str, Progress]:
+        core = self._raft.core
+        peers = core.progress()
+        return {id_: peer for id_, peer in peers.items() if core.ticks - peer.last_contact < core.config.election_ticks}
+
+    async def _ask(self, server: Server) -> bool:
+        client = self._pool.client(server.address)
+        try:
+            if self._format_of(server.id) >= SERVER_HEALTH.since:
+                self._reports[server.id] = await client.invoke(SERVER_HEALTH, None, CALL_SECONDS_MAX)
+            elif await client.invoke(HAS_DISK_SPACE, None, CALL_SECONDS_MAX):
+                self._reports.pop(server.id, None)
+            else:
+                full = Problem(DISK_FULL, REASONS[DISK_FULL], int(self._clock.wall() * SECOND))
+                self._reports.setdefault(server.id, HealthReport(storage=full))
+        except PyconsulError as error:
+            self._logger.debug("a server has not reported its health", extra=pairs(id=server.id, error=error))
+            return False
+        return True

@@ -1,0 +1,63 @@
+"""Adds to the servers of kit.py their health state, and what acts on it at the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+from pyconsul.errors import RpcError
+from pyconsul.formats import FORMAT
+from pyconsul.server.health import ServerHealth
+from pyconsul.server.peer_health import PeerHealth
+from pyconsul.server.replication.sick_disk import SickDisk
+from pyconsul.server.rpc_methods import SERVER_HEALTH
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.system.tasks import Tasks
+from tests.unit.server.replication.kit import LOGGER, Cluster, Server
+
+
+class Disks:
+    """Carries the queries between the servers. Those in ``older`` are of a release without health reports.
+
+    ``asked``: the queried servers so far. ``delays``: the seconds after which a server's response arrives.
+    """
+
+    def __init__(self, cluster: Cluster, older: str = "") -> None:
+        self.asked: list[str] = []
+        self.delays: dict[str, float] = {}
+        self.peers: dict[str, PeerHealth] = {}
+        self._cluster = cluster
+        self._older = set(older)
+        self._handlers: dict[str, dict[Any, Callable[..., None]]] = {}
+        for server in cluster.servers.values():
+            self._equip(server)
+
+    def _equip(self, server: Server) -> None:
+        raft, clock = server.raft, server.process
+        pool: Any = SimpleNamespace(client=lambda to: SimpleNamespace(invoke=partial(self._invoke, to)))
+        health = ServerHealth(raft, clock, LOGGER)
+        health.update()
+        raft.on_tick, raft.on_soft_state = health.tick, lambda soft: health.update()
+        peers = PeerHealth(raft, health, pool, lambda id_: FORMAT - (id_ in self._older), clock, LOGGER)
+        disk = SickDisk(raft, health, peers, server.path.parent, clock, Tasks(server.failures.append), LOGGER)
+        self.peers[server.id], server.on_full = peers, disk.set_full
+        handlers = self._handlers[server.id] = {}
+        peers.register(SimpleNamespace(register=handlers.__setitem__))
+        if server.id not in self._older:
+            handlers[SERVER_HEALTH] = lambda argument, reply: send_reply(reply, health.report())
+
+    async def _invoke(self, to: str, method: Any, argument: None, seconds: float) -> Any:
+        server_id = self._cluster.servers[to].id
+        self.asked.append(server_id)
+        replies = []
+        self._handlers[server_id][method](argument, lambda error, result: replies.append((error, result)))
+        delay = self.delays.get(server_id, 0.0)
+        await asyncio.sleep(min(delay, seconds))
+        if delay > seconds:
+            raise RpcError("no response", sent=True)
+        [(error, result)] = replies
+        assert error is None
+        return method.read_result(result)

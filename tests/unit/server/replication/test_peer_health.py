@@ -1,0 +1,77 @@
+"""What the leader knows of the health of the servers."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyconsul.model.server_health import DISK_FULL, OUT_OF_SERVICE
+from pyconsul.server.config import ELECTION_TICKS
+from pyconsul.server.peer_health import CALL_SECONDS_MAX, POLL_SECONDS, PeerHealth
+from tests.unit.server.replication.health_kit import Disks
+from tests.unit.server.replication.kit import Cluster, Server
+
+
+def watched(disks: Disks, server: Server) -> PeerHealth:
+    server.spawn(disks.peers[server.id].watch())
+    return disks.peers[server.id]
+
+
+def kinds(peers: PeerHealth) -> dict[str, list[str]]:
+    return {id_: [each.kind for each in problems] for id_, problems in peers.problems().items()}
+
+
+@pytest.mark.parametrize("older", ["", "b"])
+def test_a_problem_is_known_with_its_beginning_until_it_ends(cluster: Cluster, older: str) -> None:
+    leader, sick, healthy = cluster.start()
+    peers = watched(Disks(cluster, older), leader)
+    assert peers.problems() == {} and peers.successor() == sick.id
+    sick.call(sick.on_full, True)
+    cluster.wait(POLL_SECONDS)
+    problems = peers.problems()
+    assert kinds(peers) == {sick.id: [DISK_FULL]} and peers.successor() == healthy.id
+    cluster.wait(POLL_SECONDS)
+    assert peers.problems() == problems
+    sick.call(sick.on_full, False)
+    cluster.wait(POLL_SECONDS)
+    assert peers.problems() == {}
+
+
+def test_the_leader_lists_its_own_problems_with_the_cause_first(cluster: Cluster) -> None:
+    [leader] = cluster.start("a")
+    peers = Disks(cluster).peers[leader.id]
+    leader.call(leader.raft.take_out_of_service, "it differs")
+    leader.call(leader.on_full, True)
+    assert kinds(peers) == {leader.id: [DISK_FULL, OUT_OF_SERVICE]} and peers.successor() is None
+
+
+def test_a_silent_server_keeps_its_problem_and_does_not_delay_the_report_of_another(cluster: Cluster) -> None:
+    leader, silent, other = cluster.start()
+    disks = Disks(cluster)
+    silent.call(silent.on_full, True)
+    peers = watched(disks, leader)
+    disks.delays[silent.id] = 2 * CALL_SECONDS_MAX
+    other.call(other.on_full, True)
+    cluster.wait(POLL_SECONDS)
+    assert set(peers.problems()) == {silent.id, other.id}
+    cluster.wait(POLL_SECONDS + 2 * CALL_SECONDS_MAX)
+    assert set(peers.problems()) == {silent.id, other.id}
+
+
+def test_a_server_without_contact_is_not_asked_and_is_no_successor(cluster: Cluster) -> None:
+    leader, lost, other = cluster.start()
+    disks = Disks(cluster)
+    lost.call(lost.on_full, True)
+    peers = watched(disks, leader)
+    cluster.isolate(lost)
+    cluster.tick(ELECTION_TICKS)
+    disks.asked.clear()
+    cluster.wait(POLL_SECONDS)
+    assert (disks.asked, peers.problems(), peers.successor()) == ([other.id], {}, other.id)
+
+
+def test_a_follower_asks_nobody(cluster: Cluster) -> None:
+    _, follower, _ = cluster.start()
+    disks = Disks(cluster)
+    watched(disks, follower)
+    cluster.wait(POLL_SECONDS)
+    assert disks.asked == []
