@@ -120,6 +120,9 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
             ("Last Index:", server.get("LastIndex", 0)),
         )
         lines += [f"      {label:<17}{value}" for label, value in fields]
+        lines += [
+            f"      {'Problem:':<17}{each['Reason']} (since {each['Since']})" for each in server.get("Problems") or []
+        ]
         if server.get("DataFormat"):  # a leader before 0.2.0 does not report it
             lines.append(f"      {'Data Format:':<17}{server['DataFormat']}")
             lines.append(f"      {'Pyconsul:':<17}{server.get('PyconsulVersion', '')}")
