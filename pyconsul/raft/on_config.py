@@ -108,6 +108,8 @@ def committed(raft: Raft) -> None:
     """
     if not raft.is_voter and raft.configurations.index <= raft.log.commit:
         raft.leaving = True
+    if raft.transfer is not None:
+        target_advanced(raft, raft.peers[raft.transfer.to])
 
 
 def step_down(raft: Raft) -> None:
@@ -130,13 +132,14 @@ def drop_removed_peers(raft: Raft) -> None:
 
 
 class Transfer:
-    """The target, and the tick at which the transfer is aborted."""
+    """The target, the tick at which the transfer is aborted, and that of the last TimeoutNow."""
 
-    __slots__ = ("deadline", "to")
+    __slots__ = ("deadline", "sent_tick", "to")
 
     def __init__(self, to: str, deadline: int) -> None:
         self.to = to
         self.deadline = deadline
+        self.sent_tick = -1
 
 
 def _most_up_to_date_voter(raft: Raft) -> str | None:
@@ -161,10 +164,15 @@ def start_transfer(raft: Raft, to: str | None) -> None:
 
 
 def target_advanced(raft: Raft, peer: Progress) -> None:
-    """Lets the target start its election once it has the whole log, so that it wins."""
-    transfer = raft.transfer
-    if transfer is not None and transfer.to == peer.id and peer.match == raft.log.last_index:
-        raft.lease_given_up = True
+    """Lets the target start its election once it has the whole log, so that it wins.
+
+    For half of the time, it also waits until the log is committed: a deposed leader cannot tell the outcome of writes.
+    """
+    transfer, log = raft.transfer, raft.log
+    if transfer is None or transfer.to != peer.id or peer.match != log.last_index or transfer.sent_tick == raft.ticks:
+        return
+    if log.commit == log.last_index or 2 * (transfer.deadline - raft.ticks) <= raft.config.election_ticks:
+        raft.lease_given_up, transfer.sent_tick = True, raft.ticks
         raft.messages.append(TimeoutNow(raft.id, peer.id, raft.term))
 
 

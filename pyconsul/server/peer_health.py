@@ -10,7 +10,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.model.server_health import DISK_FULL, NO_LEADER, HealthReport, Problem
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.raft.messages import Server
+from pyconsul.raft.messages import Configuration, Server
 from pyconsul.raft.progress import Progress
 from pyconsul.server.backend import HealthApi
 from pyconsul.server.health import REASONS
@@ -19,8 +19,10 @@ from pyconsul.server.rpc_methods import HAS_DISK_SPACE, SERVER_HEALTH, RpcPool
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.tasks import poll_until
 
 POLL_SECONDS = 1.0
+NEWCOMER_SECONDS = 0.125
 CALL_SECONDS_MAX = 1.0
 
 
@@ -47,9 +49,22 @@ class PeerHealth:
 
     async def watch(self) -> None:
         """Keeps the reports current while this server leads, until it is cancelled."""
+        core, changed = self._raft.core, asyncio.Event()
+        self._own.watch(changed.set)
         while True:
+            servers = core.configuration
             await self.refresh()
-            await asyncio.sleep(POLL_SECONDS)
+            if self._raft.is_leader:
+                await self._pause(servers)
+            else:
+                self._reports.clear()
+                changed.clear()
+                await changed.wait()
+
+    async def _pause(self, servers: Configuration) -> None:
+        """A new server is asked at once, before autopilot would promote it."""
+        core = self._raft.core
+        await poll_until(lambda: core.configuration != servers, POLL_SECONDS, self._clock, NEWCOMER_SECONDS)
 
     async def refresh(self) -> set[str]:
         """Asks the servers that are in contact, and returns the IDs of those that have replied.

@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.model.server_health import DISK_FULL, OUT_OF_SERVICE
+from pyconsul.raft.config import AddNonVoter
 from pyconsul.server.config import ELECTION_TICKS
+from pyconsul.server.leadership.autopilot_runner import NEWCOMER_UPDATE_SECONDS
 from pyconsul.server.peer_health import CALL_SECONDS_MAX, POLL_SECONDS, PeerHealth
 from tests.unit.server.replication.health_kit import Disks
-from tests.unit.server.replication.kit import Cluster, Server
+from tests.unit.server.replication.kit import Cluster, Server, address
 
 
 def watched(disks: Disks, server: Server) -> PeerHealth:
@@ -75,3 +77,24 @@ def test_a_follower_asks_nobody(cluster: Cluster) -> None:
     watched(disks, follower)
     cluster.wait(POLL_SECONDS)
     assert disks.asked == []
+
+
+def test_a_new_leader_asks_at_once(cluster: Cluster) -> None:
+    leader, follower, sick = cluster.start()
+    peers = watched(Disks(cluster), follower)
+    sick.call(sick.raft.take_out_of_service, "it differs")
+    cluster.tick()
+    leader.call(leader.core.transfer_leadership, follower.id)
+    leader.call(leader.raft.wake)
+    assert kinds(peers) == {sick.id: [OUT_OF_SERVICE]}
+
+
+def test_a_new_server_is_asked_before_autopilot_looks_at_it(cluster: Cluster) -> None:
+    [leader] = cluster.start("a")
+    newcomer = cluster.add("b")
+    newcomer.start()
+    peers = watched(Disks(cluster), leader)
+    newcomer.call(newcomer.raft.take_out_of_service, "it differs")
+    leader.call(leader.core.propose_configuration, AddNonVoter(newcomer.id, address(newcomer.id)))
+    cluster.wait(NEWCOMER_UPDATE_SECONDS)
+    assert kinds(peers) == {newcomer.id: [OUT_OF_SERVICE]}

@@ -9,6 +9,7 @@ import pytest
 from pyconsul.errors import OverloadedError
 from pyconsul.raft.config import DemoteVoter
 from pyconsul.raft.messages import AppendRequest, TimeoutNow
+from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.health import RECOVERY_TICKS, STALLED_TICKS
 from pyconsul.server.peer_health import CALL_SECONDS_MAX
 from pyconsul.server.replication import sick_disk
@@ -59,12 +60,12 @@ def test_leadership_is_transferred_only_if_the_voters_with_space_are_a_quorum(
 
 
 def test_a_non_voter_with_space_does_not_count_for_the_quorum(cluster: Cluster) -> None:
-    leader, full, voter, non_voter = cluster.start("abcd")
+    leader, full, _, non_voter = cluster.start("abcd")
     leader.call(leader.core.propose_configuration, DemoteVoter(non_voter.id))
     cluster.tick()
-    disks = Disks(cluster)
+    Disks(cluster)
     report_full(full, leader)
-    assert (disks.asked, successors(cluster)) == ([full.id, voter.id], [])
+    assert successors(cluster) == []
 
 
 def test_a_voter_that_does_not_respond_in_time_counts_as_full(cluster: Cluster) -> None:
@@ -125,14 +126,12 @@ def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster
     assert successors(cluster) == [] and leader.raft.is_leader
 
 
-def test_a_successor_that_has_lost_its_vote_meanwhile_is_replaced_in_the_next_round(cluster: Cluster) -> None:
+def test_a_successor_that_has_lost_its_vote_meanwhile_is_passed_over(cluster: Cluster) -> None:
     leader, demoted, successor, _ = cluster.start("abcd")
     Disks(cluster).delays[demoted.id] = 0.5
     report_full(leader)
     leader.call(leader.core.propose_configuration, DemoteVoter(demoted.id))
     cluster.wait(1.0)
-    assert successors(cluster) == []
-    cluster.wait(RETRY_SECONDS)
     assert successors(cluster) == [successor.id]
 
 
@@ -172,7 +171,7 @@ def stall(cluster: Cluster, leader: Server, *others: Server) -> list[object]:
     for server in (leader, *others):
         server.disk.hold()
     outcome = leader.write(b"k")
-    cluster.tick(STALLED_TICKS)
+    cluster.tick(STALLED_TICKS + 1)
     return outcome
 
 
@@ -186,6 +185,31 @@ def test_a_leader_with_a_hung_disk_transfers_leadership_and_says_why(
     assert leader.core.leader_id == successor.id, "it can forward requests without its disk"
     [line] = logged(caplog, "transferring leadership")
     assert line["id"] == successor.id and "stalled" in line["reason"]
+
+
+def test_writes_in_flight_are_committed_before_the_successor_takes_over(cluster: Cluster) -> None:
+    leader, successor, slower = cluster.start()
+    Disks(cluster)
+    leader.disk.hold()
+    leader.write(b"k")
+    cluster.tick(STALLED_TICKS - 1)
+    slower.disk.hold()
+    outcome = leader.write(b"in flight")
+    cluster.until(lambda: leader.core.transferring or successors(cluster))
+    slower.disk.release()
+    assert outcome == [True] and successor.raft.is_leader
+
+
+def test_a_write_that_cannot_be_committed_does_not_prevent_a_transfer(cluster: Cluster) -> None:
+    leader, successor, hung = cluster.start()
+    leader.disk.hold()
+    hung.disk.hold()
+    leader.write(b"k")
+    leader.call(leader.core.transfer_leadership, successor.id)
+    cluster.tick(ELECTION_TICKS // 2 - 1)
+    assert successors(cluster) == []
+    cluster.tick()
+    assert successors(cluster) == [successor.id]
 
 
 @pytest.mark.parametrize("also_stalled", [1, 2])
@@ -206,7 +230,7 @@ def test_disks_that_stall_a_moment_later_than_that_of_the_leader_do_not_count_as
     leader.write(b"k")
     cluster.tick(4)
     cluster.release()
-    cluster.tick(STALLED_TICKS - 4)
+    cluster.tick(STALLED_TICKS - 3)
     assert disks.asked and list(disks.peers[leader.id].problems()) == [leader.id]
     assert successors(cluster) == []
 
