@@ -19,6 +19,7 @@ from pyconsul.api.call import UNCHECKED
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.event_encoder import Encoded, EventEncoder
 from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
+from pyconsul.api.subscription_health import SubscriptionHealth
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL
@@ -99,6 +100,7 @@ class Publisher:
         self._turn: list[Subscription] = []
         """The part of the queue that is being served, last first."""
         self._all = _Group(api.clock)
+        self.health = SubscriptionHealth(api, self._all.wake)
         self._audiences: dict[Topic, _Audience] = {}
         self._acl_watch: Handle | None = None
         self._due: dict[Subscription, float] = {}
@@ -112,6 +114,7 @@ class Publisher:
         subscription = (kind or ItemSubscription)(self, subscriber)
         if not self._all.members:
             self._watch_acls()
+            self.health.start()
             self.api.metrics.watchers.add(self._report)
         self._all.members[subscription] = None
         self._report()
@@ -170,6 +173,7 @@ class Publisher:
         self._due.pop(subscription, None)
         self._report()
         if not self._all.members:
+            self.health.stop()
             self.api.metrics.watchers.discard(self._report)
             for handle in (self._acl_watch, self._tick):
                 if handle is not None:
@@ -194,13 +198,14 @@ class Subscription(ABC):
     """One subscriber's place in the feed. Its stream calls ``drained``, and ``cancel`` when the subscriber is gone."""
 
     __slots__ = (
-        "_access", "_acl_changes", "_ended", "_fetched", "_opening", "_publisher", "_queued", "_scope", "_stalled",
-        "_subscriber", "_topics", "_waiting",
+        "_access", "_acl_changes", "_began", "_ended", "_fetched", "_opening", "_publisher", "_queued", "_scope",
+        "_stalled", "_subscriber", "_topics", "_waiting",
     )  # fmt: skip
 
     def __init__(self, publisher: Publisher, subscriber: Subscriber) -> None:
         self._publisher = publisher
         self._subscriber = subscriber
+        self._began = publisher.api.clock.monotonic()
         self._topics: tuple[Topic, ...] = ()
         self._opening: Iterator[bytes] | None = None
         """The steps that remain before events are delivered; each yields what to write."""
@@ -228,7 +233,12 @@ class Subscription(ABC):
     def serve(self) -> None:
         """Does one step, and queues the subscription again if there is more to do."""
         self._queued = False
-        if self._ended or self._waiting:
+        if self._ended:
+            return
+        if refusal := self._publisher.health.refusal(self._subscriber.mode, self._began):
+            self._end(refusal)
+            return
+        if self._waiting:
             return
         try:
             if not self._topics:

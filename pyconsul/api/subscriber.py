@@ -10,13 +10,18 @@ import msgspec
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import NoLeaderError, PyconsulError
+from pyconsul.server.backend import ReadMode
 from pyconsul.state.feed import Source
 from pyconsul.state.store import Store
 
 
 class ResetError(PyconsulError):
     """The subscriber must discard its view and subscribe again."""
+
+
+class SentAwayError(NoLeaderError):
+    """This server is too sick for the subscriber, which must subscribe at another one."""
 
 
 class Subject(Protocol):
@@ -104,7 +109,7 @@ class BufferedStream:
 class Subscriber(msgspec.Struct, frozen=True):
     """``secret``: of its token. ``index``: that of the view it already has; 0: none.
 
-    ``on_end`` gets the reason, at most once: ResetError, or why the subscription was refused.
+    ``on_end`` gets the reason, at most once: ResetError, SentAwayError, or why the subscription was refused.
     """
 
     subject: Subject
@@ -115,3 +120,5 @@ class Subscriber(msgspec.Struct, frozen=True):
     on_end: Callable[[Exception], None]
     timeline: str | None = None
     """That of ``index`` (state/timeline.py). Empty: it does not know it. None: it takes no notice of timelines."""
+    mode: ReadMode = ReadMode.STALE
+    """Decides how sick this server may get."""

@@ -111,7 +111,7 @@ class _Position:
         A server that knows timelines begins a resumed stream with its own. An older one accepts any index, although
         it cannot belong to a cluster with a timeline.
         """
-        if self.last_id not in ("", "0") and first.event not in (b"timeline", b"reset", b"end"):
+        if self.last_id not in ("", "0") and first.event not in (b"timeline", b"reset"):
             if self.timeline not in ("", NO_TIMELINE):
                 self.last_id = "0"
                 return False
@@ -170,14 +170,15 @@ class Streams:
                 self._open.add(stream)
                 try:
                     _require_events(stream.head)
-                    retry.connected(stream.url)
                     parser, is_first = Parser(), True
                     while not closed() and (chunk := await stream.read()) is not None:
                         for message in parser.feed(chunk):
                             if closed():
                                 return
-                            if is_first and not position.accepts(message):
-                                raise RequestError(f'Get "{stream.url}": this is another cluster', sent=True)
+                            if is_first and message.event != b"end":  # which stands for the status of a refusal
+                                retry.connected(stream.url)
+                                if not position.accepts(message):
+                                    raise RequestError(f'Get "{stream.url}": this is another cluster', sent=True)
                             is_first = False
                             if (event := position.advance(message, decode)) is not None:
                                 yield event

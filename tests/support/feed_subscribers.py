@@ -30,6 +30,7 @@ from pyconsul.telemetry.names import Metric
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.memory_server import MovableClock
+from tests.support.settable_health import SettableHealth
 
 View = dict[tuple[bytes, bytes], bytes]
 """Encoded instances by node and service ID."""
@@ -45,6 +46,7 @@ class FeedServer:
     def __init__(self, resolver: Callable[[FeedServer, Resolver], Resolver] | None = lambda _, local: local) -> None:
         backend, self.clock, self.metrics = LocalBackend(), MovableClock(), Metrics()
         self.consensus, self.apply = backend.consensus, backend.consensus.apply
+        self.health = self.consensus.health = SettableHealth()
         local = TokenResolver(lambda: self.consensus.store, self.clock, "dc1", default=False)
         http = ForwardedHttp(
             backend, agent_config(), self.clock, seeded_random(1), self.metrics,

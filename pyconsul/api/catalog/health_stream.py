@@ -22,10 +22,10 @@ from pyconsul.api.catalog.queries import CatalogQuery, has_tags
 from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec import json
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, NoLeaderError
 from pyconsul.model.catalog import Health
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
-from pyconsul.server.backend import ReadMeta
+from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 SUBSCRIBE = b"Subscribe"
@@ -96,6 +96,8 @@ class StreamQuery:
         self._subject = _TaggedSubject(call.argument, connect, tags=() if connect else tuple(call.query.all("tag")))
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
+        if refusal := self._call.api.consensus.health.refusal(ReadMode.STALE):
+            raise refusal
         if store.viewer is not None:  # lets the ACL filter note for the headers whether it removes anything
             catalog, name = store.catalog, self._call.argument_text
             for instance in catalog.connect_instances(name) if self._subject.connect else catalog.instances(name):
@@ -119,7 +121,7 @@ class StreamQuery:
             call.api.timeouts.cancel(due, expire)
         ending = stream.ending
         assert ending is not None
-        if not isinstance(ending, ResetError | CallerError):
+        if not isinstance(ending, ResetError | CallerError | NoLeaderError):
             raise ending
         if not began:  # otherwise the next request learns the cause
             raise ending if isinstance(ending, CallerError) else CallerError(str(ending), 500)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Iterator
 
 from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.codec import json
@@ -24,6 +24,9 @@ BOUNDARY = b"\n\n"
 """Ends each event, and occurs nowhere else."""
 RETRY_MS = 1000
 """How long a standard client waits before it reconnects."""
+
+SNAPSHOT_PART_BYTES = 60 * 1024
+"""Of its changes. By default, Go's SSE clients read no event above 64 KiB."""
 
 HEARTBEAT = b": heartbeat\n\n"
 
@@ -77,15 +80,28 @@ class ServerSentEvents:
         return _CHANGES % (b"change", index, index, b",".join(changes))
 
     def snapshot(self, index: int, upserts: list[bytes]) -> bytes:
-        return _CHANGES % (b"snapshot", 0, index, b",".join(upserts))
+        return b"".join(_CHANGES % (b"snapshot", 0, index, b",".join(part)) for part in _in_small_parts(upserts))
 
     def snapshot_of_keys(self, index: int, entries: Iterable[KVEntry]) -> bytes:
         """As ``snapshot``, but faster: nobody shares the encodings."""
         puts = json.encode([{"Op": "put", "KV": serialize_entry(entry)} for entry in entries])
-        return self.snapshot(index, [puts[1:-1]])
+        return self.snapshot(index, puts[1:-1].replace(b',{"Op":', b'\n{"Op":').split(b"\n"))  # keys escape both
 
     def end_of_snapshot(self, index: int, timeline: str = NO_TIMELINE) -> bytes:
         return position(b"end-of-snapshot", index, timeline)
+
+
+def _in_small_parts(changes: list[bytes]) -> Iterator[list[bytes]]:
+    """A change above ``SNAPSHOT_PART_BYTES`` is a part of its own."""
+    part: list[bytes] = []
+    size = 0
+    for change in changes:
+        if part and size + len(change) > SNAPSHOT_PART_BYTES:
+            yield part
+            part, size = [], 0
+        part.append(change)
+        size += len(change) + 1
+    yield part
 
 
 SSE = ServerSentEvents()

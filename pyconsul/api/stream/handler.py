@@ -6,16 +6,20 @@ from collections.abc import AsyncGenerator
 from types import MappingProxyType
 
 from pyconsul.api.call import Call
+from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Read, Route
 from pyconsul.api.errors import error_response
+from pyconsul.api.query import Query
 from pyconsul.api.schemas import NUMBER, TEXT, TEXTS
 from pyconsul.api.stream import events
+from pyconsul.api.stream.outages import for_client_later
 from pyconsul.api.stream.subscription import LogSubscription, SelectionSubject
 from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.net.http.response import StreamedResponse
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Answer, StreamedResponse
 from pyconsul.net.http.streaming import PIECE_BYTES
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.recent_changes import Selection
@@ -51,7 +55,9 @@ class ChangeStream:
         timeline = call.query.get("timeline") if "timeline" in call.query else None
         while not self._is_stopping:
             stream = self._stream = BufferedStream()
-            subscriber = Subscriber(subject, events.SSE, call.effective_token, index, stream, stream.end, timeline)
+            subscriber = Subscriber(
+                subject, events.SSE, call.effective_token, index, stream, stream.end, timeline, call.options.mode
+            )
             subscription = self._subscription = api.subscribe(subscriber, LogSubscription)
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
             try:
@@ -74,24 +80,13 @@ class ChangeStream:
 
     def stop(self) -> None:
         self._is_stopping = True
-        self._end(_StoppingError())
-
-    def _end(self, error: Exception) -> None:
         if self._stream.ending is None and self._due:
             self._subscription.cancel()
-            self._stream.end(error)
+            self._stream.end(_StoppingError())
 
     def _on_timer(self) -> None:
-        """A server without a leader learns of no changes, and of no revoked tokens: its clients should go elsewhere."""
-        api = self._call.api
-        self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
+        self._due = self._call.api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
         self._subscription.heartbeat()
-        if self._call.options.mode is not ReadMode.STALE and not api.consensus.leader_address():
-            api.consensus.read_then(ReadMode.DEFAULT, self._on_leader)
-
-    def _on_leader(self, result: object) -> None:
-        if isinstance(result, PyconsulError):
-            self._end(result)
 
 
 def _subject(call: Call) -> SelectionSubject:
@@ -115,6 +110,9 @@ def _check(call: Call) -> None:
             f"Cannot stream from datacenter {quote(call.datacenter)}: a stream is not forwarded, and this agent is in "
             f"{quote(own)}. Connect to an agent of that datacenter, or use a blocking query"
         )
+    _last_index(call)
+    if refusal := call.api.consensus.health.refusal(call.options.mode):  # before the token waits for a leader
+        raise refusal
 
 
 def _last_index(call: Call) -> int | None:
@@ -149,6 +147,13 @@ class StreamRead(Read):
         }
     )
     headers = MappingProxyType({"Last-Event-ID": (NUMBER, "As index, and takes precedence")})
+
+    def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+        try:
+            answer = super().serve(api, request, argument, query)
+        except PyconsulError as error:
+            answer = error_response(error)
+        return for_client_later(request.headers, answer)
 
 
 ROUTES = (

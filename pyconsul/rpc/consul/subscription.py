@@ -6,13 +6,14 @@ from functools import partial
 
 from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.errors import error_response
-from pyconsul.api.subscriber import ResetError, Subscriber
+from pyconsul.api.subscriber import ResetError, SentAwayError, Subscriber
 from pyconsul.codec.utf8 import to_text
 from pyconsul.rpc.consul.endpoints import Endpoints, error_of
 from pyconsul.rpc.consul.grpc_stream import GrpcStream, send_in_task
 from pyconsul.rpc.consul.remote_subscription import remote_events
 from pyconsul.rpc.consul.subscription_messages import HEALTH_EVENTS, SERVICE_HEALTH_CONNECT, decode_request
-from pyconsul.rpc.wire.grpc_status import ABORTED, UNKNOWN
+from pyconsul.rpc.wire.grpc_status import ABORTED, UNAVAILABLE, UNKNOWN, GrpcStatusError
+from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import TimeSlices
 
 
@@ -22,6 +23,8 @@ def subscribe(endpoints: Endpoints, time_slices: TimeSlices, request: bytes, str
     if not endpoints.is_local(asked.datacenter):
         send_in_task(stream, remote_events(endpoints, time_slices, asked))
         return
+    if asked.index and (refusal := endpoints.publisher.api.consensus.health.refusal(ReadMode.STALE)):
+        raise GrpcStatusError(UNAVAILABLE, str(refusal))  # its view has outlasted one failure, and may be needed longer
     subject = HealthSubject(asked.name, asked.topic == SERVICE_HEALTH_CONNECT, bool(asked.peer))
     subscription = endpoints.publisher.subscribe(
         Subscriber(subject, HEALTH_EVENTS, to_text(asked.secret), asked.index, stream, partial(_end, stream))
@@ -30,8 +33,11 @@ def subscribe(endpoints: Endpoints, time_slices: TimeSlices, request: bytes, str
 
 
 def _end(stream: GrpcStream, error: Exception) -> None:
-    """A client agent discards its view on ABORTED, and keeps it on any other status."""
-    if isinstance(error, ResetError):
+    """A client agent discards its view on ABORTED, and keeps it on any other status.
+
+    It changes servers on each of them, but only ABORTED does not fail its blocking queries.
+    """
+    if isinstance(error, ResetError | SentAwayError):
         stream.end(ABORTED, str(error))
     else:
         stream.end(UNKNOWN, error_of(error_response(error)))

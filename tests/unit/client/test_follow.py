@@ -209,9 +209,9 @@ def test_wrong_arguments_fail_before_any_request() -> None:
 class Outage(Script):
     """``times``: of the attempts. The first ``streams`` of them get a stream that ends at once."""
 
-    def __init__(self, streams: int) -> None:
+    def __init__(self, streams: int, chunk: bytes = b"id: 1\n\n") -> None:
         super().__init__()
-        self.streams = streams
+        self.streams, self.chunk = streams, chunk
         self.times: list[float] = []
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> Stream:
@@ -220,14 +220,19 @@ class Outage(Script):
             raise pyconsul.SettingsError("enough")
         if len(self.times) > self.streams:
             raise REFUSED
-        return Ended()
+        return Ended(self.chunk)
 
 
 class Ended:
     url = ""
     head = Answer(200, {"content-type": "text/event-stream"}, b"")
 
-    async def read(self) -> None: ...
+    def __init__(self, chunk: bytes) -> None:
+        self._chunks = iter([chunk])
+
+    async def read(self) -> bytes | None:
+        return next(self._chunks, None)
+
     def abort(self) -> None: ...
     def close(self) -> None: ...
 
@@ -248,6 +253,14 @@ def test_the_first_connection_has_a_deadline(retry_s: float, addresses: list[str
     with pytest.raises(pyconsul.RequestError):
         run(anext(pyconsul.AsyncClient(transport=outage, retry_s=retry_s).follow("", addresses=addresses)))
     assert retry_s <= outage.time <= retry_s + 1 and (retry_s or len(outage.times) == 1 + len(addresses))
+
+
+def test_a_stream_that_begins_with_end_is_no_connection() -> None:
+    """Agents refuse in this way if a proxy has replaced the User-Agent."""
+    outage = Outage(100, event("end", None, Status=500, Error="No cluster leader"))
+    with pytest.raises(pyconsul.StatusError, match="No cluster leader"):
+        run(anext(pyconsul.AsyncClient(transport=outage, retry_s=15).follow("")))
+    assert 15 <= outage.time <= 16
 
 
 @pytest.mark.parametrize("way", ["break", "close", "close the client", "interrupt"])

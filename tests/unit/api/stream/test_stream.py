@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
@@ -337,13 +338,17 @@ async def test_it_is_no_way_around_a_blocked_endpoint(follow: Follow, blocked: s
     assert (await follow(site, "kv=")).response.status == status
 
 
-async def test_a_server_without_a_leader_ends_its_streams_unless_stale(server, follow: Follow, monkeypatch) -> None:
-    monkeypatch.setattr(handler, "HEARTBEAT_SECONDS", 0.001)
-    reader, stale = await follow(server), await follow(server, "kv=a/&stale")
-    server.consensus.is_leader = False
-    assert (await reader.got("end")).data == {"Status": 500, "Error": "No cluster leader"}
-    await stale.got("", len(stale.seen) + 3)
-    assert (await follow(server)).response.status == 500
+async def test_a_snapshot_comes_in_events_below_64_kib_unless_one_value_is_larger(server) -> None:
+    for number in range(700):
+        server.apply(KVSet(b'b/%d,{"Op":\n' % number, b"x" * (70_000 if number == 300 else 16)))
+    for number in range(200):
+        server.apply(Register(NODE, Service("", f"w{number}", "web", ["x" * 200])))
+    reader = await Reader("kv=b/&service=web").connect(server.app)
+    await reader.got("end-of-snapshot")
+    await reader.disconnect()
+    assert len(reader.view) == 900
+    large = [each for each in reader.seen if len(json.dumps(each.data, separators=",:")) > 65_000]
+    assert [len(each.data["Changes"]) for each in large] == [1]
 
 
 async def test_through_a_client_agent_until_it_stops(follow: Follow) -> None:
