@@ -20,13 +20,12 @@ from pyconsul.api.routes import ROUTES
 from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsBackend
-from pyconsul.errors import CallerError, PyconsulError, RpcError
+from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.local.catalog_diff import given_secret
 from pyconsul.model.catalog import Coordinate
-from pyconsul.net.rpc import GET_VERSION
 from pyconsul.rpc.forwarding.agent_certificate import RETRY_SECONDS_MAX, AutoEncryptClient
 from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.rpc.forwarding.client_side import ClientRpc
@@ -35,6 +34,7 @@ from pyconsul.rpc.forwarding.dns import RemoteDirectory
 from pyconsul.rpc.forwarding.readiness import ask_server
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, fetch_rules
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.ca import CaApi
@@ -44,10 +44,6 @@ from pyconsul.state.fsm.commands import Command, Register
 from pyconsul.system.log import pairs
 from pyconsul.system.pem import use_pem
 from pyconsul.system.tasks import NamedWork
-
-REBALANCE_SECONDS_MIN = 120.0
-REBALANCE_SECONDS_MAX = 180.0
-PING_SECONDS = 2.0
 
 
 class ClientAgent(MemberAgent):
@@ -119,7 +115,9 @@ class ClientAgent(MemberAgent):
         self._make_lan(client_tags(self.node_id, config.datacenter, config.advertise_reconnect_timeout_seconds))
         await self.lan.start()
         self._started.append(self.lan.stop)
-        self._tasks.supervise("rebalance", self._rebalance, self._part_logger)
+        monitor = ServerMonitor(self.rpc, self.node_name, self.lan.count, self._random, self._part_logger)
+        self._tasks.supervise("server monitor", monitor.run, self._part_logger)
+        self._tasks.supervise("rebalance", monitor.rebalance, self._part_logger)
 
     def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         yield from super()._background_tasks(config)
@@ -215,22 +213,3 @@ class ClientAgent(MemberAgent):
     def _update_servers(self) -> None:
         found = (server_of(member) for member in self.lan.members(SERVER_ROLE) if member.status == ALIVE)
         self.servers.update([each for each in found if each is not None and each.datacenter == self.datacenter])
-
-    async def _rebalance(self) -> None:
-        """Switches to another server periodically, so that a restarted server gets clients again."""
-        while True:
-            await asyncio.sleep(self._random.uniform(REBALANCE_SECONDS_MIN, REBALANCE_SECONDS_MAX))
-            self.servers.rebalance()
-            for _ in range(len(self.servers)):
-                server = self.servers.current
-                if server is None or await self._ping(server.rpc_address):
-                    break
-                self.servers.failed(server.rpc_address)
-
-    async def _ping(self, address: str) -> bool:
-        try:
-            await self.rpc.pool.client(address).invoke(GET_VERSION, None, PING_SECONDS)
-        except RpcError as error:
-            self._part_logger.debug("a server does not respond", extra=pairs(server=address, error=error))
-            return False
-        return True

@@ -32,7 +32,10 @@ from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.catalog import Coordinate
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.federation.search import RemoteSearch
+from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_primary
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import KeyringResponse
@@ -50,6 +53,7 @@ from pyconsul.server.tags import server_tags
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.store import Store
 from pyconsul.system.log import pairs
+from pyconsul.telemetry.names import RPC_FORWARDED
 
 DEV_COORDINATE_SECONDS = 0.1
 LAN_ONLY_TAGS = ("wan_join_port", "ft_fs")
@@ -77,6 +81,7 @@ class ServerAgent(MemberAgent):
         self.remote_datacenters = RemoteSearch(self.wan_router, self.datacenters, self._part_logger)
         self._gauges: ServerGauges
         self._port: ServerPort
+        self._forwarder: LeaderForwarder
         self._wan: Wan | None = None
         self._coordinates: CoordinateBatches
 
@@ -129,10 +134,11 @@ class ServerAgent(MemberAgent):
             return store if resolver is None else acl_filtered(resolver.resolve(secret), store)
 
         learn = resolver.prefetch if resolver is not None else None
-        return LocalDnsBackend(
+        local = LocalDnsBackend(
             self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
             self.remote_datacenters, cached,
         )  # fmt: skip
+        return ForwardingDnsBackend(local, self._forwarder, self.node_name, default)
 
     async def _start_core(self) -> None:
         server, connections = self._server, self._server.connections
@@ -145,9 +151,14 @@ class ServerAgent(MemberAgent):
         self._coordinates = CoordinateBatches(server.consensus.write, self._part_logger, period)
         self._started.append(self._coordinates.stop)
         resolver = self._token_resolver if self.config.acl.enabled else None
+        clock, random = self._clock, self._random
+        rpc = ClientRpc(ServerList(random), clock, random, self.config.rpc_hold_seconds, pool=connections.pool)
+        rpc.sent = self.metrics.count(RPC_FORWARDED)
+        self._forwarder = LeaderForwarder(server.health, server.leader, self.node_id, rpc)
         self._port = ServerPort(
-            self, server, self.config, resolver, self._directory_for(str), self.wan_router, self._clock, self._random
-        )
+            self, server, self.config, resolver, self._directory_for(str), self.wan_router, self._forwarder, clock,
+            random,
+        )  # fmt: skip
         self._port.http.remote_datacenters = self.remote_datacenters
         self._port.auto_encrypt.gossip_key = lambda: self.lan.primary_key
         self._started.append(self._port.stop)
@@ -278,6 +289,7 @@ class ServerAgent(MemberAgent):
 
     def _make_http(self, config: RuntimeConfig) -> None:
         super()._make_http(config)
+        self.http.app.serve = self._forwarder.serve
         self.http.api.forward_dc = DatacenterForwarder(self.wan_router)
         self.http.api.remote_datacenters = self.remote_datacenters
         self.http.api.subscribe = self._port.http.publisher.subscribe

@@ -13,10 +13,12 @@ from pyconsul.dns.backend import DnsBackend
 from pyconsul.local.check_tls import CheckTls
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.consul.signing import certify_agent
+from pyconsul.rpc.consul.to_leader import SickServerRouter
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptHandlers
 from pyconsul.rpc.forwarding.anti_entropy import AntiEntropyHandlers
@@ -26,6 +28,7 @@ from pyconsul.rpc.forwarding.first_release import FirstReleaseHandlers
 from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.readiness import ReadinessHandlers
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import TokenHandlers
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.consensus_server import ConsensusServer
@@ -42,7 +45,7 @@ class ServerPort:
 
     def __init__(
         self, agent: AgentBackend, server: ConsensusServer, config: RuntimeConfig, resolver: Resolver | None,
-        directory: DnsBackend, wan_router: WanRouter, clock: Clock, random: Random,
+        directory: DnsBackend, wan_router: WanRouter, forwarder: LeaderForwarder, clock: Clock, random: Random,
     ) -> None:  # fmt: skip
         connections = server.connections
         rpc, listener = connections.rpc, connections.listener
@@ -57,6 +60,7 @@ class ServerPort:
         self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
         if resolver is not None:
             wan_router.forwarded_secret = partial(forwarded_secret, resolver)
+        self.http.app.serve = forwarder.serve
         self.http.forwarder = DatacenterForwarder(wan_router)
         clients = AntiEntropyHandlers(rpc, server.consensus, resolver)
         self._parts = (
@@ -74,7 +78,10 @@ class ServerPort:
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
         endpoints = Endpoints(self.http, config.datacenter, wan_router)
         large = LargeReplies(lambda: listener.unread.bytes)
-        listener.protocols.update(protocols(endpoints, listener.time_slices, self.auto_encrypt, large))
+        self._calls = SickServerRouter(
+            RpcDispatcher(endpoints, large), forwarder, connections.dialer, config.datacenter
+        )
+        listener.protocols.update(protocols(endpoints, listener.time_slices, self.auto_encrypt, self._calls))
 
     def configure_tls(self, config: RuntimeConfig) -> None:
         """Applies ``tls.internal_rpc`` to new connections. Raises ConfigError, with nothing changed."""
@@ -105,6 +112,7 @@ class ServerPort:
                 trust_agent_roots(listener, listener.tls.context, self._own_roots)
 
     async def stop(self) -> None:
+        self._calls.stop()
         for part in reversed(self._parts):
             await part.stop()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from copy import copy
 from functools import partial
 from urllib.parse import quote
@@ -55,6 +55,12 @@ PATH_SAFE = "/$&+,:;=@~-._"
 _is_unclean = re.compile(rb"/[/.]").search
 """Whether a path may hold ``//``, ``.`` or ``..``."""
 
+Serve = Callable[[Endpoint, Api, Request, bytes, Query], Answer]
+
+
+def _serve_here(endpoint: Endpoint, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+    return endpoint.serve(api, request, argument, query)
+
 
 class App:
     """Shared by all connections of an agent. ``caches``: False for requests that another agent has received."""
@@ -62,6 +68,8 @@ class App:
     def __init__(self, api: Api, routes: Iterable[Route] = ROUTES, *, caches: bool = True) -> None:
         self.api = api
         self.cache = AgentCache(api, self._serve_for_cache)
+        self.serve: Serve = _serve_here
+        """Passes a request to its endpoint. A server replaces it, to forward requests while it is sick."""
         self._caches = caches
         self.clock = api.clock
         self.encoder = ResponseEncoder(api.clock)
@@ -121,7 +129,7 @@ class App:
             endpoint = request.subject = route.endpoints.get(request.method)
             if endpoint is None or self._is_restricted or request.from_page or query.cached:
                 return self._restricted(request, path, route, endpoint, argument, query)
-            return endpoint.serve(self.api, request, argument, query)
+            return self.serve(endpoint, self.api, request, argument, query)
         except Exception as error:
             return error_response(error)
 
@@ -159,7 +167,7 @@ class App:
         elif config.discovery_max_stale_seconds > 0 and path.startswith(DISCOVERY) and MODES.isdisjoint(query.names):
             request.target += (b"&" if b"?" in request.target else b"?") + b"max_stale=" + self._max_stale
             query = Query([*query.pairs, (b"max_stale", self._max_stale)])
-        return endpoint.serve(api, request, argument, query)
+        return self.serve(endpoint, api, request, argument, query)
 
     def _serve_for_cache(self, request: Request, translated: bool) -> Answer:
         """Handles a request of the cache, to which no restriction of HTTP clients applies."""
@@ -170,7 +178,7 @@ class App:
         if translated != api.config.translate_wan_addrs:
             api = copy(api)
             api.config = msgspec.structs.replace(api.config, translate_wan_addrs=translated)
-        return found[0].endpoints[b"GET"].serve(api, request, found[1], Query.parse(raw_query))
+        return self.serve(found[0].endpoints[b"GET"], api, request, found[1], Query.parse(raw_query))
 
     # Access restrictions
 

@@ -129,9 +129,20 @@ def wait_seconds(api: Api, wait_ns: int) -> float:
     return seconds + api.random.uniform(0, seconds / BLOCKING_JITTER_FRACTION)
 
 
+class BeforeHandler(Deferred):
+    """The response to a request whose handler runs after a step that changes nothing."""
+
+    __slots__ = ()
+
+    @property
+    def is_unstarted(self) -> bool:
+        return self._followed is None
+
+
 def respond_after(
-    prepare: AsyncStep, time_slices: TimeSlices, respond: Callable[[Any], Answer], error_head: bytes = b""
-) -> Deferred:
+    prepare: AsyncStep, time_slices: TimeSlices, respond: Callable[[Any], Answer], error_head: bytes = b"",
+    kind: type[Deferred] = Deferred,
+) -> Deferred:  # fmt: skip
     """Responds after an asynchronous step, such as fetching the read index from the leader.
 
     ``respond`` gets the result of ``prepare``. It may itself return a deferred response.
@@ -142,7 +153,7 @@ def respond_after(
         nonlocal cancelled
         cancelled = True
 
-    deferred = Deferred(cancel)
+    deferred = kind(cancel)
 
     def on_result(found: object) -> None:
         if time_slices.is_over():

@@ -12,7 +12,7 @@ from inspect import iscoroutinefunction
 from typing import Any, Union, cast
 
 from pyconsul.acl.rules import UNNAMED
-from pyconsul.api.blocking import in_task, respond_after
+from pyconsul.api.blocking import BeforeHandler, in_task, respond_after
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
@@ -243,7 +243,7 @@ class Endpoint(AccessRules):
         if prepare is None:
             return self._authorize_and_respond(call)
         return respond_after(
-            prepare, call.api.time_slices, lambda _: self._authorize_and_respond(call), self.error_head
+            prepare, call.api.time_slices, lambda _: self._authorize_and_respond(call), self.error_head, BeforeHandler
         )
 
     def _respond_once_fetched(self, call: Call) -> Answer:

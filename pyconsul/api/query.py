@@ -5,12 +5,14 @@ HTTP reference, "Query".
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Collection
 from urllib.parse import quote_plus
 
 import msgspec
 
+from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.codec.percent import is_malformed, unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
@@ -22,6 +24,8 @@ OPTION_PARAMETERS = frozenset(
     (b"cached", b"consistent", b"index", b"leader", b"max_stale", b"pretty", b"stale", b"token", b"wait")
 )
 """Parameters that say how to respond, not which data to select."""
+
+_WAIT = re.compile(rb"((?:^|&)wait=)([^&]*)")
 
 
 class ReadOptions(msgspec.Struct, frozen=True, gc=False):
@@ -99,6 +103,20 @@ class Query:
 
 
 NO_QUERY = Query([])
+
+
+def with_less_wait(target: bytes, seconds: float) -> bytes:
+    """The target of a blocking query that is repeated after so long: it still ends when its client expects."""
+
+    def shortened(found: re.Match[bytes]) -> bytes:
+        try:
+            wait_ns = parse_duration(to_text(unescape(found[2])))
+        except DecodeError:
+            return found[0]  # for the server to reject
+        return found[0] if wait_ns <= 0 else b"%b%dms" % (found[1], max(1, 1000 * (wait_ns / SECOND - seconds)))
+
+    path, mark, query = target.partition(b"?")
+    return path + mark + _WAIT.sub(shortened, query, count=1)
 
 
 class QueryCache:

@@ -82,6 +82,11 @@ class RpcClient:
             self._dialling = asyncio.get_running_loop().create_task(self._dial())
         return number
 
+    @property
+    def next_number(self) -> int:
+        """The number that the next call will get."""
+        return self._number + 1
+
     def _register(self, done: Done) -> int:
         self._number += 1
         self.waiting[self._number] = done
@@ -176,6 +181,7 @@ class RpcClient:
 
     def complete(self, number: int, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         done = self.waiting.pop(number, None)
+        self._queued.pop(number, None)
         if done is None:
             return
         if isinstance(failure, RpcFailure) and failure.kind in (UNKNOWN, UNREADABLE):
@@ -225,12 +231,12 @@ class RpcClient:
         if self._finishing and not self.waiting and not self.fetching:
             self.close()
 
-    def close(self) -> None:
-        """Closes; requests in progress fail."""
+    def close(self, reason: str = "closed") -> None:
+        """Closes; requests in progress fail with this reason."""
         self._finishing = True  # later calls do not keep a connection open
         if self._dialling is not None:
             self._dialling.cancel()
             self._dialling = None
-        self._fail_queued(RpcError("closed", sent=False))
+        self._fail_queued(RpcError(reason, sent=False))
         if self._connection is not None:
-            self._connection.close("closed")
+            self._connection.close(reason)

@@ -198,7 +198,7 @@ class Consensus:
         async def here() -> Session | None:
             return await result_of(lambda done: self.renew_here(session_id, done))
 
-        return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here)
+        return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here, repeatable=True)
 
     def renew_here(self, session_id: str, done: Callable[[Session | PyconsulError | None], None]) -> None:
         """Renews a session at this server. Fails with NotLeaderError if it is not the leader.
@@ -230,12 +230,13 @@ class Consensus:
         method: Method[A, T],
         argument: A,
         here: Callable[[], Awaitable[T]],
+        repeatable: bool = False,
     ) -> T:
         """Runs ``here()`` if this server is the leader; otherwise forwards the request to the leader.
 
         ``here`` raises NotLeaderError if it did nothing because leadership was lost; then the next leader is tried.
         Raises the leader's errors, NoLeaderError after the hold timeout, and RpcError if the connection to the leader
-        was lost.
+        was lost, unless the request is ``repeatable``.
         """
         deadline = self.held_requests.deadline()
         while True:
@@ -246,7 +247,7 @@ class Consensus:
                 if address:
                     return await self._call(address, method, argument)
             except RpcError as error:
-                if error.sent:
+                if error.sent and not repeatable:
                     raise
             except (NoLeaderError, NotLeaderError):
                 pass  # held below, like any request without a leader

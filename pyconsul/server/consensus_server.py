@@ -46,6 +46,7 @@ from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
 from pyconsul.server.secondary.own_data_duties import SECONDARY, is_founding
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replication import SecondaryReplication
+from pyconsul.server.tags import ServerInfo
 from pyconsul.server.verification.repair import Repair
 from pyconsul.server.verification.verifier import Verifier
 from pyconsul.state.effects import RestoreAborted, StateReplaced
@@ -244,6 +245,7 @@ class ConsensusServer:
         self.consensus.format_gate.members_changed(servers)
         self.duties.members_changed(names)
         if joined_server:
+            self.health.notify()  # the leader may have been unknown to gossip
             self.bootstrap.check()
 
     def _role_changed(self, soft: SoftState) -> None:
@@ -325,6 +327,13 @@ class ConsensusServer:
 
     def _describe_peer(self, server_id: str) -> tuple[str, str] | None:
         """The node name of a server and its Raft protocol version, if gossip knows them."""
-        servers = self.membership.servers() if self.membership is not None else ()
-        server = by_id(servers, self.raft.core.configuration).get(server_id)
+        server = self._known_server(server_id)
         return None if server is None else (server.name, server.raft_version)
+
+    def leader(self) -> ServerInfo | None:
+        """None if there is none, or gossip does not know it."""
+        return self._known_server(self.raft.core.leader_id)
+
+    def _known_server(self, server_id: str) -> ServerInfo | None:
+        servers = self.membership.servers() if self.membership is not None and server_id else ()
+        return by_id(servers, self.raft.core.configuration).get(server_id)

@@ -196,8 +196,12 @@ class ServerHealth:
         self.is_cut_off = is_cut_off
         self._is_far_behind = is_behind and self._far_behind.is_exceeded
         if changed or before != (self.reads, self.storage, self.is_cut_off, self._is_far_behind):
-            for watcher in list(self._watchers):
-                call_back(watcher)
+            self.notify()
+
+    def notify(self) -> None:
+        """Calls the watchers."""
+        for watcher in list(self._watchers):
+            call_back(watcher)
 
     def _problem(self, before: Problem | None, kind: str) -> Problem | None:
         if (before.kind if before else "") == kind:

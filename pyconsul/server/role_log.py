@@ -34,12 +34,13 @@ def format_configuration(configuration: Configuration) -> str:
 
 
 class LeaderChanges:
-    """Logs each new leader, and closes the connections to the former one."""
+    """Logs each new leader, and closes the connections to the former one: also if no new one is found."""
 
     def __init__(self, consensus: Consensus, logger: logging.Logger) -> None:
         self._consensus = consensus
         self._logger = logger
-        self._last = ""
+        self._last = self._address = ""
+        consensus.health.watch(self._drop_if_cut_off)
 
     def changed(self, leader: str) -> None:
         """``leader``: its ID, empty while there is none."""
@@ -49,8 +50,12 @@ class LeaderChanges:
         if not consensus.is_leader:
             name, _ = consensus.describe_peer(leader) or (leader, "")
             self._logger.info("New leader elected", extra=pairs(payload=name))
-        asyncio.get_running_loop().call_later(OLD_LEADER_SECONDS, self._drop_others, consensus.leader_address())
-        self._last = leader
+        self._last, self._address = leader, consensus.leader_address()
+        asyncio.get_running_loop().call_later(OLD_LEADER_SECONDS, self._drop_others, self._address)
+
+    def _drop_if_cut_off(self) -> None:
+        if self._consensus.health.is_cut_off:
+            self._consensus.pool.drop(self._address, "the leader does not answer this server")
 
     def _drop_others(self, address: str) -> None:
         """Requests sent to former leaders will get no reply any more."""

@@ -160,11 +160,11 @@ class RpcPool:
         for other in [each for each in self._clients if each != address]:
             self._clients.pop(other).close()
 
-    def drop(self, address: str) -> None:
+    def drop(self, address: str, reason: str = "closed") -> None:
         """Closes the connection to a dead server. Requests in progress on it fail with RpcError."""
         client = self._clients.pop(address, None)
         if client is not None:
-            client.close()
+            client.close(reason)
 
     def redial(self) -> None:
         """Replaces all connections."""

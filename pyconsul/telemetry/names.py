@@ -173,6 +173,7 @@ CLIENT_RPC = _counter(
 CLIENT_RPC_FAILED = _counter("client.rpc.failed", "Requests of this client agent that a server did not answer.")
 CLIENT_RPC_EXCEEDED = _counter("client.rpc.exceeded", "Requests that were refused because of limits.rpc_rate.")
 RPC_REQUEST = _counter("rpc.request", "Requests of other agents to this server.")
+RPC_FORWARDED = _counter("rpc.forwarded", "Requests that this server forwarded to the leader because it was sick.")
 RPC_CROSS_DC = _counter("rpc.cross-dc", "Calls to servers of other datacenters.", "datacenter")
 RPC_QUERY = _counter("rpc.query", "Reads of the cluster's state at this server.")
 BLOCKING_WOKEN = _counter("blocking_query.woken", "Blocking queries that waited, and returned after a change.")

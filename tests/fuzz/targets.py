@@ -53,8 +53,8 @@ from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage, Configuration, HardState, Server
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
-from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.client import ClientConnection
@@ -178,7 +178,8 @@ def _of_consul(first: int) -> Target:
         async def serve() -> None:
             backend, clock = LocalBackend(), SystemClock()
             http = ForwardedHttp(backend, AGENT, clock, seeded_random(1), Metrics())
-            connection = protocols(Endpoints(http, "dc1"), TimeSlices(clock), AutoEncrypt(), LargeReplies())[first]()
+            endpoints = Endpoints(http, "dc1")
+            connection = protocols(endpoints, TimeSlices(clock), AutoEncrypt(), RpcDispatcher(endpoints))[first]()
             await _received(cast(asyncio.Protocol, connection), data, turn)
             backend.consensus.close()
 

@@ -10,6 +10,7 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.net.buffer_budget import BYTES_MAX, BufferBudget
 from pyconsul.net.listener import Listener
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
@@ -41,7 +42,9 @@ async def served_port(
     listener.unread = BufferBudget("answers that are not read", listener.unread.drop, unread_bytes_max)
     large = LargeReplies(lambda: listener.unread.bytes, unread_bytes_max)
     endpoints = Endpoints(http, backend.datacenter, wan_router)
-    listener.protocols.update(protocols(endpoints, listener.time_slices, AutoEncrypt(), large))
+    listener.protocols.update(
+        protocols(endpoints, listener.time_slices, AutoEncrypt(), RpcDispatcher(endpoints, large))
+    )
     yield Port(listener, await listener.start("127.0.0.1", 0), backend)
     await listener.stop()
     backend.consensus.close()

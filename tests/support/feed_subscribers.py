@@ -53,7 +53,7 @@ class FeedServer:
             resolver=None if resolver is None else resolver(self, local),
         )  # fmt: skip
         self.endpoints, self.time_slices = Endpoints(http, "dc1"), TimeSlices(self.clock)
-        self.publisher, self.app = self.endpoints.publisher, http._app
+        self.publisher, self.app = self.endpoints.publisher, http.app
 
     def count(self, metric: Metric) -> int:
         return int(self.metrics.count(metric).total)

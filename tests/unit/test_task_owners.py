@@ -28,6 +28,7 @@ BARE = {
     "rpc/consul/grpc_stream.py": (1, "fails the request"),
     "rpc/forwarding/client_side.py": (1, "fails the request"),
     "rpc/forwarding/http_service.py": (2, "fails the request, or is logged by the event loop"),
+    "rpc/forwarding/server_monitor.py": (1, "awaited"),
     "rpc/wire/client.py": (1, "counts as a failed dial"),
     "rpc/wire/grpc_client.py": (1, "counts as a failed dial"),
     "server/identity_providers.py": (1, "fails the requests, and is logged"),

@@ -196,6 +196,10 @@ class GossipPool:
         members = self._driver.core.serf.members
         return list(members.values() if role is None else members.of_role(role))
 
+    def count(self) -> int:
+        """The number of members."""
+        return 0 if self._driver is None else len(self._driver.core.serf.members)
+
     def member(self, name: str) -> Member | None:
         return None if self._driver is None else self._driver.core.serf.members.get(name)
 

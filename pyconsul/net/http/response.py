@@ -85,6 +85,11 @@ class Deferred:
         """Whether it is a blocking query, which is abandoned when its client half-closes."""
         return self._followed is not None and self._followed.waits_for_news
 
+    @property
+    def is_unstarted(self) -> bool:
+        """Whether it is certain that nothing was done for the request yet, so that it may be begun again."""
+        return False
+
     def hurry(self) -> None:
         """The server is stopping: blocking queries return now, as if their wait time had run out."""
         self._hurried = True

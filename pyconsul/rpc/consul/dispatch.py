@@ -97,16 +97,21 @@ class RpcDispatcher:
     def _reply_in_steps(self, call: RpcCall, fill: Fill, time_slices: TimeSlices, done: Done) -> Deferred:
         return _reply_in_task(call, partial(self._large.build, encode_reply(call, b""), fill, time_slices), done)
 
+    def relay(self, call: RpcCall, result: Any, time_slices: TimeSlices, done: Done) -> Deferred | None:
+        """Replies with another server's result, or its PyconsulError. Returns as ``begin`` does."""
+        if isinstance(result, PyconsulError):
+            done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + str(result).removeprefix(FORWARDED_PREFIX)))
+            return None
+        return self._reply_in_steps(call, partial(append_forwarded, result), time_slices, done)
+
     def _forward(
         self, router: WanRouter, datacenter: str, call: RpcCall, argument: Argument, time_slices: TimeSlices, done: Done
     ) -> Deferred:
         """Forwards the call unchanged, but for its token. Raises CallerError if no server there is reachable."""
 
         def on_reply(result: Any) -> None:
-            if isinstance(result, PyconsulError):
-                done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + str(result).removeprefix(FORWARDED_PREFIX)))
-            else:
-                pending.follow(self._reply_in_steps(call, partial(append_forwarded, result), time_slices, done))
+            if (relaying := self.relay(call, result, time_slices, done)) is not None:
+                pending.follow(relaying)
 
         payload, secret = call.argument, router.forwarded_secret(argument.token)
         if secret != argument.token:

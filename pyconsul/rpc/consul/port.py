@@ -10,10 +10,9 @@ from pyconsul.net.frames import CERTIFICATE_PROTOCOL
 from pyconsul.net.listener import Acceptor
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.connection import CallConnection, Multiplexer, SingleStream
-from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
+from pyconsul.rpc.consul.dispatch import CallHandler
 from pyconsul.rpc.consul.endpoints import Endpoints
 from pyconsul.rpc.consul.grpc import GrpcConnection
-from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.snapshots import SnapshotConnection
 from pyconsul.rpc.wire.grpc_status import GRPC
 from pyconsul.rpc.wire.shared_bytes import SharedBytes
@@ -29,7 +28,7 @@ ANONYMOUS_BYTES_MAX = 256 * 1024
 
 
 def protocols(
-    endpoints: Endpoints, time_slices: TimeSlices, auto_encrypt: AutoEncrypt, large: LargeReplies
+    endpoints: Endpoints, time_slices: TimeSlices, auto_encrypt: AutoEncrypt, answers: CallHandler
 ) -> dict[int, Acceptor]:
     """The acceptor of each protocol, by its first byte. The connections take turns in ``time_slices``."""
     refusals = RefusalLog(logging.getLogger("agent.server"), "RPC connection or stream closed")
@@ -37,7 +36,7 @@ def protocols(
     def calls(streams: Callable[[], Multiplexer], answers: CallHandler, bytes_max: int = CALL_BYTES_MAX) -> Acceptor:
         return lambda: CallConnection(answers, streams(), time_slices.child(), bytes_max, refusals)
 
-    answers, shared = RpcDispatcher(endpoints, large), SharedBytes()
+    shared = SharedBytes()
 
     return {
         CALLS: calls(SingleStream, answers),

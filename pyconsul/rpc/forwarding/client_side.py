@@ -1,8 +1,9 @@
 """Sends a client agent's requests to the servers, with failover.
 
-All requests go to one server until it fails. Then the next server is tried; after all have failed, there is a backoff.
-A request fails for good when ``rpc_hold_timeout`` has passed since its first failure. Reads are always retried. A write
-that may have reached a server is never retried, because it might be applied twice.
+All requests go to one server until it fails, has no leader, or is found sick (server_monitor.py). Then the next server
+is tried; after all have failed, there is a backoff. A request fails for good when ``rpc_hold_timeout`` has passed since
+its first failure. Reads and session renewals are always retried. Another write that may have reached the log is never
+retried, because it might be applied twice.
 """
 
 from __future__ import annotations
@@ -11,13 +12,17 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Generic, TypeVar
+from weakref import WeakSet
 
 import msgspec
 
-from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
+from pyconsul.api.query import with_less_wait
+from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
+from pyconsul.net.http.response import EVENT_STREAM_HEAD
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import Done, RpcClient
@@ -29,6 +34,7 @@ from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import CLIENT_RPC, CLIENT_RPC_FAILED
 
@@ -39,6 +45,10 @@ NO_SERVERS = "No known Consul servers"
 
 BACKOFF_SECONDS = 0.25
 
+_NO_LEADER = str(NoLeaderError()).encode()
+"""The first words of the error of a server that has done nothing with the request."""
+_RENEWAL = b"/v1/session/renew/"
+
 _MAY_WAIT = re.compile(rb"[?&]index=0*[1-9]|^/v1/(?:snapshot|operator/raft/verify)")
 """Finds the targets that have no timeout: blocking queries, and what takes as long as the state is large."""
 
@@ -47,7 +57,7 @@ OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
 
 
 class ClientRpc:
-    """A client agent's connections to the servers."""
+    """A client agent's connections to the servers. A server that forwards to the leader passes its own ``pool``."""
 
     def __init__(
         self,
@@ -56,16 +66,22 @@ class ClientRpc:
         random: Random,
         hold_seconds: float,
         metrics: Metrics | None = None,
+        pool: rpc_methods.RpcPool | None = None,
     ) -> None:
         metrics = metrics or Metrics()
         self.sent, self.failed = metrics.count(CLIENT_RPC), metrics.count(CLIENT_RPC_FAILED)
         self.servers = servers
         self.dialer = Dialer()
-        self.pool = rpc_methods.RpcPool(self.dialer, OLDER)
+        self.pool = pool or rpc_methods.RpcPool(self.dialer, OLDER)
         self.clock = clock
         self.hold_seconds = hold_seconds
         self.timeout_seconds = 0.0
         """How long a forwarded HTTP request may wait for its response, unless it is meant to wait; 0 for no limit."""
+        self.in_flight: dict[str, dict[_RetriedRequest, None]] = {}
+        """The requests that wait for a response, by the address of their server."""
+        self.streams: WeakSet[ResponseBody] = WeakSet()
+        """The response bodies that have no end."""
+        self._time_slices = TimeSlices(clock)
         self._random = random
         self._number = 0
 
@@ -84,8 +100,7 @@ class ClientRpc:
 
         ``on_response`` is called once on the event loop, never before this call returns.
         """
-        self._number += 1
-        call = HttpCall(self._number, node, method, target, headers, body, announced, pieces is not None)
+        call = HttpCall(self.next_id(), node, method, target, headers, body, announced, pieces is not None)
         exchange = HttpExchange(self, call, pieces, on_response)
         exchange.attempt()
         return exchange
@@ -113,6 +128,25 @@ class ClientRpc:
             return result
         return msgspec.structs.replace(result, body=b"".join([piece async for piece in pieces]), streamed=False)
 
+    def next_id(self) -> int:
+        """The ``id`` of a new ``HttpCall``."""
+        self._number += 1
+        return self._number
+
+    def addresses_in_use(self) -> set[str]:
+        """The servers from which a response or an event is awaited."""
+        streaming = {body.address for body in self.streams if body.is_open}
+        return streaming | {address for address, requests in self.in_flight.items() if requests}
+
+    def leave(self, address: str, reason: str) -> None:
+        """Moves the repeatable requests from this server to the current one, and ends its streams."""
+        for request in self.in_flight.get(address, ()):
+            if request.repeatable:
+                self._time_slices.later(partial(request.move_from, address))
+        for body in list(self.streams):
+            if body.address == address:
+                self._time_slices.later(partial(body.abandon, reason))
+
     def pause(self) -> float:
         """The backoff after all servers have failed, in seconds."""
         return BACKOFF_SECONDS * (1 + self._random.random())
@@ -122,6 +156,7 @@ class _RetriedRequest:
     """A request with its retry state. ``repeatable``: it may be retried even if a server may have received it."""
 
     __slots__ = (
+        "_began",
         "_deadline",
         "_number",
         "_sent_at",
@@ -140,7 +175,7 @@ class _RetriedRequest:
         self.address = ""
         self.finished = False
         self._tried = 0
-        self._sent_at = 0.0
+        self._began = self._sent_at = 0.0
         self._deadline = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.client: RpcClient | None = None
@@ -155,6 +190,7 @@ class _RetriedRequest:
             return
         self.address = server.rpc_address
         self._sent_at = self.rpc.clock.monotonic()
+        self._began = self._began or self._sent_at
         self.send()
 
     def send(self) -> None:
@@ -165,6 +201,25 @@ class _RetriedRequest:
         self.rpc.sent.total += 1
         self.client = self.rpc.pool.client(self.address)
         self._number = self.client.call(method, argument, done)
+        self.rpc.in_flight.setdefault(self.address, {})[self] = None
+
+    def withdraw(self) -> None:
+        """Stops waiting for the reply to the last attempt."""
+        if self.client is not None:
+            self.client.forget(self._number)
+            self.rpc.in_flight[self.client.address].pop(self, None)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def cancel_at_server(self) -> None:
+        """Tells the server that the last attempt is not needed any more, if the method has a way to."""
+
+    def move_from(self, address: str) -> None:
+        """Repeats the request at the current server, if it still waits at this one."""
+        if self in self.rpc.in_flight[address]:
+            self.cancel_at_server()
+            self.withdraw()
+            self._retry()
 
     def end(self, error: PyconsulError) -> None:
         """Reports that the request has failed for good."""
@@ -177,29 +232,41 @@ class _RetriedRequest:
 
     def stop(self) -> None:
         self.finished = True
-        if self.client is not None:
-            self.client.forget(self._number)
-        if self._timer is not None:
-            self._timer.cancel()
+        self.withdraw()
 
     def retry_or_fail(self, failure: RpcFailure | RpcError) -> None:
         """Retries on another server, or fails with the error."""
         if isinstance(failure, RpcFailure):
-            self.fail(rpc_methods.error_of(failure))
+            error = rpc_methods.error_of(failure)
+            if not (isinstance(error, NoLeaderError) and self.retry_refused()):
+                self.fail(error)
             return
-        if self._timer is not None:
-            self._timer.cancel()
         rpc = self.rpc
-        rpc.failed.total += 1
-        rpc.servers.failed(self.address)
+        self._server_failed()
         now = rpc.clock.monotonic()
         if not self._deadline or now - self._sent_at > rpc.hold_seconds:
             self._deadline = now + rpc.hold_seconds
         if (failure.sent and not self.repeatable) or now >= self._deadline:
             self.fail(rpc_methods.rpc_error(failure))
-            return
+        else:
+            self._retry_later()
+
+    def retry_refused(self, may_repeat: bool = True) -> bool:
+        """The server has no leader. Returns whether the request is retried: not if it was held for long enough."""
+        self._server_failed()
+        retries = may_repeat and self.rpc.clock.monotonic() - self._began < self.rpc.hold_seconds
+        if retries:
+            self._retry_later()
+        return retries
+
+    def _server_failed(self) -> None:
+        self.withdraw()
+        self.rpc.failed.total += 1
+        self.rpc.servers.failed(self.address)
+
+    def _retry_later(self) -> None:
         self._tried += 1
-        delay = 0.0 if self._tried % max(1, len(rpc.servers)) else rpc.pause()
+        delay = 0.0 if self._tried % max(1, len(self.rpc.servers)) else self.rpc.pause()
         self._timer = asyncio.get_running_loop().call_later(delay, self._retry)
 
     def _retry(self) -> None:
@@ -222,23 +289,26 @@ class HttpExchange(_RetriedRequest):
     def __init__(
         self, rpc: ClientRpc, call: HttpCall, body: AsyncIterator[bytes] | None, on_response: OnResponse
     ) -> None:
-        super().__init__(rpc, call.method in READ_METHODS)
+        super().__init__(rpc, call.method in READ_METHODS or call.target.startswith(_RENEWAL))
         self._call = call
         self._body = body
         self._on_response = on_response
         self._uploading: asyncio.Task[None] | None = None
 
     def send(self) -> None:
-        self.call(HTTP_CALL, self._call, self._on_reply)
+        call = self._call
+        if self.client is not None:  # a new ID, since the server may be the same
+            call = self._call = msgspec.structs.replace(call, id=self.rpc.next_id())
+            call = msgspec.structs.replace(call, target=with_less_wait(call.target, self._sent_at - self._began))
+        self.call(HTTP_CALL, call, self._on_reply)
         if self._body is not None:
             self._uploading = asyncio.get_running_loop().create_task(self._upload(self._body))
         elif self.rpc.timeout_seconds > 0 and not _MAY_WAIT.search(self._call.target):
             self._timer = asyncio.get_running_loop().call_later(self.rpc.timeout_seconds, self._on_timeout)
 
     def _on_timeout(self) -> None:
-        self._send_end(hurry=False)
-        self.rpc.failed.total += 1
-        self.rpc.servers.failed(self.address)
+        self.cancel_at_server()
+        self._server_failed()
         self.fail(rpc_methods.rpc_error(RpcError("i/o deadline reached", sent=True)))
 
     def end(self, error: PyconsulError) -> None:
@@ -262,7 +332,10 @@ class HttpExchange(_RetriedRequest):
         if not self.finished:
             self.stop()
             self._on_response = _no_callback
-            self._send_end(hurry=False)
+            self.cancel_at_server()
+
+    def cancel_at_server(self) -> None:
+        self._send_end(hurry=False)
 
     def hurry(self) -> None:
         """Makes the server end a blocking query now."""
@@ -289,7 +362,7 @@ class HttpExchange(_RetriedRequest):
             except RpcError:
                 raise
             except Exception as error:  # a CallerError if the client sent a malformed body
-                self._send_end(hurry=False)
+                self.cancel_at_server()
                 self._uploading = None
                 self.fail(error_for_caller("forwarding a request body", error))
                 return
@@ -307,8 +380,12 @@ class HttpExchange(_RetriedRequest):
         except DecodeError as error:
             self.fail(error)
             return
+        if answer.status == 500 and answer.body.startswith(_NO_LEADER) and self.retry_refused(self._body is None):
+            return
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
+        if body is not None and answer.head.startswith(EVENT_STREAM_HEAD):
+            self.rpc.streams.add(body)
         self.stop()
         self._respond(answer, body)
 

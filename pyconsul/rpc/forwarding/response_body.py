@@ -17,13 +17,24 @@ class ResponseBody(AsyncGenerator[bytes, None]):
     def __init__(self, client: RpcClient, number: int) -> None:
         self._client = client
         self._number = number
+        self.address = client.address
         self._finished = False
+        self._abandoned = ""
+        self._fetch = 0
+        """The number of the last call for a chunk."""
         client.fetching += 1
 
+    @property
+    def is_open(self) -> bool:
+        return not self._finished
+
     async def asend(self, value: None) -> bytes:
-        """Raises RpcError if the connection to the server is lost."""
+        """Raises RpcError if the connection to the server is lost, or the body was abandoned."""
+        if self._abandoned:
+            raise RpcError(self._abandoned, sent=True)
         if self._finished:
             raise StopAsyncIteration
+        self._fetch = self._client.next_number
         chunk = await self._client.invoke(HTTP_PIECE, self._number, None)
         if not chunk:
             self._finished = True
@@ -39,6 +50,13 @@ class ResponseBody(AsyncGenerator[bytes, None]):
         """Makes the server end an endless body."""
         if not self._finished:
             send_end(self._client, self._number, True)
+
+    def abandon(self, reason: str) -> None:
+        """Ends the body without the help of its server. The pending or next read raises RpcError with this reason."""
+        if not self._finished:
+            self._abandoned = reason
+            self._client.complete(self._fetch, RpcError(reason, sent=True), b"")
+            self.end()
 
     def end(self) -> None:
         if not self._finished:

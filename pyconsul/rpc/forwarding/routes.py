@@ -6,6 +6,7 @@ Paths, methods, blocked endpoints and allowed networks are checked before forwar
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from pyconsul.api.blocking import buffered, in_task
 from pyconsul.api.call import Call, token_of
@@ -97,18 +98,20 @@ def _refuse(call: Call) -> Response:
     raise CallerError("a client agent forwards nothing but HTTP requests", 500)
 
 
+def forward_request(rpc: ClientRpc, node: str, api: Api, request: Request, query: Query) -> Answer:
+    """Sends a request to a server, with the settings and the default token of the agent on ``node``."""
+    request.headers = {**request.headers, SETTINGS_HEADER: RequestSettings.of(api.config).encode()}
+    if api.tokens.default and not token_of(query, request.headers):
+        request.headers[b"x-consul-token"] = api.tokens.default.encode()
+    if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
+        request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
+    blocks = request.method == b"GET" and query.get("index") not in ("", "0")
+    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, node, request)
+
+
 def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Route]:
     """The routes of a client agent, whose node is named ``node``."""
-
-    def forward(api: Api, request: Request, query: Query) -> Answer:
-        request.headers = {**request.headers, SETTINGS_HEADER: RequestSettings.of(api.config).encode()}
-        if api.tokens.default and not token_of(query, request.headers):
-            request.headers[b"x-consul-token"] = api.tokens.default.encode()
-        if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
-            request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
-        blocks = request.method == b"GET" and query.get("index") not in ("", "0")
-        return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, node, request)
-
+    forward = partial(forward_request, rpc, node)
     return [
         type(route)(
             route.template,

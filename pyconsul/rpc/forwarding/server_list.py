@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 
@@ -19,6 +21,9 @@ class ServerList:
 
     def __len__(self) -> int:
         return len(self._servers)
+
+    def __iter__(self) -> Iterator[ServerInfo]:
+        return iter(self._servers)
 
     @property
     def current(self) -> ServerInfo | None:
@@ -42,6 +47,10 @@ class ServerList:
         """
         if len(self._servers) > 1 and self._servers[0].rpc_address == address:
             self._servers.append(self._servers.pop(0))
+
+    def prefer(self, address: str) -> None:
+        """Makes this server the current one, if it is known."""
+        self._servers.sort(key=lambda server: server.rpc_address != address)
 
     def rebalance(self) -> None:
         """Shuffles the list."""

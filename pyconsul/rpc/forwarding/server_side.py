@@ -187,7 +187,7 @@ class ForwardedHttp:
         served = [route for route in routes if not any(each.agent_local for each in route.endpoints.values())]
         self.publisher = Publisher(api)
         api.subscribe = self.publisher.subscribe
-        self._app = App(api, served, caches=False)
+        self.app = App(api, served, caches=False)
         """Shared by all client agents. Each request gets a shallow copy, so nothing is stored per connection."""
         self.configure(config)
 
@@ -202,7 +202,7 @@ class ForwardedHttp:
             disable_coordinates=False,
             discovery_max_stale_seconds=0.0,
         )
-        self._app.configure(forwarded)
+        self.app.configure(forwarded)
         self._rpc_config = ALREADY_APPLIED.applied_to(forwarded)
 
         @lru_cache(SETTINGS_MAX)
@@ -219,7 +219,7 @@ class ForwardedHttp:
         peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
         request = Request(call.method, call.target, call.headers, given, call.announced, peer)
         request.stream = body
-        app = _shallow_copy(self._app)
+        app = _shallow_copy(self.app)
         app.api = self.api(time_slices, call.node)
         app.api.config = self._config_for(call.headers.get(SETTINGS_HEADER))
         serving = ForwardedRequest(app, request, done)
@@ -229,7 +229,7 @@ class ForwardedHttp:
 
     def api(self, time_slices: TimeSlices, node: str = "") -> Api:
         """The context of one request. ``time_slices``: of its connection. ``node``: what ``_agent`` stands for."""
-        api = _shallow_copy(self._app.api)
+        api = _shallow_copy(self.app.api)
         api.time_slices, api.forward_dc, api.config = time_slices, self.forwarder, self._rpc_config
         api.remote_datacenters = self.remote_datacenters
         if node:

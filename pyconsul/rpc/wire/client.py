@@ -124,7 +124,7 @@ class ConsulRpcClient:
         self._number = 0
         self._finishing = False
 
-    def call(self, method: str, argument: dict[str, Any], done: Done) -> int:
+    def call(self, method: str, argument: dict[str, Any] | str, done: Done) -> int:
         """Returns the number of the call, for ``forget``."""
         self._number += 1
         data = pack({"ServiceMethod": method, "Seq": self._number}) + pack(argument)

@@ -134,12 +134,11 @@ def test_a_read_index_request_without_a_reply_is_repeated_and_at_last_refused() 
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.read_index(1)
-    bench.drain()
+    requests = bench.take(ReadIndexRequest)
     for _ in range(2 * ATTEMPTS):
         assert bench.reads == []
-        bench.tick(5)
+        requests += bench.tick(5).take(ReadIndexRequest)
         bench.append(1, (1, 1))
-    requests = bench.take(ReadIndexRequest)
     assert requests == [requests[0]] * ATTEMPTS
     assert bench.reads == [ReadState(1, 0)]
     assert bench.raft.leader_id == "b"

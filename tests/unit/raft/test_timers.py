@@ -42,7 +42,8 @@ def test_forwarded_reads_are_repeated_an_election_timeout_after_they_were_sent()
     bench.raft.read_index(1)
     bench.raft.read_index(2, lease=True)
     sent = bench.take(ReadIndexRequest)
-    assert len(sent) == 2 and bench.tick(9).append(2, (1, 1)).take(ReadIndexRequest) == []
+    assert len(sent) == 2 and bench.tick(9).take(ReadIndexRequest) == []
+    bench.append(2, (1, 1))
     assert bench.tick().take(ReadIndexRequest) == sent and bench.reads == []
 
 

@@ -1,0 +1,146 @@
+"""Calls of Consul's RPC at a sick server: forwarded to the leader, or refused so that the caller tries another server.
+
+Consul's client agents change their server after any error. After "No cluster leader" they also repeat the call there,
+so their clients see no error.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from pyconsul.codec.duration import SECOND
+from pyconsul.errors import DecodeError, RpcError
+from pyconsul.net.dial import Dialer
+from pyconsul.net.http.response import Deferred
+from pyconsul.rpc.consul.config_entries import argument_of
+from pyconsul.rpc.consul.dispatch import Done, Reply, RpcDispatcher
+from pyconsul.rpc.consul.handlers import REQUEST
+from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
+from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
+from pyconsul.rpc.wire.client import ConsulRpcClient
+from pyconsul.rpc.wire.router import WAIT_SECONDS
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.role_log import OLD_LEADER_SECONDS
+from pyconsul.system.time_slices import TimeSlices
+
+LOCAL = ("Status.", "Catalog.ListDatacenters", "Coordinate.ListDatacenters", "Internal.KeyringOperation")
+"""The methods that need no leader."""
+NOT_REFUSED = (REQUEST, "ACL.", "ConfigEntry.", "Intention.")
+"""Some of these need no leader here: the primary datacenter may serve them. The others are held, and then fail."""
+
+
+def _is_read(call: RpcCall) -> bool:
+    return isinstance(call.argument, dict) and "MinQueryIndex" in call.argument
+
+
+class SickServerRouter:
+    """A ``CallHandler`` that passes calls to ``dispatcher`` as long as this server can serve them."""
+
+    def __init__(self, dispatcher: RpcDispatcher, forwarder: LeaderForwarder, dialer: Dialer, datacenter: str) -> None:
+        self.forwarder = forwarder
+        self._dispatcher = dispatcher
+        self._dialer = dialer
+        self._datacenter = datacenter
+        self._leader: ConsulRpcClient | None = None
+        forwarder.on_leader_changed = self._leader_changed
+
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+        if self.forwarder.health.reads is not None and self.is_misplaced(call):
+            return self.send_away(call, time_slices, done)
+        waiting = _WaitingCall(self, call, time_slices, done)
+        return waiting.track(self._dispatcher.begin(call, time_slices, waiting.reply))
+
+    def is_misplaced(self, call: RpcCall) -> bool:
+        """Whether the call must be forwarded or refused."""
+        if call.method.startswith(LOCAL):
+            return False
+        try:
+            argument = argument_of(call.argument)
+            if argument.text("Datacenter") not in ("", self._datacenter):
+                return False
+            is_stale = argument.flag("AllowStale")
+        except (DecodeError, RecursionError):  # the dispatcher rejects it
+            return False
+        if is_stale:
+            return self.forwarder.forwards(ReadMode.STALE) and not call.method.startswith("Operator.")
+        is_blocking = _is_read(call) and bool(call.argument["MinQueryIndex"])
+        refusable = is_blocking or not call.method.startswith(NOT_REFUSED)
+        return self.forwarder.is_active or (self.forwarder.health.is_cut_off and refusable)
+
+    def send_away(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+        forwarder = self.forwarder
+        if not forwarder.is_active:
+            self._refuse(call, done)
+            return None
+        if self._leader is None:
+            self._leader = ConsulRpcClient(forwarder.leader_address, self._dialer, self._dialer.server_name)
+        leader = self._leader
+
+        def on_reply(result: Any) -> None:
+            if isinstance(result, RpcError) and (_is_read(call) or not result.sent):
+                self._refuse(call, done)
+            elif (relaying := self._dispatcher.relay(call, result, time_slices, done)) is not None:
+                pending.follow(relaying)
+
+        forwarder.rpc.sent.total += 1
+        number = leader.call(call.method, call.argument, on_reply)
+        pending = Deferred(lambda: leader.forget(number))
+        return pending
+
+    def stop(self) -> None:
+        if self._leader is not None:
+            self._leader.close()
+
+    def _refuse(self, call: RpcCall, done: Done) -> None:
+        done(encode_reply(call, EMPTY_RESULT, str(self.forwarder.health.error())))
+
+    def _leader_changed(self) -> None:
+        former, self._leader = self._leader, None
+        if former is not None:
+            asyncio.get_running_loop().call_later(OLD_LEADER_SECONDS, former.close, "the leader has changed")
+
+
+class _WaitingCall(Deferred):
+    """A call that is served here. A read, or a write that waits for its token to be resolved, can still be moved."""
+
+    __slots__ = ("_began", "_call", "_on_reply", "_router", "_time_slices")
+
+    def __init__(self, router: SickServerRouter, call: RpcCall, time_slices: TimeSlices, done: Done) -> None:
+        Deferred.__init__(self)
+        self._router, self._call, self._time_slices = router, call, time_slices
+        self._on_reply: Done | None = done
+        self._began = 0.0
+
+    def track(self, serving: Deferred | None) -> Deferred | None:
+        if serving is None or self._on_reply is None or not (_is_read(self._call) or serving.is_unstarted):
+            return serving
+        forwarder = self._router.forwarder
+        self._followed, self._began = serving, forwarder.rpc.clock.monotonic()
+        forwarder.waiting[self] = None
+        return self
+
+    def reply(self, data: Reply) -> None:
+        self._router.forwarder.waiting.pop(self, None)
+        done, self._on_reply, self._followed = self._on_reply, None, None
+        if done is not None:
+            done(data)
+
+    def cancel(self) -> None:
+        self._router.forwarder.waiting.pop(self, None)
+        super().cancel()
+        self._followed = None
+
+    def reconsider(self) -> None:
+        router, call, serving = self._router, self._call, self._followed
+        if self not in router.forwarder.waiting or serving is None:
+            return
+        if not (_is_read(call) or serving.is_unstarted) or not router.is_misplaced(call):
+            return
+        del router.forwarder.waiting[self]
+        serving.cancel()
+        if _is_read(call) and call.argument["MinQueryIndex"]:  # it still ends when its caller expects
+            wait_ns = call.argument.get("MaxQueryTime") or WAIT_SECONDS * SECOND
+            waited_ns = (router.forwarder.rpc.clock.monotonic() - self._began) * SECOND
+            call = call._replace(argument={**call.argument, "MaxQueryTime": max(1, int(wait_ns - waited_ns))})
+        self._followed = router.send_away(call, self._time_slices, self.reply)

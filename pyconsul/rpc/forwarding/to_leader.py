@@ -1,0 +1,206 @@
+"""A server that cannot keep up forwards requests to the leader, as a client agent would.
+
+It forwards whole requests, because the token must be resolved against fresh state, too. Requests that wait when the
+health changes are begun again at the right place. docs/design/server-health.md, "Forwarding".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+from contextlib import suppress
+from typing import Protocol
+
+import msgspec
+
+from pyconsul.api.context import Api
+from pyconsul.api.endpoint import Endpoint, GlobalEndpoint
+from pyconsul.api.errors import error_response
+from pyconsul.api.query import Query, with_less_wait
+from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.dns.backend import DnsBackend, DnsRequest, Done
+from pyconsul.dns.settings import DnsSettings
+from pyconsul.errors import DecodeError
+from pyconsul.formats import FIRST, FOURTH
+from pyconsul.model.server_health import NO_LEADER
+from pyconsul.net.http.request import READ_METHODS, Request
+from pyconsul.net.http.response import Answer, Deferred, Response
+from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
+from pyconsul.rpc.forwarding.dns import CLIENT_DNS
+from pyconsul.rpc.forwarding.routes import forward_request
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.health import ServerHealth
+from pyconsul.server.tags import ServerInfo
+from pyconsul.system.time_slices import TimeSlices
+
+LEADER_FORMAT_MIN = FOURTH
+"""An older leader lacks routes, and would ignore the settings of this server."""
+
+
+class Movable(Protocol):
+    def reconsider(self) -> None:
+        """Moves the request, if it still waits and the server's health asks for that."""
+
+
+class LeaderForwarder:
+    """Decides where a request is served. ``leader()``: the leader, if gossip knows it; it may be this server.
+
+    ``rpc`` is used for the leader alone.
+    """
+
+    def __init__(
+        self, health: ServerHealth, leader: Callable[[], ServerInfo | None], own_id: str, rpc: ClientRpc
+    ) -> None:
+        self.health = health
+        self.rpc = rpc
+        self.leader_address = ""
+        """Empty while there is no leader."""
+        self.is_active = False
+        """Whether reads that must be fresh go to the leader."""
+        self.waiting: dict[Movable, None] = {}
+        """The requests that can be begun again without harm."""
+        self.on_leader_changed: Callable[[], None] = lambda: None
+        self._leader = leader
+        self._own_id = own_id
+        self._was_cut_off = False
+        self._time_slices = TimeSlices(rpc.clock)
+        health.watch(self._health_changed)
+
+    def _health_changed(self) -> None:
+        leader, reads, was_active = self._leader(), self.health.reads, self.is_active
+        self.is_active = (
+            reads is not None
+            and reads.kind != NO_LEADER
+            and leader is not None
+            and leader.id != self._own_id
+            and (leader.format or FIRST) >= LEADER_FORMAT_MIN
+        )
+        if leader is not None:
+            self.rpc.servers.update([leader])
+        address = "" if leader is None else leader.rpc_address
+        if address != self.leader_address:
+            self.leader_address = address
+            self.on_leader_changed()
+        is_newly_cut_off, self._was_cut_off = self.health.is_cut_off > self._was_cut_off, self.health.is_cut_off
+        if self.is_active or was_active or is_newly_cut_off:
+            for request in self.waiting:
+                self._time_slices.later(request.reconsider)
+
+    def forwards(self, mode: ReadMode) -> bool:
+        """Whether a request in this mode goes to the leader now. Writes count as default reads."""
+        return self.is_active and self.health.refusal(mode) is not None
+
+    # HTTP
+
+    def serve(self, endpoint: Endpoint, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+        """``Endpoint.serve``, here or at the leader."""
+        via = self.route(endpoint, api, request, query) if self.is_active else ""
+        answer = self.forward(api, request, query) if via else endpoint.serve(api, request, argument, query)
+        if isinstance(answer, Response) or not (request.method in READ_METHODS or answer.is_unstarted):
+            return answer
+        return _WaitingRequest(self, endpoint, api, request, argument, query, answer, via)
+
+    def route(self, endpoint: Endpoint, api: Api, request: Request, query: Query) -> str:
+        """The leader's address if the request goes there; empty if it is served here."""
+        if _is_local(endpoint, api, request, query):
+            return ""
+        is_stale = request.method in READ_METHODS and self._allows_own_state(query)
+        if is_stale and request.target.startswith(b"/v1/operator/"):  # asks for this server's view
+            return ""
+        return self.leader_address if self.forwards(ReadMode.STALE if is_stale else ReadMode.DEFAULT) else ""
+
+    def forward(self, api: Api, request: Request, query: Query) -> Answer:
+        return forward_request(self.rpc, api.backend.node_name, api, request, query)
+
+    def _allows_own_state(self, query: Query) -> bool:
+        with suppress(DecodeError):  # the handler rejects it
+            if "max_stale" in query and (bound_ns := parse_duration(query.get("max_stale"))) > 0:
+                return self.health.staleness_seconds * SECOND <= bound_ns
+        return "stale" in query
+
+
+def _is_local(endpoint: Endpoint, api: Api, request: Request, query: Query) -> bool:
+    """Whether the request needs no leader of this datacenter."""
+    return (
+        isinstance(endpoint, GlobalEndpoint)
+        or request.target.startswith(b"/v1/status/")
+        or query.datacenter not in ("", api.backend.datacenter)
+    )
+
+
+class _WaitingRequest(Deferred):
+    """A read, or a write that waits for its token to be resolved. ``via``: as ``LeaderForwarder.route`` returns it."""
+
+    __slots__ = ("_api", "_argument", "_began", "_endpoint", "_forwarder", "_query", "_request", "_via")
+
+    def __init__(
+        self, forwarder: LeaderForwarder, endpoint: Endpoint, api: Api, request: Request, argument: bytes,
+        query: Query, answer: Deferred, via: str,
+    ) -> None:  # fmt: skip
+        Deferred.__init__(self)
+        self._forwarder, self._endpoint, self._api, self._via = forwarder, endpoint, api, via
+        self._request, self._argument, self._query = request, argument, query
+        self._began = api.clock.monotonic()
+        forwarder.waiting[self] = None
+        self._followed = answer
+        answer.then(self.resolve)
+
+    def resolve(self, response: Response) -> None:
+        self._forwarder.waiting.pop(self, None)
+        Deferred.resolve(self, response)
+
+    def cancel(self) -> None:
+        self._forwarder.waiting.pop(self, None)
+        super().cancel()
+
+    def reconsider(self) -> None:
+        forwarder, answer, given = self._forwarder, self._followed, (self._endpoint, self._api, self._request)
+        if self not in forwarder.waiting or answer is None:
+            return
+        if self._request.method not in READ_METHODS and not answer.is_unstarted:
+            return
+        via = forwarder.route(*given, self._query)
+        # Begun again without a leader, a blocking query is held like any other read, and then fails.
+        is_blind = forwarder.health.is_cut_off and answer.waits_for_news and not _is_local(*given, self._query)
+        if via != self._via or is_blind:
+            answer.cancel()
+            self._via = via
+            self.follow(self._begin_again())
+
+    def _begin_again(self) -> Answer:
+        api, request = self._api, self._request
+        target = with_less_wait(request.target, api.clock.monotonic() - self._began)
+        try:
+            query = self._query if target == request.target else Query.parse(target.partition(b"?")[2])
+            request = msgspec.structs.replace(request, target=target)
+            if self._via:
+                return self._forwarder.forward(api, request, query)
+            return self._endpoint.serve(api, request, self._argument, query)
+        except Exception as error:
+            return error_response(error)
+
+
+class ForwardingDnsBackend:
+    """Answers from ``local``, or lets the leader answer. ``node``, ``secret``: for questions that name none."""
+
+    def __init__(self, local: DnsBackend, forwarder: LeaderForwarder, node: str, secret: Callable[[], str]) -> None:
+        self._local = local
+        self._forwarder = forwarder
+        self._node = node
+        self._secret = secret
+
+    def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
+        return None if self._forwards(settings) else self._local.version_of_nodes(settings)
+
+    def ask(self, request: DnsRequest, done: Done) -> None:
+        if not self._forwards(request.settings):
+            self._local.ask(request, done)
+            return
+        secret, node = request.secret or self._secret(), request.node or self._node
+        call_server(self._forwarder.rpc, CLIENT_DNS, msgspec.structs.replace(request, secret=secret, node=node), done)
+
+    def _forwards(self, settings: DnsSettings) -> bool:
+        forwarder = self._forwarder
+        if not forwarder.is_active:
+            return False
+        is_stale = settings.allow_stale and forwarder.health.staleness_seconds <= settings.max_stale
+        return forwarder.forwards(ReadMode.STALE if is_stale else ReadMode.DEFAULT)
