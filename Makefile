@@ -1,5 +1,5 @@
 # The same commands that CI runs; each works from a fresh checkout.
-.PHONY: test coverage check slow sim soak mutants bench fleet clean
+.PHONY: test coverage check slow sim soak mutants bench fleet sick-servers clean
 
 test:
 	python3 dev.py test
@@ -42,6 +42,11 @@ AGENTS ?= 1000
 fleet:
 	python3 dev.py ready
 	.venv/bin/python -m compat.bench.fleet streaming blocking forwarding gossip one-change --agents $(AGENTS)
+
+# As root. make sick-servers SICK="--rows hung-disk paused/leader"
+sick-servers:
+	python3 dev.py ready
+	.venv/bin/python -m compat.sick_servers $(SICK)
 
 clean:
 	rm -rf .venv build dist htmlcov .coverage* *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
