@@ -43,7 +43,7 @@ class ReadMode(Enum):
 class ReadMeta(msgspec.Struct, frozen=True, gc=False):
     """Information about a read, for its response headers.
 
-    ``last_contact_ms``: the staleness of the state; 0 unless it is a stale read at a follower.
+    ``last_contact_ms``: the staleness of the state; 0 unless it is a stale read.
     ``forwarded``: Consul would have forwarded this read to another server, so errors get a prefix.
     """
 

@@ -297,11 +297,10 @@ class Consensus:
         return method.read_result(await future)
 
     def _stale_meta(self) -> ReadMeta:
-        core = self.raft.core
-        if self.raft.is_leader:
+        age, leader = self.health.staleness_seconds, self.raft.core.leader_id
+        if leader and not age:
             return self._default_meta
-        age = self.health.staleness_seconds
-        return ReadMeta(known_leader=bool(core.leader_id), last_contact_ms=int(age * 1000), forwarded=False)
+        return ReadMeta(known_leader=bool(leader), last_contact_ms=int(age * 1000), forwarded=False)
 
     def raft_rows(self) -> tuple[list[rpc_methods.RaftRow], int]:
         """The Raft configuration as this server knows it, with its index."""

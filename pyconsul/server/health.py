@@ -52,6 +52,9 @@ STALLED_TICKS = 40
 RECOVERY_TICKS = 60
 """A server counts as behind, or its disk as stalled, until it has stayed below half of the threshold for this long."""
 
+UNKNOWN_AGE_SECONDS = 365 * 86400.0
+"""The staleness of a server that has not been up to date since its start. DNS allows more by default."""
+
 REASONS = {
     NO_LEADER: "this server knows no leader",
     BEHIND: "this server is behind the leader",
@@ -105,7 +108,7 @@ class ServerHealth:
         self._unconfirmed_tick: int | None = 0
         """When the first probe after the newest confirmed one began."""
         self._confirmed_tick = -FAR_BEHIND_TICKS  # at the start, the state may have any age
-        self._current_at = clock.monotonic()
+        self._current_at = clock.monotonic() - UNKNOWN_AGE_SECONDS
         """When the newest confirmed probe began: the state has all that was committed by then."""
         self._saves_done, self._save_tick = 0, 0
 
@@ -132,13 +135,17 @@ class ServerHealth:
 
     @property
     def staleness_seconds(self) -> float:
-        """The time since the last contact with the leader; if the state lags, since it was last known to be current."""
+        """How long ago the state was last known to be current.
+
+        Between two probes that succeed, it is the time since the last contact with the leader, as in Consul.
+        """
         raft = self._raft
-        if raft.is_leader:
+        if raft.lease_is_valid or (raft.core.is_alone and raft.leads_and_caught_up):
             return 0.0
-        waits = self._unconfirmed_tick is not None and self._ticks - self._unconfirmed_tick > HEARTBEAT_TICKS
-        lags = waits or self._behind.is_exceeded
-        return self._clock.monotonic() - (min(self._current_at, raft.last_contact) if lags else raft.last_contact)
+        now = self._clock.monotonic()
+        if now - self._current_at > (PROBE_TICKS + HEARTBEAT_TICKS) * raft.tick_seconds:
+            return now - self._current_at
+        return 0.0 if raft.is_leader else now - raft.last_contact
 
     def error(self) -> NoLeaderError:
         """The error for a request that was not served. Clients retry by its first words, so the cause follows them."""
@@ -162,7 +169,7 @@ class ServerHealth:
         self._stalled.tick(now - self._save_tick)
         self._far_behind.tick(now - self._confirmed_tick if raft.reads.are_behind else 0)
         if raft.is_leader:
-            self._confirmed(now, raft.last_contact, True)
+            self._confirmed(now, raft.last_contact, raft.leads_and_caught_up and raft.core.has_lease())
         elif raft.core.leader_id:
             if self._unconfirmed_tick is None:
                 self._behind.tick(0)
@@ -181,7 +188,8 @@ class ServerHealth:
         changed = leader != self._leader
         if changed:
             self._leader, self._leader_tick = leader, now
-            self._probe_tick = now - PROBE_TICKS
+            if leader and not raft.is_leader:
+                self._probe()
         if raft.is_leader:
             self._behind.is_exceeded = False
         before = self.reads, self.storage, self.is_cut_off, self._is_far_behind
@@ -222,6 +230,6 @@ class ServerHealth:
         self._raft.read_index(partial(self._confirmed, self._ticks, self._clock.monotonic()), lease=True)
 
     def _confirmed(self, tick: int, began: float, confirmed: bool) -> None:
-        if confirmed and tick > self._confirmed_tick:
-            self._confirmed_tick, self._current_at = tick, began
+        if confirmed and tick >= self._confirmed_tick:
+            self._confirmed_tick, self._current_at = tick, max(began, self._current_at)
             self._unconfirmed_tick = None if tick >= self._probe_tick else min(tick + PROBE_TICKS, self._probe_tick)

@@ -142,7 +142,7 @@ class RaftLoop:
         self._clock = clock
         self._logger = logger
         self._loop = asyncio.get_running_loop()
-        self._tick_seconds = tick_seconds
+        self.tick_seconds = tick_seconds
         self.proposals_max = PROPOSALS_MAX
         self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
         self._proposals: list[_Proposal[Any]] = []
@@ -166,7 +166,7 @@ class RaftLoop:
 
     def start(self) -> None:
         self._ticks.start()
-        self._tick_handle = self._loop.call_later(self._tick_seconds, self._run, self._tick)
+        self._tick_handle = self._loop.call_later(self.tick_seconds, self._run, self._tick)
         self.wake()
 
     def stop(self) -> None:
@@ -350,7 +350,7 @@ class RaftLoop:
             raise self.writer.failure
         now = self._clock.monotonic()
         ticks = self._ticks.count()
-        self._tick_handle = self._loop.call_later(self._tick_seconds, self._run, self._tick)
+        self._tick_handle = self._loop.call_later(self.tick_seconds, self._run, self._tick)
         core = self.core
         if ticks > 1 and self.is_leader:
             # A busy loop is a little late each time, a paused process a lot at once. The lease counts all of it: the
@@ -360,12 +360,12 @@ class RaftLoop:
         if core.has_lease():
             self.last_contact = now  # once deposed, it reports the age of its data from here
         if self.is_leader and len(core.voters) > 1:
-            self.times.contact(core.silent_ticks() * self._tick_seconds)
+            self.times.contact(core.silent_ticks() * self.tick_seconds)
         self.reads.expire(now)
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
             self._fail_pending(LeadershipLostError(FULL_DISK_UNKNOWN))
         is_stuck = self._committed_index == core.log.commit < core.last_index
-        self.uncommitted_seconds = self.uncommitted_seconds + self._tick_seconds if is_stuck else 0.0
+        self.uncommitted_seconds = self.uncommitted_seconds + self.tick_seconds if is_stuck else 0.0
         if not self._pending or core.log.commit != self._committed_index:
             self._committed_index, self._committed_since = core.log.commit, now
         elif now - self._committed_since >= STALLED_SECONDS:

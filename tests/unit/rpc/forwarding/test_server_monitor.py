@@ -1,0 +1,170 @@
+"""A client agent leaves a sick server for a healthy one, with the requests that may be repeated."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+
+import msgspec
+import pytest
+
+from pyconsul.api.query import with_less_wait
+from pyconsul.errors import RpcError
+from pyconsul.formats import FIFTH
+from pyconsul.model.server_health import BEHIND, DISK_STALLED, NO_LEADER, HealthReport, Problem
+from pyconsul.net.http.response import EVENT_STREAM_HEAD
+from pyconsul.rpc.forwarding import server_monitor
+from pyconsul.rpc.forwarding.http_messages import HttpAnswer
+from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
+from pyconsul.server.rpc_methods import SERVER_HEALTH
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.system.clock import seeded_random
+from tests.unit.rpc.forwarding.test_client_side import FakeServer, client_of, info, until
+
+REPORTS = {
+    "behind": HealthReport(reads=Problem(BEHIND, "behind", 0)),
+    "stalled": HealthReport(storage=Problem(DISK_STALLED, "stalled", 0)),
+    "leaderless": HealthReport(reads=Problem(NO_LEADER, "no leader", 0)),
+    "silent": None,
+}
+
+
+class Server(FakeServer):
+    """``report``: None for no reply."""
+
+    def __init__(self, name):
+        super().__init__(name, logging.getLogger("test"))
+        self.report, self.polls = HealthReport(), 0
+        self.rpc.register_for_clients(SERVER_HEALTH, self._on_poll)
+
+    def _on_poll(self, argument, reply):
+        self.polls += 1
+        if self.report is not None:
+            send_reply(reply, self.report)
+
+    async def polled(self, times=3):
+        polls = self.polls + times
+        await until(lambda: self.polls >= polls, "polls")
+
+
+@pytest.fixture
+async def agent(monkeypatch):
+    """A client agent's RPC with its monitor, the server that it uses, and another one."""
+    monkeypatch.setattr(server_monitor, "POLL_SECONDS", 0.005)
+    monkeypatch.setattr(server_monitor, "PATIENCE_SECONDS_MIN", 0.2)
+    monkeypatch.setattr(server_monitor, "WRITE_SECONDS", server_monitor.CONFIRM_SECONDS)
+    servers = Server("first"), Server("second")
+    for server in servers:
+        server.port = await server.listener.start("127.0.0.1", 0)
+    rpc = client_of(*(msgspec.structs.replace(info(each.name, each.port), format=FIFTH) for each in servers))
+    monitor = ServerMonitor(rpc, "client", lambda: 3, seeded_random(1), logging.getLogger("test"))
+    running = asyncio.create_task(monitor.run())
+    yield rpc, *servers
+    running.cancel()
+    with suppress(asyncio.CancelledError):
+        await running
+    rpc.pool.close()
+    for server in servers:
+        await server.listener.stop()
+
+
+async def waiting_at(rpc, server, method, target):
+    """Sends a request that the server does not answer. The returned list gets its result and its body."""
+    results, count = [], len(server.waiting)
+    rpc.http("client", method, target, {}, b"", 0, lambda *result: results.extend(result))
+    await until(lambda: len(server.waiting) > count, "the request")
+    return results
+
+
+@pytest.mark.parametrize("sickness", REPORTS)
+async def test_blocking_queries_and_renewals_move_to_a_healthy_server_without_an_error(agent, sickness):
+    rpc, first, second = agent
+    query = await waiting_at(rpc, first, b"GET", b"/v1/kv/a?index=7&wait=1m")
+    await waiting_at(rpc, first, b"PUT", b"/v1/session/renew/1")
+    first.report = REPORTS[sickness]
+    await until(lambda: len(second.waiting) == 2 and all(each.cancelled for each, _ in first.waiting), "the move")
+    path, _, wait = second.calls[0].target.partition(b"&wait=")
+    assert path == b"/v1/kv/a?index=7" and 0 < int(wait.removesuffix(b"ms")) < 60_000
+    second.waiting[0][1](HttpAnswer(200, b"", False, b"new"), None)
+    await until(lambda: query, "the response")
+    assert query[0].body == b"new" and rpc.servers.current.name == "second"
+
+
+@pytest.mark.parametrize("sickness", ["leaderless", "silent"])
+async def test_a_write_at_a_server_that_cannot_answer_ends_with_an_unknown_outcome_and_is_not_repeated(agent, sickness):
+    rpc, first, second = agent
+    write = await waiting_at(rpc, first, b"PUT", b"/v1/kv/a")
+    first.report = REPORTS[sickness]
+    await until(lambda: write, "the error")
+    assert isinstance(write[0], RpcError) and write[0].sent and second.calls == []
+    assert str(write[0]).startswith("rpc error making call: this agent has left the server first: it ")
+
+
+async def test_a_write_at_a_server_that_is_only_behind_gets_its_response(agent):
+    rpc, first, second = agent
+    write = await waiting_at(rpc, first, b"PUT", b"/v1/kv/a")
+    first.report = REPORTS["behind"]
+    await until(lambda: rpc.servers.current.name == "second", "the move")
+    await first.polled()
+    first.waiting[0][1](HttpAnswer(200, b"", False, b"true"), None)
+    await until(lambda: write, "the response")
+    assert write[0].body == b"true" and second.calls == []
+
+
+async def test_nothing_moves_while_all_servers_are_sick(agent):
+    rpc, first, second = agent
+    first.report = second.report = REPORTS["leaderless"]
+    query, write = [await waiting_at(rpc, first, method, b"/v1/kv/a") for method in (b"GET", b"PUT")]
+    await second.polled()
+    assert query == write == second.calls == [] and rpc.servers.current.name == "first"
+
+
+async def test_a_server_that_is_no_longer_the_current_one_is_watched_while_it_has_a_stream(agent):
+    rpc, first, second = agent
+
+    async def no_events():
+        await asyncio.Event().wait()
+        yield b""
+
+    stream = await waiting_at(rpc, first, b"GET", b"/v1/stream")
+    first.waiting[0][1](HttpAnswer(200, EVENT_STREAM_HEAD, False, b"", True), no_events())
+    await until(lambda: stream, "the response")
+    rpc.servers.prefer(f"127.0.0.1:{second.port}")
+    first.report = REPORTS["behind"]
+    with pytest.raises(RpcError, match='left the server first: it reports "behind"'):
+        await anext(stream[1])
+    await until(lambda: first.service.in_progress == 0, "the end at the server")
+
+
+async def test_reads_leave_a_server_that_leaves_the_cluster(agent):
+    rpc, first, second = agent
+    await waiting_at(rpc, first, b"GET", b"/v1/kv/a?index=7")
+    rpc.servers.update([each for each in rpc.servers if each.name == "second"])
+    await until(lambda: second.waiting, "the move")
+    assert second.calls[0].target == b"/v1/kv/a?index=7"
+
+
+@pytest.mark.parametrize("method", [b"GET", b"PUT"])
+async def test_a_request_that_a_server_refuses_for_lack_of_a_leader_goes_to_the_next(agent, method):
+    rpc, first, second = agent
+    result = await waiting_at(rpc, first, method, b"/v1/kv/a")
+    first.waiting[0][1](HttpAnswer(500, b"", False, b"No cluster leader: this server's disk is full"), None)
+    await until(lambda: second.waiting, "the retry")
+    rpc.hold_seconds = 0
+    second.waiting[0][1](HttpAnswer(500, b"", False, b"No cluster leader"), None)
+    await until(lambda: result, "the error")
+    assert result[0].body == b"No cluster leader" and len(first.calls) == 1
+
+
+@pytest.mark.parametrize(
+    ("target", "repeated"),
+    [
+        (b"/a?wait=10s&index=3", b"/a?wait=7500ms&index=3"),
+        (b"/a?index=3&wait=1%6d&wait=5s", b"/a?index=3&wait=57500ms&wait=5s"),
+        (b"/a?wait=1s", b"/a?wait=1ms"),
+        *[(same, same) for same in (b"/a&wait=9s", b"/a?await=9s", b"/a?wait=0s", b"/a?wait=soon", b"/a?wait=")],
+    ],
+)
+def test_a_repeated_blocking_query_waits_only_for_the_rest_of_its_time(target, repeated):
+    assert with_less_wait(target, 2.5) == repeated

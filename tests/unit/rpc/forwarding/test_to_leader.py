@@ -1,0 +1,293 @@
+"""A server that is behind forwards HTTP, DNS and Consul's RPC to the leader. One that is cut off lets nobody wait."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import AsyncExitStack
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from pyconsul.api.blocking import buffered, response_of
+from pyconsul.dns.backend import DnsRequest
+from pyconsul.dns.settings import DnsSettings
+from pyconsul.dns.zone import Reply
+from pyconsul.errors import NoLeaderError
+from pyconsul.formats import FORMAT, THIRD
+from pyconsul.model.server_health import BEHIND, NO_LEADER, Problem
+from pyconsul.net.dial import Dialer
+from pyconsul.net.frames import RPC_PROTOCOL
+from pyconsul.net.http.request import Request
+from pyconsul.net.listener import Listener
+from pyconsul.net.rpc import RpcServer
+from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
+from pyconsul.rpc.consul.dispatch import RpcDispatcher
+from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.port import protocols
+from pyconsul.rpc.consul.to_leader import SickServerRouter
+from pyconsul.rpc.forwarding.client_side import ClientRpc
+from pyconsul.rpc.forwarding.dns import register_dns_handler
+from pyconsul.rpc.forwarding.http_service import HttpService
+from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.server_side import ForwardedHttp
+from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
+from pyconsul.server.backend import ReadMode, result_of
+from pyconsul.state.fsm.commands import KVSet
+from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from tests.support.consul_client import CallError, ConsulClient
+from tests.support.settable_health import SettableHealth
+from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT
+from tests.unit.rpc.forwarding.test_client_side import info, until
+
+FRESH = ReadMode.DEFAULT, ReadMode.CONSISTENT
+
+
+class Health(SettableHealth):
+    reads, is_cut_off, staleness_seconds = None, False, 2.0
+
+    def error(self):
+        return NoLeaderError("No cluster leader: the cause")
+
+
+class Server:
+    """A server port with a state of its own, in which the key ``a`` has the server's name as its value."""
+
+    async def start(self, name, stack):
+        self.backend, self.listener = LocalBackend(), Listener(logging.getLogger("test"))
+        resolver = await tokens_of(self.backend, MANAGEMENT)
+        self.put(name)
+        self.http = ForwardedHttp(
+            self.backend, agent_config(), SystemClock(), seeded_random(1), Metrics(), resolver=resolver
+        )
+        self.rpc, self.service = RpcServer(), HttpService(self.http.serve, self.listener.time_slices)
+        self.service.register(self.rpc)
+        self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
+        self.endpoints = Endpoints(self.http, "dc1")
+        self.serve_calls(RpcDispatcher(self.endpoints))
+        self.port = await self.listener.start("127.0.0.1", 0)
+        stack.callback(self.backend.consensus.close)
+        stack.push_async_callback(self.listener.stop)
+        return self
+
+    def serve_calls(self, handler):
+        self.listener.protocols.update(protocols(self.endpoints, self.listener.time_slices, AutoEncrypt(), handler))
+
+    def put(self, value):
+        self.backend.consensus.apply(KVSet(b"a", value))
+
+    def get(self, key=b"a"):
+        return self.backend.consensus.store.kv.get(key)
+
+
+class Pair:
+    async def start(self, stack):
+        self.leader, self.follower = await Server().start(b"leader", stack), await Server().start(b"follower", stack)
+        self.known = msgspec.structs.replace(info("leader", self.leader.port), format=FORMAT)
+        self.health = Health()
+        rpc = ClientRpc(ServerList(seeded_random(1)), SystemClock(), seeded_random(1), 5.0)
+        self.forwarder = LeaderForwarder(self.health, lambda: self.known, "follower", rpc)
+        self.follower.http.app.serve = self.forwarder.serve
+        router = SickServerRouter(RpcDispatcher(self.follower.endpoints), self.forwarder, Dialer(), "dc1")
+        self.follower.serve_calls(router)
+        self.consul = await ConsulClient.connect("127.0.0.1", self.follower.port)
+        stack.callback(rpc.pool.close)
+        stack.callback(router.stop)
+        stack.push_async_callback(self.consul.close)
+        self.index = self.follower.get().modify_index
+        return self
+
+    def fall_behind(self, *modes):
+        self.health.reads = Problem(BEHIND, "", 0)
+        self.health.refuse(*FRESH, *modes)
+
+    def recover(self):
+        self.health.reads = None
+        self.health.refuse()
+
+    def cut_off(self):
+        self.known, self.follower.backend.consensus.is_leader = None, False
+        self.health.reads, self.health.is_cut_off = Problem(NO_LEADER, "", 0), True
+        self.health.refuse(*FRESH)
+
+    def hold_reads(self):
+        """The follower's reads wait for the leader. Returns the function that lets them go on."""
+        consensus, held = self.follower.backend.consensus, []
+        meta = consensus.read_now(ReadMode.DEFAULT)
+        consensus.read_now = lambda mode: meta if mode is ReadMode.STALE else None
+        consensus.read_then = lambda mode, done: held.append(done)
+        return lambda: [done(meta) for done in held]
+
+    def begin(self, target, method="GET", token=MANAGEMENT):
+        request = Request(method.encode(), target.encode(), {b"x-consul-token": token.encode()}, b"written", 7)
+        return self.follower.http.app.handle(request)
+
+    async def ask(self, *request, **more):
+        return await body_of(self.begin(*request, **more))
+
+    async def call(self, method="KVS.Get", **fields):
+        read = {"Datacenter": "dc1", "Key": "a", "Token": MANAGEMENT, "MinQueryIndex": 0}
+        return await self.consul.call(method, {**read, **fields})
+
+    async def waiting_call(self, **fields):
+        count = len(self.forwarder.waiting)
+        call = asyncio.ensure_future(self.call(MinQueryIndex=self.index, **fields))
+        await until(lambda: len(self.forwarder.waiting) > count, "the call")
+        return call
+
+
+async def body_of(answer):
+    async with asyncio.timeout(10):
+        return (await buffered(await response_of(answer))).body
+
+
+def value_of(reply):
+    value = reply["Entries"][0]["Value"]
+    return value if isinstance(value, bytes) else value.encode()
+
+
+@pytest.fixture
+async def pair():
+    async with AsyncExitStack() as stack:
+        yield await Pair().start(stack)
+
+
+@pytest.mark.parametrize(
+    ("parameter", "behind", "far_behind"),
+    [
+        ("", b"leader", b"leader"),
+        ("consistent", b"leader", b"leader"),
+        ("stale", b"follower", b"leader"),
+        ("max_stale=1s", b"leader", b"leader"),
+        ("stale&max_stale=3s", b"follower", b"leader"),
+    ],
+)
+async def test_a_read_goes_to_the_leader_if_the_follower_is_too_stale_for_its_mode(pair, parameter, behind, far_behind):
+    target = f"/v1/kv/a?raw&{parameter}"
+    assert await pair.ask(target) == b"follower"
+    pair.fall_behind()
+    assert await pair.ask(target) == behind
+    pair.fall_behind(ReadMode.STALE)
+    assert await pair.ask(target) == far_behind
+    pair.recover()
+    assert await pair.ask(target) == b"follower" and not pair.forwarder.waiting
+
+
+async def test_the_leader_checks_the_token_of_a_forwarded_request(pair):
+    pair.fall_behind()
+    assert b"Permission denied" in await pair.ask("/v1/kv/a?raw", token="")
+    assert pair.forwarder.rpc.sent.total == 1
+
+
+@pytest.mark.parametrize(
+    "target", ["/v1/status/peers", "/v1/catalog/datacenters", "/v1/operator/raft/configuration?stale", "/v1/kv/a?dc=x"]
+)
+async def test_requests_that_need_no_leader_stay_at_the_follower(pair, target):
+    pair.fall_behind(ReadMode.STALE)
+    await pair.ask(target)
+    assert pair.forwarder.rpc.sent.total == 0
+
+
+async def test_nothing_is_forwarded_to_a_leader_that_lacks_routes(pair):
+    pair.known = msgspec.structs.replace(pair.known, format=THIRD)
+    pair.fall_behind()
+    assert await pair.ask("/v1/kv/a?raw") == b"follower"
+
+
+async def test_a_blocking_query_moves_to_the_leader_and_back_without_a_response(pair):
+    query = pair.begin(f"/v1/kv/a?raw&index={pair.index}&wait=1m")
+    pair.fall_behind()
+    await until(lambda: pair.leader.service.in_progress == 1, "the move")
+    assert query.waits_for_news
+    pair.recover()
+    await until(lambda: pair.leader.service.in_progress == 0, "the move back")
+    pair.follower.put(b"new")
+    assert await body_of(query) == b"new" and not pair.forwarder.waiting
+
+
+async def test_a_client_that_goes_away_cancels_its_moved_query_at_the_leader(pair):
+    query = pair.begin(f"/v1/kv/a?index={pair.index}")
+    pair.fall_behind()
+    await until(lambda: pair.leader.service.in_progress == 1, "the move")
+    query.cancel()
+    await until(lambda: pair.leader.service.in_progress == 0, "the cancellation")
+    assert not pair.forwarder.waiting
+
+
+async def test_a_read_and_a_write_that_wait_for_fresh_state_move_and_the_write_happens_once(pair):
+    release = pair.hold_reads()
+    read, write = pair.begin("/v1/kv/a?raw"), pair.begin("/v1/kv/b", "PUT")
+    pair.fall_behind()
+    assert (await body_of(read), await body_of(write)) == (b"leader", b"true")
+    release()
+    await pair.follower.backend.consensus.write(KVSet(b"later", b""))
+    assert pair.leader.get(b"b").value == b"written" and pair.follower.get(b"b") is None
+
+
+async def test_a_write_that_was_submitted_does_not_move(pair):
+    release, submitted = pair.hold_reads(), []
+    pair.follower.backend.consensus.submit = lambda command, done, by=b"": submitted.append(done)
+    write, read = pair.begin("/v1/kv/b", "PUT"), pair.begin(f"/v1/kv/a?index={pair.index}")
+    release()
+    await until(lambda: submitted, "the write")
+    pair.fall_behind()
+    await until(lambda: pair.leader.service.in_progress == 1, "the move of the read")
+    submitted[0](True)
+    assert await body_of(write) == b"true" and pair.leader.get(b"b") is None
+    read.cancel()
+
+
+async def test_a_blocking_query_at_a_server_that_is_cut_off_fails_unless_it_allows_stale_data(pair):
+    default, stale = (pair.begin(f"/v1/kv/a?raw&index={pair.index}&{mode}") for mode in ("", "stale"))
+    pair.cut_off()
+    assert await body_of(default) == b"No cluster leader"
+    pair.follower.put(b"new")
+    assert await body_of(stale) == b"new"
+
+
+async def test_calls_of_consuls_agents_go_to_the_leader_also_those_that_already_block(pair):
+    assert value_of(await pair.call()) == b"follower"
+    blocking = await pair.waiting_call()
+    pair.fall_behind()
+    assert value_of(await pair.call()) == b"leader" and value_of(await pair.call(AllowStale=True)) == b"follower"
+    pair.leader.put(b"new")
+    assert value_of(await blocking) == b"new" and not pair.forwarder.waiting
+
+
+async def test_a_server_that_is_cut_off_refuses_consuls_agents_with_the_words_that_make_them_retry(pair):
+    blocking, stale = await pair.waiting_call(), await pair.waiting_call(AllowStale=True)
+    pair.cut_off()
+    for call in (blocking, pair.call()):
+        with pytest.raises(CallError, match=r"^No cluster leader: the cause$"):
+            await call
+    assert await pair.call("Status.Peers")
+    pair.follower.put(b"new")
+    assert value_of(await stale) == b"new"
+
+
+async def test_consuls_agents_are_sent_elsewhere_if_the_leader_cannot_be_reached(pair):
+    await pair.leader.listener.stop()
+    pair.fall_behind()
+    with pytest.raises(CallError, match=r"^No cluster leader"):
+        await pair.call()
+
+
+@pytest.mark.parametrize(("allow_stale", "max_stale", "forwarded"), [(True, 3, 0), (True, 1, 1), (False, 3, 1)])
+async def test_dns_asks_the_leader_if_the_follower_is_too_stale(
+    pair, allow_stale, max_stale, forwarded
+):
+    asked = []
+
+    def directory(name):
+        return SimpleNamespace(ask=lambda request, done: (asked.append((name, request.secret)), done(Reply(0))))
+
+    register_dns_handler(pair.leader.rpc, directory("leader"), bool)
+    backend = ForwardingDnsBackend(directory("follower"), pair.forwarder, "follower", lambda: "default")
+    request = DnsRequest("web.service.consul", 1, "consul", DnsSettings(allow_stale=allow_stale, max_stale=max_stale))
+    pair.fall_behind()
+    await result_of(lambda done: backend.ask(request, done))
+    assert asked == [("leader", "default") if forwarded else ("follower", "")]

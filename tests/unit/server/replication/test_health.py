@@ -1,0 +1,182 @@
+"""The health state of a server, on a real RaftLoop with a fake clock, disk and network."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, NO_LEADER, OUT_OF_SERVICE
+from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.health import (
+    BEHIND_TICKS,
+    CUT_OFF_TICKS,
+    FAR_BEHIND_TICKS,
+    PROBE_TICKS,
+    RECOVERY_TICKS,
+    STALLED_TICKS,
+    UNKNOWN_AGE_SECONDS,
+    ServerHealth,
+    Threshold,
+)
+from tests.unit.server.replication.kit import LOGGER, TICK
+
+DETECTION_TICKS = PROBE_TICKS + BEHIND_TICKS + 1
+
+
+def health_of(server):
+    health = ServerHealth(server.raft, server.process, LOGGER)
+    server.raft.on_tick = health.tick
+    return health
+
+
+@pytest.fixture
+def three(cluster):
+    """The leader, a follower, and the health of both."""
+    leader, follower, _ = cluster.start()
+    healths = health_of(leader), health_of(follower)
+    cluster.tick(2)
+    return leader, follower, *healths
+
+
+def kinds(health):
+    return tuple(problem and problem.kind for problem in (health.reads, health.storage))
+
+
+def refused(health):
+    return {mode for mode in ReadMode if health.refusal(mode) is not None}
+
+
+def starve(cluster, leader, follower):
+    """The follower hears the leader, and gets no entries."""
+    cluster.hold(lambda message: type(message) is AppendRequest and message.to == follower.id and message.entries)
+    leader.write(b"missed")
+
+
+def test_healthy_servers_refuse_nothing_and_report_the_last_contact_as_staleness(cluster, three):
+    leader, _, leading, following = three
+    changes = []
+    following.watch(lambda: changes.append(kinds(following)))
+    for _ in range(5 * PROBE_TICKS):
+        leader.write(b"key")
+        cluster.tick()
+        assert leading.staleness_seconds == 0 and following.staleness_seconds <= 2 * TICK
+    assert kinds(leading) == kinds(following) == (None, None) and not refused(following) and changes == []
+
+
+def test_a_follower_that_gets_no_entries_is_behind_and_later_refuses_stale_reads_too(cluster, three):
+    leader, follower, leading, following = three
+    starve(cluster, leader, follower)
+    cluster.tick(DETECTION_TICKS)
+    assert kinds(following) == (BEHIND, None) and kinds(leading) == (None, None)
+    assert refused(following) == {ReadMode.DEFAULT, ReadMode.CONSISTENT}
+    assert str(following.error()) == "No cluster leader: this server is behind the leader"
+    since = following.reads.since_ns
+    cluster.tick(FAR_BEHIND_TICKS)
+    assert refused(following) == set(ReadMode) and following.reads.since_ns == since
+    assert following.staleness_seconds >= (DETECTION_TICKS + FAR_BEHIND_TICKS) * TICK
+
+
+def test_a_follower_whose_requests_do_not_reach_the_leader_keeps_its_stale_reads(cluster, three):
+    _, _, _, following = three
+    cluster.hold(lambda message: type(message) is ReadIndexRequest)
+    cluster.tick(2 * FAR_BEHIND_TICKS)
+    assert kinds(following) == (BEHIND, None) and ReadMode.STALE not in refused(following)
+
+
+def test_a_follower_stays_behind_until_it_has_kept_up_for_a_while(cluster, three):
+    leader, follower, _, following = three
+    starve(cluster, leader, follower)
+    cluster.tick(DETECTION_TICKS)
+    cluster.release()
+    cluster.tick(RECOVERY_TICKS - 2)
+    assert kinds(following) == (BEHIND, None)
+    cluster.tick(PROBE_TICKS)
+    assert kinds(following) == (None, None)
+
+
+def test_replies_that_are_a_little_late_do_not_make_a_follower_behind(cluster, three):
+    _, _, _, following = three
+    cluster.hold(lambda message: type(message) is ReadIndexReply)
+    for _ in range(20):
+        cluster.tick(BEHIND_TICKS - 2)
+        assert kinds(following) == (None, None)
+        cluster.deliver()
+
+
+def test_the_death_of_the_leader_makes_no_follower_behind_or_cut_off(cluster, three):
+    leader, follower, _, following = three
+    seen = set()
+    following.watch(lambda: seen.update(refused(following)))
+    leader.crash()
+    cluster.until(lambda: follower.core.leader_id not in ("", leader.id))
+    cluster.tick(DETECTION_TICKS)
+    assert seen == set() and kinds(following) == (None, None)
+
+
+def test_a_server_that_is_cut_off_refuses_all_but_stale_reads_until_it_has_a_leader(cluster, three):
+    _, follower, _, following = three
+    cluster.isolate(follower)
+    cluster.until(lambda: kinds(following) == (NO_LEADER, None))
+    cluster.tick(CUT_OFF_TICKS - 1)
+    assert not refused(following)
+    cluster.tick()
+    assert refused(following) == {ReadMode.DEFAULT, ReadMode.CONSISTENT}
+    assert str(following.error()) == "No cluster leader"
+    cluster.heal()
+    cluster.until(lambda: kinds(following) == (None, None))
+
+
+def test_a_pause_of_the_process_counts_as_staleness_but_not_as_sickness(cluster, three):
+    _, _, leading, following = three
+    cluster.block(10)
+    assert leading.staleness_seconds >= 10 and following.staleness_seconds >= 10
+    assert kinds(leading) == kinds(following) == (None, None)
+
+
+def test_a_restarted_follower_reports_an_unknown_age_until_it_has_caught_up(cluster, three):
+    leader, follower, _, _ = three
+    starve(cluster, leader, follower)
+    follower.restart()
+    following = health_of(follower)
+    cluster.until(lambda: follower.raft.heard_from_leader)
+    assert following.staleness_seconds >= UNKNOWN_AGE_SECONDS
+    cluster.release()
+    cluster.until(lambda: following.staleness_seconds < 1)
+
+
+def test_a_hung_disk_is_stalled_and_the_leader_still_serves_reads(cluster, three):
+    leader, _, leading, _ = three
+    leader.disk.hold()
+    leader.write(b"key")
+    cluster.tick(STALLED_TICKS - 1)
+    assert kinds(leading) == (None, None)
+    cluster.tick(2)
+    assert kinds(leading) == (None, DISK_STALLED) and not refused(leading)
+    leader.disk.release()
+    cluster.tick(RECOVERY_TICKS + 2)
+    assert kinds(leading) == (None, None)
+
+
+def test_the_error_names_a_full_disk_rather_than_the_lag_that_it_causes(cluster, three):
+    leader, follower, _, following = three
+    starve(cluster, leader, follower)
+    follower.raft.set_disk_full(True)
+    cluster.tick(DETECTION_TICKS)
+    assert kinds(following) == (BEHIND, DISK_FULL)
+    assert str(following.error()) == "No cluster leader: this server's disk is full"
+
+
+def test_a_server_out_of_service_refuses_every_mode_with_its_reason(cluster, three):
+    _, follower, _, following = three
+    follower.call(follower.raft.take_out_of_service, "its state differs")
+    cluster.tick()
+    assert kinds(following) == (OUT_OF_SERVICE, None) and refused(following) == set(ReadMode)
+    assert str(following.error()) == "No cluster leader: its state differs"
+
+
+def test_a_delay_around_the_threshold_does_not_flap():
+    threshold, states = Threshold(10), []
+    for delay in [9, 10, *[0, 0, 5] * RECOVERY_TICKS]:
+        threshold.tick(delay)
+        states.append(threshold.is_exceeded)
+    assert states == [False] + [True] * (len(states) - 1)
