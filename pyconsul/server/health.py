@@ -230,6 +230,8 @@ class ServerHealth:
         self._raft.read_index(partial(self._confirmed, self._ticks, self._clock.monotonic()), lease=True)
 
     def _confirmed(self, tick: int, began: float, confirmed: bool) -> None:
+        if confirmed and tick == self._leader_tick and 2 * (self._ticks - tick) < BEHIND_TICKS:
+            self._behind.is_exceeded = False  # the former leader was the slow one
         if confirmed and tick >= self._confirmed_tick:
             self._confirmed_tick, self._current_at = tick, max(began, self._current_at)
             self._unconfirmed_tick = None if tick >= self._probe_tick else min(tick + PROBE_TICKS, self._probe_tick)

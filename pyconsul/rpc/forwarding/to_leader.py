@@ -26,6 +26,7 @@ from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
 from pyconsul.rpc.forwarding.dns import CLIENT_DNS
+from pyconsul.rpc.forwarding.event_relay import asks_for_events
 from pyconsul.rpc.forwarding.routes import forward_request
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.health import ServerHealth
@@ -159,8 +160,9 @@ class _WaitingRequest(Deferred):
         if self._request.method not in READ_METHODS and not answer.is_unstarted:
             return
         via = forwarder.route(*given, self._query)
-        # Begun again without a leader, a blocking query is held like any other read, and then fails.
-        is_blind = forwarder.health.is_cut_off and answer.waits_for_news and not _is_local(*given, self._query)
+        # Begun again without a leader, a blocking query is held like any other read, and a stream is refused.
+        is_watcher = answer.waits_for_news or asks_for_events(self._request)
+        is_blind = forwarder.health.is_cut_off and is_watcher and not _is_local(*given, self._query)
         if via != self._via or is_blind:
             answer.cancel()
             self._via = via

@@ -88,7 +88,7 @@ class Pair:
     async def start(self, stack):
         self.leader, self.follower = await Server().start(b"leader", stack), await Server().start(b"follower", stack)
         self.known = msgspec.structs.replace(info("leader", self.leader.port), format=FORMAT)
-        self.health = Health()
+        self.health = self.follower.http.app.api.consensus.health = Health()
         rpc = ClientRpc(ServerList(seeded_random(1)), SystemClock(), seeded_random(1), 5.0)
         self.forwarder = LeaderForwarder(self.health, lambda: self.known, "follower", rpc)
         self.follower.http.app.serve = self.forwarder.serve
@@ -249,6 +249,13 @@ async def test_a_blocking_query_at_a_server_that_is_cut_off_fails_unless_it_allo
     assert await body_of(stale) == b"new"
 
 
+async def test_a_stream_that_waits_for_a_leader_ends_when_the_server_is_cut_off(pair):
+    pair.hold_reads()
+    stream = pair.begin("/v1/stream?kv=")
+    pair.cut_off()
+    assert b"No cluster leader" in await body_of(stream)
+
+
 async def test_calls_of_consuls_agents_go_to_the_leader_also_those_that_already_block(pair):
     assert value_of(await pair.call()) == b"follower"
     blocking = await pair.waiting_call()
@@ -277,9 +284,7 @@ async def test_consuls_agents_are_sent_elsewhere_if_the_leader_cannot_be_reached
 
 
 @pytest.mark.parametrize(("allow_stale", "max_stale", "forwarded"), [(True, 3, 0), (True, 1, 1), (False, 3, 1)])
-async def test_dns_asks_the_leader_if_the_follower_is_too_stale(
-    pair, allow_stale, max_stale, forwarded
-):
+async def test_dns_asks_the_leader_if_the_follower_is_too_stale(pair, allow_stale, max_stale, forwarded):
     asked = []
 
     def directory(name):

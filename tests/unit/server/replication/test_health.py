@@ -113,6 +113,15 @@ def test_the_death_of_the_leader_makes_no_follower_behind_or_cut_off(cluster, th
     assert seen == set() and kinds(following) == (None, None)
 
 
+def test_a_follower_that_was_behind_a_slow_leader_is_healthy_as_soon_as_the_next_one_answers(cluster, three):
+    leader, _, _, following = three
+    cluster.hold(lambda message: type(message) is ReadIndexRequest and message.to == leader.id)
+    cluster.until(lambda: kinds(following) == (BEHIND, None))
+    leader.core.transfer_leadership("c")
+    cluster.tick(3)
+    assert kinds(following) == (None, None)
+
+
 def test_a_server_that_is_cut_off_refuses_all_but_stale_reads_until_it_has_a_leader(cluster, three):
     _, follower, _, following = three
     cluster.isolate(follower)
