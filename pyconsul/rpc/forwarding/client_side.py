@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import partial
@@ -77,10 +78,10 @@ class ClientRpc:
         self.hold_seconds = hold_seconds
         self.timeout_seconds = 0.0
         """How long a forwarded HTTP request may wait for its response, unless it is meant to wait; 0 for no limit."""
-        self.in_flight: dict[str, dict[_RetriedRequest, None]] = {}
+        self.in_flight: defaultdict[str, dict[_RetriedRequest, None]] = defaultdict(dict)
         """The requests that wait for a response, by the address of their server."""
-        self.streams: WeakSet[ResponseBody] = WeakSet()
-        """The response bodies that have no end."""
+        self.streams: defaultdict[str, WeakSet[ResponseBody]] = defaultdict(WeakSet)
+        """The response bodies that have no end, likewise."""
         self._time_slices = TimeSlices(clock)
         self._random = random
         self._number = 0
@@ -135,17 +136,16 @@ class ClientRpc:
 
     def addresses_in_use(self) -> set[str]:
         """The servers from which a response or an event is awaited."""
-        streaming = {body.address for body in self.streams if body.is_open}
+        streaming = {address for address, bodies in self.streams.items() if any(each.is_open for each in bodies)}
         return streaming | {address for address, requests in self.in_flight.items() if requests}
 
     def leave(self, address: str, reason: str) -> None:
         """Moves the repeatable requests from this server to the current one, and ends its streams."""
-        for request in self.in_flight.get(address, ()):
+        for request in self.in_flight[address]:
             if request.repeatable:
                 self._time_slices.later(partial(request.move_from, address))
-        for body in list(self.streams):
-            if body.address == address:
-                self._time_slices.later(partial(body.abandon, reason))
+        for body in self.streams[address]:
+            self._time_slices.later(partial(body.abandon, reason))
 
     def pause(self) -> float:
         """The backoff after all servers have failed, in seconds."""
@@ -201,7 +201,7 @@ class _RetriedRequest:
         self.rpc.sent.total += 1
         self.client = self.rpc.pool.client(self.address)
         self._number = self.client.call(method, argument, done)
-        self.rpc.in_flight.setdefault(self.address, {})[self] = None
+        self.rpc.in_flight[self.address][self] = None
 
     def withdraw(self) -> None:
         """Stops waiting for the reply to the last attempt."""
@@ -385,7 +385,7 @@ class HttpExchange(_RetriedRequest):
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
         if body is not None and answer.head.startswith(EVENT_STREAM_HEAD):
-            self.rpc.streams.add(body)
+            self.rpc.streams[self.address].add(body)
         self.stop()
         self._respond(answer, body)
 

@@ -17,7 +17,6 @@ class ResponseBody(AsyncGenerator[bytes, None]):
     def __init__(self, client: RpcClient, number: int) -> None:
         self._client = client
         self._number = number
-        self.address = client.address
         self._finished = False
         self._abandoned = ""
         self._fetch = 0
