@@ -23,6 +23,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit
 from pyconsul.codec.utf8 import to_text
+from pyconsul.errors import RpcError
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
 from pyconsul.system.failures import call_each, reported_as
@@ -264,13 +265,16 @@ class AgentCache:
         """A result outlasts an outage, but no refusal, such as that of a deleted token."""
         log.debug("Cannot fetch a cached read", extra=pairs(path=to_text(entry.key.path), error=to_text(error.body)))
         entry.error, entry.checked_at = error, self._now()
-        if entry.valid_at is None:
-            entry.valid_at = self._now()
+        self._start_aging(entry)
         if error.status < 500 and error.status != 429:
             entry.result = None
         if entry.result is None:
             self._evict(entry)
         self._announce(entry)
+
+    def _start_aging(self, entry: Entry) -> None:
+        if entry.valid_at is None:
+            entry.valid_at = self._now()
 
     def _announce(self, entry: Entry) -> None:
         entry.has_outcome = True
@@ -285,7 +289,7 @@ class AgentCache:
         entry.task = self._tasks.supervise("cache refresh", partial(self._refresh, entry), log)
 
     async def _refresh(self, entry: Entry) -> None:
-        index, pause = 0, PAUSE_SECONDS_MIN
+        index, pause, was_lost = 0, PAUSE_SECONDS_MIN, False
         while True:
             if entry.rate is not None and not entry.rate.take(self._now()):
                 await asyncio.sleep(entry.rate.seconds_per_token)
@@ -295,8 +299,11 @@ class AgentCache:
             try:
                 index = await self._fetch(entry, index)
             except Exception as error:
-                self._fail(entry, error_response(error))
                 index = 0
+                if isinstance(error, RpcError) and (not was_lost or self._now() - began > PAUSE_SECONDS_MIN):
+                    was_lost = True
+                    continue  # the server was lost or left during its response, and the next one is asked
+                self._fail(entry, error_response(error))
             entry.is_blocked = False
             is_idle = not entry.watchers and self._now() - entry.read_at > IDLE_SECONDS
             if entry.result is None or not entry.key.refreshes or is_idle:
@@ -308,8 +315,7 @@ class AgentCache:
                 await asyncio.sleep(pause * self._api.random.uniform(0.5, 1))
                 pause = min(2 * pause, PAUSE_SECONDS_MAX)
         entry.task = None
-        if entry.valid_at is None:
-            entry.valid_at = self._now()
+        self._start_aging(entry)
 
     async def _fetch(self, entry: Entry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
@@ -322,9 +328,12 @@ class AgentCache:
             return 0
         if isinstance(response, StreamedResponse) and STREAMING_HEAD in response.head:
             entry.is_blocked = False
-            async with aclosing(response.pieces) as pieces:
-                async for at, body in read_stream(pieces):
-                    self._store(entry, body, _INDEX.sub(b"%d" % at, response.head), streamed=True)
+            try:
+                async with aclosing(response.pieces) as pieces:
+                    async for at, body in read_stream(pieces):
+                        self._store(entry, body, _INDEX.sub(b"%d" % at, response.head), streamed=True)
+            finally:
+                self._start_aging(entry)  # the next stream may take long to begin
             return 0
         self._store(entry, (await buffered(response)).body, response.head, streamed=False)
         assert entry.result is not None

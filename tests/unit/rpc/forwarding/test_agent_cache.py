@@ -27,6 +27,7 @@ from pyconsul.net.http.response import Deferred
 from pyconsul.server.backend import ReadMeta, ReadMode, result_of
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
+from tests.support.settable_health import SettableHealth
 from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT, Got, Pair, connected
 from tests.unit.server.small_cluster import until
 
@@ -84,6 +85,28 @@ async def test_it_follows_changes_and_outlasts_an_outage(pair: Pair, target: str
     pair.connect()
     await pair.register("n3")
     assert (await eventually(pair, target, has("n3"))).headers["Age"] == "0"
+
+
+async def test_a_lost_stream_is_replaced_without_a_pause(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MIN", 1000.0)
+    await pair.ask(HEALTH)
+    pair.disconnect()
+    pair.connect()
+    await pair.register("n2")
+    assert (await eventually(pair, HEALTH, has("n2"))).headers["Age"] == "0"
+
+
+async def test_a_result_ages_from_the_end_of_its_stream_at_a_sick_server(pair: Pair, monkeypatch, caplog) -> None:
+    health = pair.backend.consensus.health = pair.server.publisher.api.consensus.health = SettableHealth()
+    await pair.ask(HEALTH)
+    held = []
+    monkeypatch.setattr(pair.service, "_serve", lambda *call: held.append(call))
+    pair.clock.now += 100
+    health.refuse(*ReadMode)
+    await until(lambda: held, "the next subscription")
+    pair.clock.now += 5
+    got = await pair.ask(HEALTH)
+    assert (got.status, got.headers["Age"], caplog.messages) == (200, "5", [])
 
 
 @pytest.mark.parametrize("at_server", [False, True], ids=["client agent", "server"])
