@@ -11,7 +11,7 @@ from pyconsul.api.subscriber import SentAwayError
 from pyconsul.errors import NoLeaderError
 from pyconsul.server.backend import ReadMode
 
-ISOLATED_SECONDS = 20.0
+ISOLATED_SECONDS = 30.0
 """How often a server without a leader looks whether the others can have one. Gossip finds dead ones in less."""
 SETTLED_SECONDS = 5.0
 """A younger subscription is not sent away then: Consul's agents report the second failure in a row."""
