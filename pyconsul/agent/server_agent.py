@@ -78,6 +78,7 @@ class ServerAgent(MemberAgent):
             self.metrics,
         )
         self.wan_router.timeout_seconds = self.config.limits.rpc_client_timeout_seconds
+        self.wan_router.hold_seconds = self.config.rpc_hold_seconds
         self.remote_datacenters = RemoteSearch(self.wan_router, self.datacenters, self._part_logger)
         self._gauges: ServerGauges
         self._port: ServerPort

@@ -22,9 +22,10 @@ REPLY_BYTES_MAX = 64 * 1024 * 1024
 INITIAL_BUFFER_BYTES = 4096
 """The initial buffer of each call, held while it waits, too."""
 
-KEEPALIVE_SECONDS = 10.0
-SILENT_INTERVALS_MAX = 3
-"""A server gets a ping after one such interval without a byte from it, and loses the connection after so many."""
+KEEPALIVE_SECONDS = 1.0
+"""A server gets a ping after one such interval without a byte from it."""
+SILENT_INTERVALS, SILENT_INTERVALS_MAX = 3, 30
+"""After so many it counts as silent, and loses the connection. Only that ends the writes in flight."""
 
 Done = Callable[[Any], None]
 """Takes the result, or a PyconsulError. Called once, never before ``call`` returns."""
@@ -103,8 +104,8 @@ class _PartialReply:
 class ConsulRpcClient:
     """This agent's calls to one server. Dials when there is no connection, or when that has no stream IDs left.
 
-    ``server_name``: the name that its certificate must have, if hostnames are verified. ``on_silence``: called when
-    a connection is given up because the server does not even answer pings.
+    ``server_name``: the name that its certificate must have, if hostnames are verified. ``on_silence``: called
+    again and again while the server does not even answer pings.
     """
 
     def __init__(
@@ -219,8 +220,11 @@ class ClientConnection(OutboundProtocol):
 
     def _keep_alive(self) -> None:
         """Finds a server that hangs. TCP does not: its kernel goes on acknowledging."""
-        if self._silent_intervals >= SILENT_INTERVALS_MAX:
+        if self._silent_intervals >= SILENT_INTERVALS:
             self._on_silence()
+        if self.closed:  # its last call has moved
+            return
+        if self._silent_intervals >= SILENT_INTERVALS_MAX:
             self.close("keepalive timeout")
             return
         self._keepalive = self._loop.call_later(KEEPALIVE_SECONDS, self._keep_alive)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import ssl
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing
@@ -11,13 +12,15 @@ from functools import partial
 from typing import Any, TypeVar
 
 from pyconsul.api.context import NO_PATH
+from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
+from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
 from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.wire.client import ConsulRpcClient, Done
+from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
@@ -31,6 +34,13 @@ CALL_SECONDS = 60.0
 
 WAIT_SECONDS = 600.0
 """The longest wait of a blocking query that gives no ``MaxQueryTime``."""
+DEFAULT_WAIT_SECONDS = 300.0
+"""How long the caller of such a query expects it to wait."""
+
+BACKOFF_SECONDS = 0.25
+"""The pause after all servers of a datacenter have refused a call."""
+SERVED_SECONDS = 30.0
+"""A server that has kept a blocking query for so long has served it, so earlier failures are forgotten."""
 
 LOG_SECONDS = 1.0
 REBALANCE_SECONDS = (120.0, 180.0)
@@ -44,6 +54,18 @@ def timeout_for(argument: dict[str, Any]) -> float | None:
     if not argument.get("MinQueryIndex"):
         return None
     return (argument.get("MaxQueryTime", 0) / SECOND or WAIT_SECONDS) * 17 / 16 + CALL_SECONDS
+
+
+def _is_refusal(text: str) -> bool:
+    """Whether this is the error of a server that has done nothing, for want of a leader or of a current state."""
+    return text.replace(FORWARDED_PREFIX, "").startswith(str(NoLeaderError()))
+
+
+def _is_refused(result: Any) -> bool:
+    """``Pyconsul.Request`` has the error in its result."""
+    if isinstance(result, dict):
+        return result.get("Status") == 500 and isinstance(body := result.get("Body"), str) and _is_refusal(body)
+    return isinstance(result, CallerError) and _is_refusal(str(result))
 
 
 log = logging.getLogger("agent.server.rpc")
@@ -67,6 +89,9 @@ class WanRouter:
         self._random = random
         self.timeout_seconds = CALL_SECONDS
         """For calls that give none; 0 for no limit."""
+        self.hold_seconds = 0.0
+        """For how long a call that all servers refuse is repeated."""
+        self.in_flight: dict[RemoteCall, None] = {}
         self.on_server_added: Callable[[str], None] = lambda datacenter: None
         """Called when a datacenter gains a live server."""
         self.forwarded_secret: Callable[[str], str] = str
@@ -113,7 +138,7 @@ class WanRouter:
         address = server.rpc_address
         caller = self._callers.get(address)
         if caller is None:
-            on_silence = partial(self.move_on, server)
+            on_silence = partial(self._on_silence, server)
             caller = self._callers[address] = ConsulRpcClient(address, self.dialer, self._name_of(server), on_silence)
         return caller
 
@@ -121,6 +146,11 @@ class WanRouter:
         """Gives later calls to the next server of its datacenter, after this one has failed."""
         if (servers := self._servers.get(server.datacenter)) is not None:
             servers.failed(server.rpc_address)
+
+    def _on_silence(self, server: ServerInfo) -> None:
+        self.move_on(server)
+        for call in list(self.in_flight):
+            call.leave(server.rpc_address)
 
     async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
         """Dials a connection of another protocol than calls, which handles TLS itself. Raises RpcError."""
@@ -182,6 +212,7 @@ class WanRouter:
         Also raises CallerError if no server is reachable.
         """
         servers, tried, began = self.servers(datacenter), set[str](), False
+        failure: Exception = RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
         self._metrics.count(RPC_CROSS_DC, datacenter).total += 1
         while (server := self.servers(datacenter).current) is not None and server.rpc_address not in tried:
             tried.add(server.rpc_address)
@@ -194,9 +225,19 @@ class WanRouter:
                 servers.failed(server.rpc_address)
                 if began:
                     raise
+            except GrpcStatusError as error:
+                if not _is_refusal(str(error)):
+                    raise
+                servers.failed(server.rpc_address)
+                if began:
+                    raise
+                failure = GrpcStatusError(error.code, str(error))
             else:
                 return
-        raise RpcError(f"no server of datacenter {datacenter} takes the stream", sent=False)
+        raise failure
+
+    def pause(self) -> float:
+        return BACKOFF_SECONDS * (1 + self._random.random())
 
     def failed(self, datacenter: str, method: str, server: str, error: PyconsulError) -> None:
         """Logs a call that got no usable reply, at most once a second per datacenter."""
@@ -226,21 +267,27 @@ class WanRouter:
 
 
 class RemoteCall:
-    """A cross-datacenter call in flight. Each server is tried once.
+    """A cross-datacenter call in flight.
 
     A server that gives no reply, or an error other than a denial, goes to the end of the list: an error's text does
-    not tell whether the next server would give it, too.
+    not tell whether the next server would give it, too. The call goes on to that one if it was refused, was not sent,
+    or is repeatable. Each server is tried once, and again only after refusals, as during an election.
     """
 
     __slots__ = (
         "_argument",
+        "_backoff",
+        "_began",
         "_caller",
         "_datacenter",
+        "_deadline",
         "_done",
+        "_held_until",
         "_method",
         "_number",
         "_repeatable",
         "_router",
+        "_sent_at",
         "_servers",
         "_timer",
         "_tried",
@@ -260,34 +307,85 @@ class RemoteCall:
         self._number = 0
         self._tried: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None
+        self._backoff: asyncio.TimerHandle | None = None
+        self._began = self._sent_at = asyncio.get_running_loop().time()
+        self._held_until, self._deadline = 0.0, math.inf
 
     def begin(self, seconds_max: float) -> None:
         if seconds_max > 0:
+            self._deadline = self._began + seconds_max
             self._timer = asyncio.get_running_loop().call_later(seconds_max, self._on_timeout, seconds_max)
-        self._send()
+        self._router.in_flight[self] = None
+        self._send(self._argument)
 
-    def _send(self) -> None:
+    def leave(self, address: str) -> None:
+        """Goes on to the next server if it waits for this one, and may be repeated."""
+        caller, number = self._caller, self._number
+        waits = caller is not None and caller.address == address and self._done is not None and self._backoff is None
+        if waits and self._repeatable and self._try_next():
+            assert caller is not None
+            caller.forget(number)
+
+    def _send(self, argument: Any) -> None:
         server = self._servers.current
         assert server is not None
         self._tried.add(server.rpc_address)
         self._caller = self._router.caller(server)
-        self._number = self._caller.call(self._method, self._argument, self._on_reply)
+        self._number = self._caller.call(self._method, argument, self._on_reply)
+
+    @property
+    def _blocks(self) -> bool:
+        return isinstance(self._argument, dict) and bool(self._argument.get("MinQueryIndex"))
+
+    def _try_next(self) -> bool:
+        """Sends the call to the current server, unless that was tried. A blocking query waits only for the rest."""
+        now, argument = asyncio.get_running_loop().time(), self._argument
+        if self._blocks and now - self._sent_at > SERVED_SECONDS:
+            assert self._caller is not None
+            self._tried, self._held_until, self._sent_at = {self._caller.address}, 0.0, now
+        current = self._servers.current
+        if current is None or current.rpc_address in self._tried:
+            return False
+        if self._blocks:
+            wait_ns = argument.get("MaxQueryTime") or DEFAULT_WAIT_SECONDS * SECOND
+            argument = {**argument, "MaxQueryTime": max(SECOND // 1000, int(wait_ns - (now - self._began) * SECOND))}
+        self._sent_at = now
+        self._send(argument)
+        return True
+
+    def _hold(self, refusal: Any) -> bool:
+        """Tries all servers again after a pause, if there is time. ``refusal``: the result if none is left by then."""
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        self._held_until = self._held_until or (now if self._blocks else self._began) + self._router.hold_seconds
+        pause = self._router.pause()
+        if now + pause >= min(self._held_until, self._deadline):
+            return False
+        self._backoff = loop.call_later(pause, self._after_backoff, refusal)
+        return True
+
+    def _after_backoff(self, refusal: Any) -> None:
+        self._backoff = None
+        self._tried.clear()
+        if not self._try_next():
+            self._finish(refusal)
 
     def _on_reply(self, result: Any) -> None:
         if self._done is None:
             return
         assert self._caller is not None
-        if isinstance(result, CallerError) and result.status != 403:
+        if _is_refused(result):
+            self._servers.failed(self._caller.address)
+            if self._try_next() or self._hold(result):
+                return
+        elif isinstance(result, CallerError) and result.status != 403:
             self._servers.failed(self._caller.address)
         elif isinstance(result, DecodeError):
             self._router.failed(self._datacenter, self._method, self._caller.address, result)
             result = CallerError(self._failure(str(result)), 500)
         elif isinstance(result, RpcError):
             self._servers.failed(self._caller.address)
-            current = self._servers.current
-            again = current is not None and current.rpc_address not in self._tried
-            if again and (self._repeatable or not result.sent):
-                self._send()
+            if (self._repeatable or not result.sent) and self._try_next():
                 return
             self._router.failed(self._datacenter, self._method, self._caller.address, result)
             result = RpcError(self._failure(str(result)), result.sent)
@@ -305,17 +403,21 @@ class RemoteCall:
         return f"rpc error making call: {self._method} in datacenter {self._datacenter}: {why}"
 
     def _finish(self, result: Any) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-        done, self._done = self._done, None
+        done = self._done
+        self._stop()
         if done is not None:
             done(result)
+
+    def _stop(self) -> None:
+        self._done = None
+        self._router.in_flight.pop(self, None)
+        for timer in (self._timer, self._backoff):
+            if timer is not None:
+                timer.cancel()
 
     def cancel(self) -> None:
         """Cancels the call; ``done`` is not called."""
         if self._done is not None:
-            self._done = None
-            if self._timer is not None:
-                self._timer.cancel()
+            self._stop()
             if self._caller is not None:
                 self._caller.forget(self._number)

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
+from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
 from pyconsul.rpc.wire.calls import pack
+from pyconsul.rpc.wire.grpc_status import ABORTED, GrpcStatusError
 from pyconsul.rpc.wire.router import WanRouter, timeout_for
 from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, Session
 from pyconsul.server.tags import ServerInfo
@@ -225,9 +230,102 @@ async def first_server(wan_router: WanRouter, port: Port, error: str | None) -> 
                 transport.abort()
 
 
+@pytest.mark.parametrize("error", ["No cluster leader", "rpc error making call: No cluster leader: a full disk"])
+async def test_a_refused_write_goes_to_the_next_server(wan_router: WanRouter, port: Port, error: str) -> None:
+    async with first_server(wan_router, port, error):
+        assert await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False) is True
+    assert not wan_router.in_flight
+
+
+class Scripted:
+    """In place of the connections to all servers. ``calls``: the port, the argument and the callback of each."""
+
+    def __init__(self, wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch, count: int) -> None:
+        self.calls: list[tuple[int, Any, Any]] = []
+        self.results: list[Any] = []
+        self.skipped = 0.0
+        loop = asyncio.get_running_loop()
+        monkeypatch.setattr(loop, "time", lambda real=loop.time: real() + self.skipped)
+        monkeypatch.setattr(wan_router, "caller", self._caller)
+        monkeypatch.setattr(module, "BACKOFF_SECONDS", 0.0)
+        wan_router.update([server(number) for number in range(1, count + 1)])
+
+    def _caller(self, info: ServerInfo) -> Any:
+        def call(method: str, argument: Any, done: Any) -> None:
+            self.calls.append((info.rpc_address, argument, done))
+
+        return SimpleNamespace(address=info.rpc_address, call=call, forget=lambda number: None)
+
+    async def reply(self, result: Any, then_seconds: float = 0.0) -> None:
+        self.calls[-1][2](result)
+        self.skipped += then_seconds
+        for _ in range(3):
+            await asyncio.sleep(0)
+
+
+REFUSALS = [caller.remote_error("No cluster leader"), {"Status": 500, "Body": "No cluster leader"}]
+
+
+@pytest.mark.parametrize("refusal", REFUSALS)
+async def test_a_call_that_all_servers_refuse_is_repeated_for_the_hold_time(wan_router, monkeypatch, refusal) -> None:
+    remote, wan_router.hold_seconds = Scripted(wan_router, monkeypatch, 2), 700.0
+    wan_router.begin("dc1", "KVS.Apply", entry("a"), remote.results.append, repeatable=False, seconds_max=0)
+    while not remote.results:
+        await remote.reply(refusal)
+        await remote.reply(refusal, then_seconds=400)
+    assert (len(remote.calls), remote.results, wan_router.in_flight) == (6, [refusal], {})
+
+
+async def test_a_refused_blocking_query_waits_only_for_the_rest_of_its_time(wan_router, monkeypatch) -> None:
+    remote, argument = Scripted(wan_router, monkeypatch, 2), {"MinQueryIndex": 7, "MaxQueryTime": 600 * SECOND}
+    wan_router.begin("dc1", "KVS.Get", argument, remote.results.append, seconds_max=timeout_for(argument))
+    for _ in range(3):
+        remote.skipped += 100
+        await remote.reply(REFUSALS[0])
+    assert [round(each["MaxQueryTime"] / SECOND, -2) for _, each, _ in remote.calls] == [600, 500, 400, 300]
+    await remote.reply({"Index": 8})
+    assert remote.results == [{"Index": 8}]
+
+
+async def test_reads_leave_a_silent_server_and_writes_stay(wan_router: WanRouter, port: Port, monkeypatch) -> None:
+    monkeypatch.setattr(caller, "KEEPALIVE_SECONDS", 0.001)
+    monkeypatch.setattr(caller, "SILENT_INTERVALS_MAX", math.inf)
+    async with first_server(wan_router, port, None):
+        write = asyncio.create_task(wan_router.call("dc1", "KVS.Apply", entry("a"), 60, repeatable=False))
+        assert (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}, 60))["Entries"] is None
+        assert not write.done()
+    with pytest.raises(RpcError) as lost:
+        await write
+    assert lost.value.sent
+    assert not len(port.backend.consensus.store.kv.under(b""))
+
+
+@pytest.mark.parametrize("began", [False, True])
+async def test_a_stream_leaves_a_server_that_sends_it_away(wan_router, monkeypatch, began: bool) -> None:
+    wan_router.update([server(1), server(2)])
+    sick = wan_router.servers("dc1").current
+
+    async def stream(info: ServerInfo, path: bytes, request: bytes) -> AsyncIterator[bytes]:
+        if began or info != sick:
+            yield b"event"
+        if info == sick:
+            raise GrpcStatusError(ABORTED, "No cluster leader: this server is behind the leader")
+
+    monkeypatch.setattr(
+        wan_router, "caller", lambda info: SimpleNamespace(grpc=SimpleNamespace(stream=partial(stream, info)))
+    )
+    with pytest.raises(GrpcStatusError) if began else nullcontext():
+        assert [chunk async for chunk in wan_router.stream("dc1", b"/", b"")] == [b"event"]
+    assert wan_router.servers("dc1").current != sick
+
+
 @pytest.mark.parametrize(
     "error",
-    ["No cluster leader", "rpc error getting client: failed to get conn", "rate limit exceeded, try again later"],
+    [
+        "leadership lost while committing log",
+        "rpc error getting client: failed to get conn",
+        "rate limit exceeded, try again later",
+    ],
 )
 async def test_after_an_error_the_next_server_gets_the_calls(wan_router: WanRouter, port: Port, error: str) -> None:
     async with first_server(wan_router, port, error):
