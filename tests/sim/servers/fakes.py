@@ -93,6 +93,8 @@ class SimRpcServer:
     def register(self, method: Method[Any, Any], handler: Any) -> None:
         self.handlers[method.name] = handler
 
+    register_for_clients = register
+
 
 class SimRpcClient:
     """RpcClient to one address."""
