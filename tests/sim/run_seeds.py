@@ -1,9 +1,9 @@
 """Runs seeds of the simulators, one process per core; what fails is shrunk and told with the command that replays it.
 
-python -m tests.sim.run_seeds COUNT [--first N] [--processes N] [--only servers|cores] [--seconds N] [--gossip KIND]
+python -m tests.sim.run_seeds COUNT [--first N] [--processes N] [--only KIND] [--seconds N] [--gossip KIND]
 
-``servers``: whole servers, of which one seed in four has no real gossip; ``cores``: the consensus core alone. What was
-run so far is printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
+``agents``: the whole product; ``servers``: whole servers, of which one seed in four has no real gossip; ``cores``: the
+consensus core alone. What was run so far is printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ from contextlib import contextmanager
 from functools import partial
 from multiprocessing import get_context
 
-from tests.sim import raft_cluster, server_cluster
+from tests.sim import agent_cluster, raft_cluster, server_cluster
 from tests.sim.runtime import Violation
 from tests.sim.servers.fault_model import HEARSAY, MEMBERS, SECONDS
 
 Job = tuple[str, int]
 Outcome = tuple[str, int, float, dict[str, int], str]
 """What kind, which seed, seconds of processor time, how often what happened, how it failed."""
+KINDS = ["agents", "servers", "cores"]
 REPORT_SECONDS = 60.0
 
 
@@ -39,6 +40,11 @@ def run_job(job: Job, seconds: float, gossip: str | None) -> Outcome:
         try:
             checker = raft_cluster.run_seed(seed).checker
             counts = {**checker.faults, **checker.operations}
+        except Violation as error:
+            failure = str(error)
+    elif kind == "agents":
+        try:
+            counts = agent_cluster.run_seed(seed).counts
         except Violation as error:
             failure = str(error)
     else:
@@ -105,11 +111,11 @@ def main() -> int:
     parser.add_argument("count", type=int)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--processes", type=int, default=os.cpu_count())
-    parser.add_argument("--only", choices=["servers", "cores"])
+    parser.add_argument("--only", choices=KINDS)
     parser.add_argument("--seconds", type=float, default=SECONDS, help="of simulated time with faults, of servers")
     parser.add_argument("--gossip", choices=[HEARSAY, MEMBERS], help="of servers; else as the seed says")
     chosen = parser.parse_args()
-    kinds = [chosen.only] if chosen.only else ["servers", "cores"]
+    kinds = [chosen.only] if chosen.only else KINDS
     seeds = range(chosen.first, chosen.first + chosen.count)
     report = Report(len(kinds) * len(seeds))
     run = partial(run_job, seconds=chosen.seconds, gossip=chosen.gossip)

@@ -77,12 +77,24 @@ class SimHandle:
             self.context.run(self.callback, *self.arguments)
 
 
+class SimTask(asyncio.Task):  # type: ignore[type-arg]
+    """A task whose hash is its number, so that a set of tasks has the same order in each run."""
+
+    def __init__(self, coro: Any, loop: SimLoop) -> None:
+        self._number = next(loop.task_numbers)
+        super().__init__(coro, loop=loop)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
 class SimLoop(asyncio.AbstractEventLoop):
     """The event loop of one process."""
 
     def __init__(self, process: Process) -> None:
         self.process = process
         self.tasks: dict[asyncio.Task[Any], None] = {}  # a set would have another order in each run
+        self.task_numbers = itertools.count()
         self._jobs_until = 0.0
 
     def time(self) -> float:
@@ -110,10 +122,15 @@ class SimLoop(asyncio.AbstractEventLoop):
         return self.call_later(when - self.time(), callback, *args, context=context)
 
     def create_future(self) -> asyncio.Future[Any]:
+        if self.process.dead:
+            raise Crash(False)
         return asyncio.Future(loop=self)
 
     def create_task(self, coro: Any, **_: Any) -> Any:
-        task: asyncio.Task[Any] = asyncio.Task(coro, loop=self)
+        if self.process.dead:
+            coro.close()
+            raise Crash(False)
+        task: asyncio.Task[Any] = SimTask(coro, self)
         self.tasks[task] = None
         task.add_done_callback(lambda done: self.tasks.pop(done, None))
         return task
@@ -123,8 +140,6 @@ class SimLoop(asyncio.AbstractEventLoop):
     ) -> Any:
         """One thread for all jobs, in order."""
         process = self.process
-        if process.dead:
-            raise Crash(False)
         runtime = process.runtime
         future = self.create_future()
         start = max(runtime.now, self._jobs_until)
@@ -276,6 +291,8 @@ class Process:
         self.dead = False
         self.crashing: bool | None = None
         self.stopped = False
+        self.hung: list[Callable[[], None]] | None = None
+        """While its disk hangs: the steps of its threads, which wait for it."""
         self.backlog: deque[tuple[str, Callable[[], None]]] = deque()
         self.free_at = 0.0
         self.due: list[tuple[int, str, Callable[[], None]]] = []
@@ -313,10 +330,22 @@ class Process:
         for kind, action in waiting:
             self.runtime.push(0.0, kind, action, self)
 
+    def hang_disk(self) -> None:
+        """The event loop goes on, but no thread does until ``release_disk``."""
+        self.hung = []
+
+    def release_disk(self) -> None:
+        waiting, self.hung = self.hung or [], None
+        for action in waiting:
+            self.runtime.push(0.0, THREAD, action, self)
+
     def kill(self) -> None:
-        """Nothing of it runs any more."""
+        """Nothing of it runs any more. The cleanup of its tasks finds an event loop on which nothing can wait."""
         self.dead = True
         self.backlog.clear()
+        running = asyncio._get_running_loop()
+        asyncio._set_running_loop(self.loop)
+        _stepping.append(self)
         for task in list(self.loop.tasks):
             task._log_destroy_pending = False  # type: ignore[attr-defined]
             coroutine = task.get_coro()
@@ -324,6 +353,8 @@ class Process:
                 if coroutine is not None:
                     coroutine.close()
         self.loop.tasks.clear()
+        _stepping.pop()
+        asyncio._set_running_loop(running)
 
 
 def _ignore_crash(power: bool) -> None:
@@ -364,6 +395,8 @@ class Runtime:
                 self.now = max(self.now, when)
                 if process.stopped:
                     process.backlog.append((kind, action))
+                elif kind == THREAD and process.hung is not None:
+                    process.hung.append(action)
                 elif not process.dead:
                     self._step(process, kind, action)
                 if process.first_due == number:

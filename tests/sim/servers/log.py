@@ -11,16 +11,16 @@ HANDLER_FAILED = "failed to handle"
 """How a gossip pool begins when its application's exception came back to it."""
 
 
-class _Failures(logging.Handler):
+class Failures(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         error = record.exc_info[1] if record.exc_info else None
         if error is None and HANDLER_FAILED in record.getMessage():
             error = sys.exc_info()[1]
-        if error is not None:
+        if error is not None and not current_process().dead:
             current_process().runtime.failures.append(error)
 
 
 LOGGER = logging.getLogger("sim")
 LOGGER.setLevel(logging.ERROR)
 LOGGER.propagate = False
-LOGGER.handlers = [_Failures(logging.ERROR)]
+LOGGER.handlers = [Failures(logging.ERROR)]

@@ -19,13 +19,15 @@ Answered = Callable[[RpcFailure | RpcError | None, bytes], None]
 
 
 class Network:
-    """``blocked``: pairs of names (from, to) between which nothing arrives."""
+    """``blocked``: pairs of names (from, to) between which nothing arrives. ``late``: pairs between which all that
+    sockets send takes so many seconds longer."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.runtime = cluster.runtime
         self.checker = cluster.checker
         self.setting = cluster.setting
         self.blocked: set[tuple[str, str]] = set()
+        self.late: dict[tuple[str, str], float] = {}
         self.by_host = {each.host: each for each in cluster.nodes.values()}
         self.by_address = {each.address: each for each in cluster.nodes.values()}
 
@@ -38,6 +40,9 @@ class Network:
 
     def cut(self, sender: Node, target: Node) -> bool:
         return (sender.name, target.name) in self.blocked
+
+    def lateness(self, sender: Node, target: Node) -> float:
+        return self.late.get((sender.name, target.name), 0.0)
 
     def copies(self) -> int:
         """How many times a message comes out of the network's other end: usually once."""

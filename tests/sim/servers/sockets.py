@@ -2,14 +2,16 @@
 
 A datagram is lost, late, doubled or cut off like any message. A stream keeps its order: what is lost is sent again
 after 0.2 s, then twice as long each time, a connection that does not come about after 1 s; what is cut off waits until
-it is not. A process that dies resets its connections, a machine that loses power is silent until it runs again. Not in
-the model: limits of windows and of backlogs, the time that bytes take on the wire.
+it is not, or until its ``TCP_USER_TIMEOUT``. A process that dies resets its connections, a machine that loses power is
+silent until it runs again. Not in the model: limits of windows and of backlogs, keepalive probes, the time that bytes
+take on the wire.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
+import math
 import os
 import socket
 from collections import deque
@@ -29,16 +31,26 @@ RETRY_MAX = 4.0
 SPLIT_CHANCE = 0.1
 """How often a piece of a stream arrives as two."""
 
+USER_TIMEOUT = socket.IPPROTO_TCP, getattr(socket, "TCP_USER_TIMEOUT", None)
+
 Address = tuple[str, int]
 
 
 class SimSocket:
-    """A bound socket, not yet given to a loop."""
+    """A bound socket, or that of a connection. It has no descriptor."""
 
     family = socket.AF_INET
 
     def __init__(self, address: Address) -> None:
         self.address = address
+        self.user_timeout_seconds = math.inf
+
+    def fileno(self) -> int:
+        return -1
+
+    def setsockopt(self, level: int, name: int, value: int) -> None:
+        if (level, name) == USER_TIMEOUT:
+            self.user_timeout_seconds = value / 1000
 
     def getsockname(self) -> Address:
         return self.address
@@ -119,7 +131,7 @@ class SimDatagrams(asyncio.DatagramTransport):
         for _ in range(network.copies()):
             if not network.lost():
                 arrive = partial(self._arrive, target, bytes(data), addr[1])
-                network.runtime.push(network.delay(), IO, arrive)
+                network.runtime.push(network.delay() + network.lateness(sockets.owner, target), IO, arrive)
 
     def _arrive(self, target: Node, data: bytes, port: int) -> None:
         sockets, process = self._sockets, target.process
@@ -157,7 +169,8 @@ class _Attempt:
         if target is None or network.lost():
             network.runtime.push(retry, IO, again)
         else:
-            network.runtime.push(network.delay(), IO, partial(self._arrive, target, retry, again))
+            delay = network.delay() + network.lateness(sockets.owner, target)
+            network.runtime.push(delay, IO, partial(self._arrive, target, retry, again))
 
     def _arrive(self, target: Node, retry: float, again: Callable[[], None]) -> None:
         sockets = self._sockets
@@ -178,7 +191,8 @@ class _Attempt:
         here.peer, there.peer = there, here
         network.checker.count("streams")
         runtime.push(0.0, IO, lambda: there.begin(factory()), process)
-        runtime.push(network.delay(), IO, partial(self._made, here), sockets.process)
+        delay = network.delay() + network.lateness(target, sockets.owner)
+        runtime.push(delay, IO, partial(self._made, here), sockets.process)
 
     def _made(self, here: SimStream) -> None:
         if self.done.done():
@@ -202,15 +216,17 @@ class SimStream(asyncio.Transport):
     peer: SimStream
 
     def __init__(self, sockets: Sockets, local: Address, remote: Address) -> None:
-        super().__init__({"sockname": local, "peername": remote})
+        self._socket = SimSocket(local)
+        super().__init__({"sockname": local, "peername": remote, "socket": self._socket})
         self.sockets = sockets
         self.local = local
         self.remote = remote
         self._protocol: Any = None
         self._closing = False
-        self._outgoing: deque[Callable[[], None]] = deque()
-        self._sending = False
-        self._early: list[Callable[[], None]] = []  # what came before the process looked
+        self._outgoing: deque[tuple[float, Callable[[], None]]] = deque()  # each with the time when it was sent
+        self._reading = True
+        self._sending = self._wrote_eof = False
+        self._unread: deque[bytes] = deque()  # b"": the end
         sockets.streams[self] = None
 
     def begin(self, protocol: Any) -> None:
@@ -219,8 +235,8 @@ class SimStream(asyncio.Transport):
         loop = self.sockets.process.loop
         if self._closing:
             loop.call_soon(protocol.connection_lost, None)
-        for action in self._early:
-            loop.call_soon(action)
+        if self._unread:
+            loop.call_soon(self._read)
 
     # What the process does
 
@@ -231,21 +247,43 @@ class SimStream(asyncio.Transport):
         cut = runtime.random.randrange(1, len(data)) if len(data) > 1 and runtime.chance(SPLIT_CHANCE) else len(data)
         for piece in (data[:cut], data[cut:]):
             if piece:
-                self._send(partial(self._on_data, self.peer, bytes(piece)))
+                self._send(partial(self.peer._receive, bytes(piece)))
 
     def is_closing(self) -> bool:
         return self._closing
 
     def close(self) -> None:
         if not self._closing:
-            self._send(partial(self._on_eof, self.peer))
+            self.write_eof()
             self._end(None)
 
-    def abort(self) -> None:
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        if not self._wrote_eof:
+            self._wrote_eof = True
+            self._send(partial(self.peer._receive, b""))
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """The network takes everything at once."""
+
+    def pause_reading(self) -> None:
+        self._reading = False
+
+    def resume_reading(self) -> None:
+        if not self._reading:
+            self._reading = True
+            self.sockets.process.loop.call_soon(self._read)
+
+    def abort(self, error: Exception | None = None) -> None:
         if not self._closing:
             self._outgoing.clear()
             self._send(partial(self._on_reset, self.peer))
-            self._end(None)
+            self._end(error)
 
     def _end(self, error: Exception | None) -> None:
         self._closing = True
@@ -262,7 +300,7 @@ class SimStream(asyncio.Transport):
     # What the network does
 
     def _send(self, action: Callable[[], None]) -> None:
-        self._outgoing.append(action)
+        self._outgoing.append((self.sockets.network.runtime.now, action))
         if not self._sending:
             self._sending = True
             self._try(DATA_RETRY)
@@ -272,8 +310,10 @@ class SimStream(asyncio.Transport):
         again = partial(self._try, min(2 * retry, RETRY_MAX))
         if network.lost():
             network.runtime.push(retry, IO, again)
-        else:
-            network.runtime.push(network.delay(), IO, partial(self._arrive, retry, again))
+            return
+        sent_at = self._outgoing[0][0] if self._outgoing else 0.0
+        left = sent_at + network.lateness(self.sockets.owner, self.peer.sockets.owner) - network.runtime.now
+        network.runtime.push(max(0.0, left) + network.delay(), IO, partial(self._arrive, retry, again))
 
     def _arrive(self, retry: float, again: Callable[[], None]) -> None:
         network, peer = self.sockets.network, self.peer
@@ -281,9 +321,12 @@ class SimStream(asyncio.Transport):
             self._sending = False
             return
         if network.cut(self.sockets.owner, peer.sockets.owner) or peer.sockets.owner.dark:
+            if network.runtime.now - self._outgoing[0][0] > self._socket.user_timeout_seconds:
+                timeout = TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT))
+                network.runtime.push(0.0, IO, partial(self.abort, timeout), self.sockets.process)
             network.runtime.push(retry, IO, again)
             return
-        action = self._outgoing.popleft()
+        _, action = self._outgoing.popleft()
         if not peer.sockets.process.dead:
             network.runtime.push(0.0, IO, action, peer.sockets.process)
         elif not self._closing and not self.sockets.process.dead:
@@ -294,19 +337,16 @@ class SimStream(asyncio.Transport):
         else:
             self._sending = False
 
-    @staticmethod
-    def _on_data(end: SimStream, data: bytes) -> None:
-        if end._protocol is None:
-            end._early.append(partial(SimStream._on_data, end, data))
-        elif not end._closing:
-            end._protocol.data_received(data)
+    def _receive(self, data: bytes) -> None:
+        self._unread.append(data)
+        self._read()
 
-    @staticmethod
-    def _on_eof(end: SimStream) -> None:
-        if end._protocol is None:
-            end._early.append(partial(SimStream._on_eof, end))
-        elif not end._closing and not end._protocol.eof_received():
-            end.close()
+    def _read(self) -> None:
+        while self._unread and self._protocol is not None and self._reading and not self._closing:
+            if data := self._unread.popleft():
+                self._protocol.data_received(data)
+            elif not self._protocol.eof_received():
+                self.close()
 
     @staticmethod
     def _on_reset(end: SimStream) -> None:

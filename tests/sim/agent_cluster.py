@@ -1,0 +1,52 @@
+"""The whole product in one thread, from one seed: three server agents and two client agents, used through HTTP.
+
+Real: the agents from their configuration on, with HTTP, RPC, Raft, gossip and storage. Stand-ins: the event loop and
+threads (runtime.py), sockets (servers/sockets.py), the disk (MemoryFiles). The faults are in agents/nemesis.py.
+
+Run one seed and see its story, with the agents' log:
+    python -m tests.sim.agent_cluster SEED [--faults KIND:ROLE,KIND:ROLE] [--bound SECONDS]
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+
+from tests.sim.agents.cluster import Cluster
+from tests.sim.agents.liveness import BOUND_SECONDS
+from tests.sim.agents.nemesis import FAULTS
+from tests.sim.runtime import Violation
+
+
+def run_seed(seed: int, faults: Sequence[str] | None = None) -> Cluster:
+    """Raises Violation with the command that replays it."""
+    cluster = Cluster(seed, faults)
+    try:
+        cluster.run()
+    except Exception as error:
+        again = f"python -m tests.sim.agent_cluster {seed} --faults {','.join(cluster.setting.faults)}"
+        raise Violation(f"{type(error).__name__}: {error}\nreplay with: {again}") from error
+    return cluster
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("seed", type=int)
+    parser.add_argument("--faults", help=f"one after the other, else as the seed says: {', '.join(FAULTS)}")
+    parser.add_argument("--bound", type=float, default=BOUND_SECONDS, help="the longest wait that is allowed")
+    chosen = parser.parse_args()
+    faults = chosen.faults.split(",") if chosen.faults else None
+    if unknown := set(faults or ()) - set(FAULTS):
+        parser.error(f"unknown faults: {', '.join(sorted(unknown))}")
+    cluster = Cluster(chosen.seed, faults, chosen.bound, story=True)
+    try:
+        cluster.run()
+    finally:
+        print("\n".join(cluster.story or []))
+        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.counts.items())))
+        for (fault, what), seconds in cluster.liveness.longest.items():
+            print(f"{fault}: no {what} for {seconds:.1f} s")
+
+
+if __name__ == "__main__":
+    main()

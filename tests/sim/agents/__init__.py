@@ -1,0 +1,1 @@
+"""The parts of the simulator of whole agents (tests/sim/agent_cluster.py)."""

@@ -1,0 +1,139 @@
+"""A machine with its disk, and the agent that runs on it: the product's own class, from a real configuration."""
+
+from __future__ import annotations
+
+import errno
+import json
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pyconsul.agent.client_agent import ClientAgent
+from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.config.build import load
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.storage.peers_file import NAME as PEERS_FILE
+from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.storage.text_file import TextFile
+from tests.sim.agents.surroundings import AGENT_LOG
+from tests.sim.runtime import Process, SimFiles, Violation, os_error
+from tests.sim.servers.sockets import Sockets
+
+if TYPE_CHECKING:
+    from tests.sim.agents.cluster import Cluster
+
+DATA = Path("/data")
+"""On each machine's own disk, which is in memory."""
+SERVERS = 3
+HTTP_PORT = 8500
+
+
+def host_of(number: int) -> str:
+    return f"10.0.0.{number}"
+
+
+@cache
+def configuration(name: str, host: str, is_server: bool, snapshot_threshold: int) -> RuntimeConfig:
+    """The defaults, also of all timeouts, except for what the simulator lacks and for how long a new server waits for
+    its vote. The Connect CA is off because its keys cannot be derived from a seed.
+    """
+    settings = [
+        "ports { dns = -1, serf_wan = -1 }", "connect { enabled = false }",
+        f"retry_join = {json.dumps([host_of(number + 1) for number in range(SERVERS)])}", 'retry_interval = "1s"',
+    ]  # fmt: skip
+    if is_server:
+        settings += [
+            "server = true", f"bootstrap_expect = {SERVERS}", 'autopilot { server_stabilization_time = "1s" }',
+            f"raft_snapshot_threshold = {snapshot_threshold}", f"raft_trailing_logs = {snapshot_threshold}",
+            'raft_snapshot_interval = "2s"',
+        ]  # fmt: skip
+    flags = ["-node", name, "-bind", host, "-client", host, "-data-dir", str(DATA), "-hcl", "\n".join(settings)]
+    return load(flags)
+
+
+class Machine:
+    """A host of the network. ``dark``: it has no power. ``disk_seconds``: how long a step of its threads may take."""
+
+    def __init__(self, cluster: Cluster, name: str, number: int) -> None:
+        self.cluster = cluster
+        self.name = name
+        self.host = host_of(number)
+        self.address = f"{self.host}:8300"
+        self.dark = False
+        self.disk_seconds = cluster.setting.slow_disk
+        self.process: Process | None = None
+        self.sockets: Sockets
+
+    def boot(self) -> Process:
+        runtime = self.cluster.runtime
+        self.dark = False
+        process = Process(runtime, self.name, 1.0, lambda: runtime.random.uniform(0.2, 1.0) * self.disk_seconds, self)
+        self.process = process
+        self.sockets = process.sockets = Sockets(self, process)
+        return process
+
+
+class AgentMachine(Machine):
+    """``agent``: None while it is down."""
+
+    def __init__(self, cluster: Cluster, name: str, number: int) -> None:
+        super().__init__(cluster, name, number)
+        self.is_server = number <= SERVERS
+        self.node_id = f"00000000-0000-4000-8000-{number:012}"
+        self.agent: ServerAgent | ClientAgent | None = None
+        self.storage: RaftStorage | None = None
+        self.disk_is_full = False
+        self.is_recovering = False
+        self.files: SimFiles
+        self.replace_disk()
+
+    def replace_disk(self) -> None:
+        self.files = SimFiles()
+        self.files.on_operation = self._refuse_if_full
+
+    def write_peers_file(self) -> None:
+        """It names this server alone."""
+        self.files.owner_dead = False
+        peers = [{"id": self.node_id, "address": self.address}]
+        TextFile(DATA / "raft" / PEERS_FILE, self.files).write(json.dumps(peers))
+        self.is_recovering = True
+
+    def start(self) -> None:
+        self.files.owner_dead = False
+        self.boot().spawn(self._live)
+
+    async def _live(self) -> None:
+        runtime = self.cluster.runtime
+        config = configuration(self.name, self.host, self.is_server, self.cluster.setting.snapshot_threshold)
+        kind = ServerAgent if self.is_server else ClientAgent
+        agent = kind(config, self.node_id, DATA, AGENT_LOG, clock=self.process, random=runtime.random)
+        try:
+            await agent.start()
+        except Exception as error:
+            runtime.failures.append(error)
+            return
+        self.agent = agent
+        await agent.ended.wait()
+        runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
+
+    def kill(self, power: bool = False) -> None:
+        """``power``: the whole machine goes silent, and loses a part of what was not synced."""
+        if self.process is None or self.process.dead:
+            return
+        self.files.owner_dead = True
+        self.dark = power
+        self.sockets.died(power)
+        self.process.kill()
+        self.agent = self.storage = None
+        if power:
+            self.files.crash(lambda: self.cluster.runtime.chance(0.5))
+        else:
+            self.files.kill()
+
+    @property
+    def leads(self) -> bool:
+        return self.agent is not None and self.agent.consensus.is_leader
+
+    def _refuse_if_full(self, operation: str, after: bool) -> None:
+        if self.disk_is_full and not after and operation in ("write", "create"):
+            raise os_error(errno.ENOSPC)

@@ -1,0 +1,105 @@
+"""What an agent gets from the operating system, replaced for a run: sockets, files, threads, random IDs, the log."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+import uuid
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any
+from unittest import mock
+
+from pyconsul.gossip.pool import keyring_file, pool, snapshot_file
+from pyconsul.local import persistence
+from pyconsul.net import listener
+from pyconsul.net.http import server as http_server
+from pyconsul.server import consensus_server
+from pyconsul.server.replication import startup
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.storage import text_file
+from pyconsul.system.work_thread import WorkThread
+from tests.sim.runtime import current_process
+from tests.sim.servers.fakes import SimDiskWriter, SimStorage, bind_both, current_node
+from tests.sim.servers.log import Failures
+from tests.sim.servers.sockets import SimSocket
+
+if TYPE_CHECKING:
+    from tests.sim.agents.cluster import Cluster
+
+AGENT_LOG = logging.getLogger("agent")
+"""The parent of all loggers of the product, also of those that its modules get by name."""
+
+
+class _Story(logging.Handler):
+    """Puts the agents' log into the story of the run."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__()
+        self._cluster = cluster
+
+    def emit(self, record: logging.LogRecord) -> None:
+        pairs = " ".join(f"{name}={value}" for name, value in getattr(record, "pairs", {}).items())
+        self._cluster.log(current_process().name, f"[{record.levelname}] {record.getMessage()} {pairs}")
+
+
+@contextlib.contextmanager
+def _log_of(cluster: Cluster) -> Iterator[None]:
+    level = AGENT_LOG.level
+    handlers = [Failures(logging.ERROR), _Story(cluster)]
+    AGENT_LOG.setLevel(logging.ERROR if cluster.story is None else logging.INFO)
+    try:
+        with mock.patch.multiple(AGENT_LOG, handlers=handlers, propagate=False):
+            yield
+    finally:
+        AGENT_LOG.setLevel(level)
+
+
+def _bind(host: str, port: int) -> SimSocket:
+    return SimSocket((host, port))
+
+
+async def _in_thread(thread: WorkThread, work: Callable[[], Any]) -> Any:
+    return await asyncio.get_running_loop().run_in_executor(None, work)
+
+
+@contextlib.contextmanager
+def surroundings(cluster: Cluster) -> Iterator[None]:
+    """Also lets the history see what the servers apply, and what they have after a recovery."""
+    ids = random.Random(f"IDs of {cluster.runtime.seed}")
+    apply, open_stored = StateMachine.apply, consensus_server.open_stored
+
+    def watched_apply(machine: StateMachine, index: int, command: Any, data: bytes = b"") -> Any:
+        before = machine.store
+        result = apply(machine, index, command, data)
+        cluster.history.applied(machine.store, command, data, replaced=machine.store is not before)
+        return result
+
+    async def watched_open(*arguments: Any) -> startup.StoredState:
+        stored, machine = await open_stored(*arguments), current_process().owner
+        if machine.is_recovering:
+            machine.is_recovering = False
+            cluster.history.recovered(stored.machine.store)
+        return stored
+
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(_log_of(cluster))
+        for module in (keyring_file, persistence, snapshot_file, text_file):
+            stack.enter_context(mock.patch.object(module, "Files", lambda: current_node().files))
+        for target, name, value in (
+            (startup, "RaftStorage", SimStorage),
+            (consensus_server, "DiskWriter", SimDiskWriter),
+            (WorkThread, "run", _in_thread),
+            (listener, "bind_tcp", _bind),
+            (http_server, "_listen", _bind),
+            (pool, "bind_both", bind_both),
+            (uuid, "uuid4", lambda: uuid.UUID(int=ids.getrandbits(128), version=4)),
+            (StateMachine, "apply", watched_apply),
+            (consensus_server, "open_stored", watched_open),
+        ):
+            stack.enter_context(mock.patch.object(target, name, value))
+        try:
+            yield
+        finally:
+            cluster.kill_all()
