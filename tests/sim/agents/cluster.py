@@ -36,6 +36,8 @@ class Setting:
         self.slow_disk = chance.choice([0.001, 0.01, 0.03])
         self.snapshot_threshold = chance.choice([20, 10_000])
         self.restores = seed % 3 == 1
+        self.coalesces = chance.random() < 0.25
+        """Whether the history of keys coalesces rapid changes. Then a stream that resumes mostly gets a reset."""
         drawn = [FAULTS[seed % len(FAULTS)], *chance.sample(FAULTS, FAULTS_PER_RUN - 1)]
         self.faults = drawn if faults is None else faults
 

@@ -17,6 +17,7 @@ from pyconsul.net import listener
 from pyconsul.net.http import server as http_server
 from pyconsul.server import consensus_server
 from pyconsul.server.replication import startup
+from pyconsul.state import history
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import text_file
 from pyconsul.system.work_thread import WorkThread
@@ -94,6 +95,7 @@ def surroundings(cluster: Cluster) -> Iterator[None]:
             (listener, "bind_tcp", _bind),
             (http_server, "_listen", _bind),
             (pool, "bind_both", bind_both),
+            (history, "PACE_MAX", history.PACE_MAX if cluster.setting.coalesces else history.LOCK_PACE - 1),
             (uuid, "uuid4", lambda: uuid.UUID(int=ids.getrandbits(128), version=4)),
             (StateMachine, "apply", watched_apply),
             (consensus_server, "open_stored", watched_open),

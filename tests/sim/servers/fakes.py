@@ -149,9 +149,13 @@ class SimPool:
             client = self._clients[address] = SimRpcClient(self._owner, address)
         return client
 
+    def drop(self, address: str, reason: str = "closed") -> None:
+        if address in self._clients:
+            self._clients.pop(address).close()
+
     def keep_only(self, address: str) -> None:
         for other in [each for each in self._clients if each != address]:
-            self._clients.pop(other).close()
+            self.drop(other)
 
     def close(self) -> None:
         for client in self._clients.values():
