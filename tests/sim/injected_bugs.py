@@ -6,6 +6,7 @@ Any change of the code may make it an ordinary one: then the search begins anew,
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
@@ -27,12 +28,14 @@ def cases(names: Collection[str], shown_by: Mapping[str, int]) -> list[Any]:
     ]
 
 
-def find(run_seed: Callable[[int], object], first: int, seeds_max: int) -> None:
-    """Runs seeds until one fails; fails itself when none does."""
+def find(run_seed: Callable[[int], object], first: int, seeds_max: int, violation: str = "") -> None:
+    """Runs seeds until one fails with a message that matches ``violation``; fails itself when none does."""
     for seed in dict.fromkeys([first, *range(seeds_max)]):
         try:
             run_seed(seed)
         except Violation as found:
-            print(f"found with seed {seed}: {found}")
-            return
+            if re.search(violation, str(found)):
+                print(f"found with seed {seed}: {found}")
+                return
+            print(f"seed {seed} fails in another way: {found}")
     pytest.fail(f"not found in {seeds_max} seeds")

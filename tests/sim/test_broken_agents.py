@@ -1,0 +1,131 @@
+"""Deliberate bugs in how agents cope with a sick server. The simulator of whole agents must find each, by the check
+that is meant for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import pytest
+
+from pyconsul.api.subscription_health import SubscriptionHealth
+from pyconsul.formats import FIFTH
+from pyconsul.raft import on_read
+from pyconsul.rpc.forwarding import client_side, to_leader
+from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.consensus import Consensus
+from pyconsul.server.health import ServerHealth
+from pyconsul.server.replication.sick_disk import SickDisk
+from pyconsul.state.recent_changes import RecentChanges
+from pyconsul.state.timeline import Timeline
+from tests.sim.agent_cluster import run_seed
+from tests.sim.injected_bugs import find
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
+
+Patch = pytest.MonkeyPatch
+Install = Callable[[Patch], None]
+BUGS: dict[str, tuple[Install, str, str]] = {}
+SEEDS_MAX = 12
+
+
+def bug(fault: str, violation: str) -> Callable[[Install], Install]:
+    """``fault``: the one that brings it out, in most seeds. ``violation``: a pattern for how the run fails."""
+
+    def register(install: Install) -> Install:
+        BUGS[install.__name__] = install, fault, violation
+        return install
+
+    return register
+
+
+# Liveness
+
+
+@bug("cut-off:follower", r"no (read|write) at c\d")
+def a_client_agent_stays_with_a_leaderless_server(patch: Patch) -> None:
+    patch.setattr(ServerMonitor, "run", lambda self: asyncio.Event().wait())
+    patch.setattr(client_side._RetriedRequest, "retry_refused", lambda self, may_repeat=True: False)
+
+
+@bug("hung-disk:follower", r"no read at s\d")
+def a_follower_never_forwards(patch: Patch) -> None:
+    patch.setattr(to_leader.LeaderForwarder, "forwards", lambda self, mode: False)
+
+
+@bug("hung-disk:follower", r"no news for a watcher at s\d")
+def blocking_queries_stay_at_a_stalled_follower(patch: Patch) -> None:
+    patch.setattr(to_leader._WaitingRequest, "reconsider", lambda self: None)
+
+
+@bug("full-disk:follower", r"no event of a stream at s\d")
+def streams_stay_at_a_stalled_follower(patch: Patch) -> None:
+    patch.setattr(SubscriptionHealth, "refusal", lambda self, mode, began: None)
+
+
+def _leader_is_too_old_for_forwarding(patch: Patch) -> None:
+    """No bug, but then a follower depends on ReadIndex."""
+    patch.setattr(to_leader, "LEADER_FORMAT_MIN", FIFTH + 1)
+
+
+@bug("late:follower", r"no read at s\d")
+def a_late_reply_to_read_index_is_ignored(patch: Patch) -> None:
+    _leader_is_too_old_for_forwarding(patch)
+    patch.setattr(on_read, "ATTEMPTS", 1)
+
+
+@bug("hung-disk:leader", "still leads")
+def a_leader_with_a_hung_disk_stays(patch: Patch) -> None:
+    patch.setattr(SickDisk, "_problem", lambda self: None)
+
+
+# Safety
+
+
+@bug("paused:follower", "a write is applied twice")
+def a_write_with_an_unknown_outcome_is_repeated(patch: Patch) -> None:
+    patch.setattr(client_side, "READ_METHODS", {*client_side.READ_METHODS, b"PUT"})
+
+
+@bug("late:follower", "a read is not linearizable")
+def a_follower_serves_default_reads_from_its_own_state(patch: Patch) -> None:
+    read_now = Consensus.read_now
+    patch.setattr(Consensus, "read_now", lambda self, mode: read_now(self, ReadMode.STALE))
+
+
+@bug("hung-disk:follower", "a stale read understates its age")
+def contact_with_the_leader_is_taken_for_fresh_state(patch: Patch) -> None:
+    since_contact = property(lambda self: self._clock.monotonic() - self._raft.last_contact)
+    patch.setattr(ServerHealth, "staleness_seconds", since_contact)
+
+
+@bug("killed:leader", "is not the next one")
+def a_resumed_stream_skips_a_change(patch: Patch) -> None:
+    after = RecentChanges.after
+
+    def but_the_first_of_many(self: RecentChanges, index: int, selection: Any) -> Any:
+        found = after(self, index, selection)
+        return found and (found[0][1:] if len(found[0]) > 3 else found[0], found[1])
+
+    patch.setattr(RecentChanges, "after", but_the_first_of_many)
+
+
+@bug("peers-json:follower", "is not the next one")
+def a_stream_resumes_in_another_timeline(patch: Patch) -> None:
+    patch.setattr(Timeline, "includes", lambda self, id_, index: True)
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_a_deliberate_bug_is_found(name: str, monkeypatch: Patch) -> None:
+    install, fault, violation = BUGS[name]
+    install(monkeypatch)
+    find(partial(run_seed, faults=[fault]), 0, SEEDS_MAX, violation)
+
+
+def test_a_follower_that_cannot_forward_serves_reads_over_a_late_link(monkeypatch: Patch) -> None:
+    _leader_is_too_old_for_forwarding(monkeypatch)
+    assert run_seed(0, ["late:follower"]).counts["failed: read"] == 0
