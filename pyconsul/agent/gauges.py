@@ -147,6 +147,10 @@ class ServerGauges:
         metrics.set(names.RAFT_DISPATCH_LOGS, raft.times.written_together)
         metrics.set(names.RAFT_OLDEST_LOG, self._oldest_seconds(core.first_index, core.last_index) * 1000)
         metrics.set(names.IS_LEADER, int(raft.is_leader))
+        health = server.health.report()
+        metrics.set(names.HEALTH_READS, int(health.reads is not None))
+        metrics.set(names.HEALTH_STORAGE, int(health.storage is not None))
+        metrics.set(names.HEALTH_STALENESS, health.staleness_ms / 1000)
         store = raft.machine.store
         catalog = store.catalog
         counts = {

@@ -33,6 +33,7 @@ from pyconsul.model.catalog import Coordinate
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.forwarding.client_side import ClientRpc
+from pyconsul.rpc.forwarding.leader_tokens import query_leader
 from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_primary
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
@@ -53,6 +54,7 @@ from pyconsul.server.tags import server_tags
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.store import Store
 from pyconsul.system.log import pairs
+from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_FORWARDED
 
 DEV_COORDINATE_SECONDS = 0.1
@@ -293,6 +295,11 @@ class ServerAgent(MemberAgent):
         self.http.app.serve = self._forwarder.serve
         self.http.api.forward_dc = DatacenterForwarder(self.wan_router)
         self.http.api.remote_datacenters = self.remote_datacenters
+        self.http.api.leader_resolver = resolver = RemoteResolver(
+            partial(query_leader, self.consensus), self._clock, config.acl.token_ttl_seconds, config.acl.down_policy,
+            default=config.acl.default_policy == "allow", metrics=Metrics(),
+        )  # fmt: skip
+        self._started.append(resolver.stop)
         self.http.api.subscribe = self._port.http.publisher.subscribe
 
     def datacenters(self) -> list[str]:

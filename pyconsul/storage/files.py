@@ -166,9 +166,7 @@ class Guard:
             if error.errno in FULL:
                 raise DiskFullError(f"cannot {action} {path}: {_reason(error)}: make room on the disk") from error
             if error.errno in TOO_MANY_OPEN:
-                raise DiskFullError(
-                    f"cannot {action} {path}: {_reason(error)}: raise the limit of open files"
-                ) from error
+                raise DiskFullError(f"cannot {action} {path}: {_reason(error)}: {_advice(error)}") from error
             raise self._fatal(action, path, error) from error
 
     @contextmanager
@@ -204,6 +202,8 @@ def _reason(error: OSError) -> str:
 
 
 def _advice(error: OSError) -> str:
+    if error.errno in TOO_MANY_OPEN:
+        return "raise the limit of open files"
     if error.errno not in FORBIDDEN:
         return "check the disk"
     return (

@@ -99,6 +99,15 @@ RAFT_TIMEOUT = _counter("raft.transition.heartbeat_timeout", "How often this ser
 AUTOPILOT_HEALTHY = _gauge("autopilot.healthy", "1 while all servers are healthy. Leader only.")
 AUTOPILOT_TOLERANCE = _gauge("autopilot.failure_tolerance", "How many servers may fail. Leader only.")
 
+# The health state of a server
+HEALTH_READS = _gauge(
+    "server.health.reads_problem", "1 while this server knows no leader, is behind it or is out of service, else 0."
+)
+HEALTH_STORAGE = _gauge("server.health.storage_problem", "1 while this server's disk is full or stalled, else 0.")
+HEALTH_STALENESS = _gauge(
+    "server.health.staleness_seconds", "Seconds since this server's state was last known to be current."
+)
+
 # Verification that all servers have the same replicated state
 VERIFICATION_DIFFERING = _gauge(
     "raft.verification.differing_servers", "Servers whose replicated state differed in the last verification."

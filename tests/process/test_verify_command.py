@@ -15,6 +15,7 @@ pytestmark = pytest.mark.slow
 
 ROOT = "11111111-2222-3333-4444-555555555555"
 PATH = "/v1/operator/raft/verify"
+METRICS = "/v1/agent/metrics"
 NO_TIME = ["-hcl", 'limits { rpc_client_timeout = "5ms" }']
 """Less than any verification takes."""
 
@@ -45,6 +46,11 @@ def test_a_difference_is_reported_at_every_agent(tmp_path: Path) -> None:
         assert found.returncode == 2 and found.stdout.startswith("1. The state of docker3 differs")
         found = run_command("doctor", token, address=faulty.address)
         assert found.returncode == 2 and "is out of service, because its state differs" in found.stdout
+
+        assert faulty.request("GET", METRICS).status == 200
+        for secret, text in (("anonymous", b"lacks permission 'agent:read'"), ("unknown", b"ACL not found")):
+            refusal = faulty.request("GET", METRICS, token=secret)
+            assert refusal.status == 403 and text in refusal.body
 
         other.kill9()
         faulty.kill9()

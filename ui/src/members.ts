@@ -131,6 +131,8 @@ export interface ServerHealth {
   LastTerm: number;
   Leader: boolean;
   Healthy: boolean;
+  /** Only of a sick server, the cause first. */
+  Problems?: { Reason: string; Since: string }[];
 }
 
 const HEALTH_POLL_MS = 5000;

@@ -33,6 +33,7 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
+    from pyconsul_cli import sick_servers
     from pyconsul_cli.diagnostics import find, local_note, secured
     from pyconsul_cli.hints import leaderless
     from pyconsul_cli.history_note import history_note
@@ -70,12 +71,13 @@ def run(context: Context) -> int:
         notes.append(f"Not checked, as that works only there: agents in {', '.join(others)}.")
     now = datetime.datetime.now(datetime.UTC)
     differences, replica_notes = _last_verification(client)
-    findings = [*differences, *find(agents, pools, anonymous, now, datacenters, warnings)]
+    sick, health_notes = ([], []) if why else sick_servers.examine(client, bool(differences))
+    findings = [*differences, *sick, *find(agents, pools, anonymous, now, datacenters, warnings)]
     for number, finding in enumerate(findings, 1):
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
         context.explain(f"{together}\n")
-    for note in replica_notes:
+    for note in (*replica_notes, *health_notes):
         context.explain(f"Note: {one_line(note)}\n")
     if local := local_note(agents):
         context.explain(f"{one_line(local)}\n")
@@ -286,10 +288,11 @@ COMMANDS = {
         "keys, permissions of everybody, different versions, a primary_datacenter that is not in force, a cluster "
         "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
         "leader, it first says why, and what helps. It names the servers whose state differed in the last "
-        "verification. Notes name those that were not compared or were repaired, and say for how long, and for whom, "
+        "verification, and the sick ones: those with a full or stalled disk, and those that are behind the leader. "
+        "Notes name those that were not compared or were repaired, and say for how long, and for whom, "
         "former values of keys stay readable. It changes nothing.\n\n"
-        "It exits with 0 when nothing is open, with 2 when something is, a server differs or there is no leader, and "
-        "with 1 when the agent cannot be asked.",
+        "It exits with 0 when nothing is open, with 2 when something is, a server differs or is sick, or there is no "
+        "leader, and with 1 when the agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),
     )
 }

@@ -5,17 +5,40 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 
+from pyconsul.api.blocking import in_task
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
-from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse, json_response, reason_head
+from pyconsul.errors import CallerError, NoLeaderError
+from pyconsul.net.http.response import JSON_HEAD, Answer, Response, StreamedResponse, json_response, reason_head
+from pyconsul.server.tokens import resolve_token
 from pyconsul.telemetry.formats import as_objects, as_prometheus
 from pyconsul.telemetry.metrics import Metrics
 
 PROMETHEUS_OFF = "Prometheus is not enabled since its retention time is not positive"
 PROMETHEUS_HEAD = b"Content-Type: text/plain; version=0.0.4; charset=utf-8\r\n"
 _OPENMETRICS, _PROMETHEUS_TEXT = "application/openmetrics-text", "text/plain;version=0.4.0"
+
+
+class MetricsEndpoint(AgentEndpoint):
+    """Also works at a server that is out of service, which must not resolve tokens with its own state."""
+
+    def _authorize_and_respond(self, call: Call) -> Answer:
+        try:
+            self.authorize(call)
+        except NoLeaderError:
+            return in_task(self._authorize_at_leader(call))
+        except CallerError as error:
+            return self._rejection(call.api, error)
+        return self.respond(call)
+
+    async def _authorize_at_leader(self, call: Call) -> Answer:
+        api = call.api
+        assert api.leader_resolver is not None and self.guard is not None
+        call.access = await resolve_token(api.leader_resolver, call.token or api.tokens.default)
+        self.guard(call)
+        return self.respond(call)
 
 
 def metrics(call: Call) -> Response:
@@ -64,7 +87,7 @@ def stream(call: Call) -> StreamedResponse:
 ROUTES = (
     Route(
         "/v1/agent/metrics",
-        GET=AgentEndpoint(
+        GET=MetricsEndpoint(
             metrics,
             "Numbers of the last interval",
             "agent:read",
@@ -75,7 +98,7 @@ ROUTES = (
     ),
     Route(
         "/v1/agent/metrics/stream",
-        GET=AgentEndpoint(
+        GET=MetricsEndpoint(
             stream, "Numbers of each interval from now on, without an end", "agent:read", response_schema=ANY_OBJECT
         ),
     ),

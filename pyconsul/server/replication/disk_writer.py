@@ -77,6 +77,8 @@ class DiskWriter:
         self._storage = storage
         self._loop = loop
         self.failure: Exception | None = None
+        self.full_error = ""
+        """Why the disk last counted as full, which a lack of file descriptors also causes."""
         self.on_failure = on_failure
         self._on_large = on_large
         self._on_full = on_full
@@ -185,9 +187,9 @@ class DiskWriter:
         if hard_state is not None or entries:
             try:
                 large = self._storage.save(hard_state, entries)
-            except DiskFullError:
+            except DiskFullError as error:
                 if not self._full:
-                    self._full = True
+                    self._full, self.full_error = True, str(error)
                     self.report(self._on_full, True)
                 return False
         if self._full:

@@ -52,7 +52,7 @@ class SickDisk:
         self._raft.set_disk_full(full)
         if full:
             text = FULL_LEADER if self._raft.is_leader else FULL_FOLLOWER
-            self._logger.error(text, extra=pairs(below=self._data_dir))
+            self._logger.error(text, extra=pairs(below=self._data_dir, error=self._raft.writer.full_error))
         else:
             self._logger.info("there is space on the device again")
         self._health.update()

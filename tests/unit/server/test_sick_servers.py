@@ -1,19 +1,30 @@
-"""A hung disk in a cluster of three, as autopilot and readiness report it."""
+"""A hung disk in a cluster of three, as autopilot, readiness and the metrics report it."""
 
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 
+from pyconsul.agent.gauges import ServerGauges
 from pyconsul.formats import FOURTH
 from pyconsul.model.server_health import DISK_STALLED
 from pyconsul.server import readiness
+from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import KVSet
+from pyconsul.telemetry import names
+from pyconsul.telemetry.metrics import Metrics
 from tests.unit.server.small_cluster import Cluster, until
 from tests.unit.server.test_readiness import reports
 
 pytestmark = pytest.mark.slow
+
+
+def health_gauges(server: ConsensusServer) -> list[float]:
+    metrics = Metrics()
+    ServerGauges(metrics, server, time.monotonic).set()
+    return [metrics.gauges[each, ()] for each in (names.HEALTH_READS, names.HEALTH_STORAGE, names.HEALTH_STALENESS)]
 
 
 async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
@@ -34,6 +45,13 @@ async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
             await asyncio.sleep(0.05)
     assert state.problems[sick.config.node_id][0].kind == DISK_STALLED and state.failure_tolerance == 0
     assert any("stalled" in getattr(each, "pairs", {}).get("reason", "") for each in caplog.records)
+
+    async with asyncio.timeout(60):
+        while sick.health.reads is None:  # the leader stops sending what it does not acknowledge
+            await sick.consensus.write(KVSet(b"a", b"", 0))
+    assert health_gauges(await cluster.leader()) == [0, 0, 0]
+    reads, storage, staleness = health_gauges(sick)
+    assert (reads, storage) == (1, 1) and staleness > 0.5
 
     monkeypatch.setattr(sick.consensus.format_gate, "format_of", lambda id_: FOURTH)
     plain = await sick.operators.autopilot_state()

@@ -7,10 +7,10 @@ import { datacenters, leader, noLeader, now } from "../cluster";
 import { useDamages } from "../damages";
 import { type Docker, useDocker } from "../docker";
 import { followDocker, followMembers } from "../feed";
-import { formatNumber, formatSpan, joinWords, parseDuration, plural } from "../format";
+import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural } from "../format";
 import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
 import { Icon } from "../icons";
-import { ALIVE, type Member, type RaftServer, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
+import { ALIVE, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
@@ -41,8 +41,8 @@ interface Facts {
   unknown: string;
   docker: Docker | null;
   expected: number;
-  /** Names of the servers that autopilot calls unhealthy. */
-  sick: string[];
+  /** The servers that autopilot calls unhealthy. */
+  sick: ServerHealth[];
   /** It was started with -dev. */
   dev: boolean;
 }
@@ -93,17 +93,22 @@ function countsOf(catalog: Catalog): Counts {
   };
 }
 
+function problemOf({ Problems }: ServerHealth): string | undefined {
+  return Problems && `sick since ${formatWhen(Problems[0].Since)}: ${Problems[0].Reason}`;
+}
+
 /** How the servers are. The first that holds. */
 function stateOf({ servers, members, sick, dev }: Facts): Verdict {
-  const { voters, down, spare } = quorumOf(servers, members);
+  const { voters, down, needed } = quorumOf(servers, members);
+  const ailing = sick.filter(({ ID }) => voters.some((each) => each.ID === ID && !down.includes(each)));
+  const spare = voters.length - down.length - ailing.length - needed;
   const leading = servers.find(({ Leader }) => Leader)?.Node;
   const losses = spare === 0 ? "it survives no further loss" : `it survives ${spare} more ${spare === 1 ? "loss" : "losses"}`;
-  if (down.length > 0)
-    return { level: "bad", word: "Degraded", text: `${joinWords(down.map(({ Node }) => Node))} ${down.length === 1 ? "is" : "are"} not alive.${leading ? ` The cluster works, ${losses}.` : ""}` };
+  const faults = ailing.map((each) => `${each.Name} is alive, but ${problemOf(each) ?? "lags behind or does not answer the leader in time"}.`);
+  if (down.length > 0) faults.unshift(`${joinWords(down.map(({ Node }) => Node))} ${down.length === 1 ? "is" : "are"} not alive.`);
+  const works = leading && spare >= 0 ? ` The cluster works, ${losses}.` : "";
+  if (down.length > 0 || (leading && ailing.length > 0)) return { level: "bad", word: "Degraded", text: faults.join(" ") + works };
   if (!leading) return { level: "none", word: "Election", text: "The servers choose a leader." };
-  const ailing = voters.filter(({ Node }) => sick.includes(Node)).map(({ Node }) => Node);
-  if (ailing.length > 0)
-    return { level: "bad", word: "Degraded", text: `${joinWords(ailing)} ${ailing.length === 1 ? "is" : "are"} alive, but ${ailing.length === 1 ? "lags" : "lag"} behind or ${ailing.length === 1 ? "does" : "do"} not answer the leader in time.` };
   if (voters.length === 1 && dev) return { alone: true, level: "none", word: "A server for trying things out", text: "Its data is gone when it stops." };
   if (voters.length === 1 && LOOPBACK.test(voters[0].Address))
     return { alone: true, level: "none", word: "A server for this machine", text: "Servers on other machines cannot join it. Its data stays when it stops." };
@@ -157,7 +162,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       </>
     );
   }
-  const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy).map(({ Name }) => Name);
+  const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
   const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, unknown, docker, expected, sick, dev }) : null);
@@ -222,6 +227,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
                 <dt>Log</dt><dd>{isLeader ? `index ${formatNumber(server.LastIndex)}` : server.LastIndex === 0 ? "unknown" : lag === 0 ? "up to date" : `${plural(lag, "entry", "entries")} behind`}</dd>
                 <dt>Last contact</dt><dd>{isLeader ? "it leads" : contact ? `${shortDuration(contact)} ago` : "unknown"}</dd>
                 <dt>Version</dt><dd>{member ? versionOf(member) : "–"}</dd>
+                {judged?.Problems && <><dt>Health</dt><dd>{problemOf(judged)}</dd></>}
                 <VerdictFacts result={verification.data.value} id={server.ID} />
               </dl>
             </li>

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 
 import pytest
@@ -15,7 +16,7 @@ from pyconsul.server.peer_health import CALL_SECONDS_MAX
 from pyconsul.server.replication import sick_disk
 from pyconsul.server.replication.sick_disk import FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS
 from tests.unit.server.replication.health_kit import Disks
-from tests.unit.server.replication.kit import TICK, Cluster, Server, logged, types
+from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Cluster, Server, logged, types
 
 
 def report_full(*servers: Server, full: bool = True) -> None:
@@ -146,8 +147,21 @@ def test_a_full_disk_is_logged_as_an_error_with_its_effect_on_the_role(
         FULL_FOLLOWER,
         FULL_LEADER,
     ]
-    assert logged(caplog, "no space left") == [{"below": each.path.parent} for each in (follower, leader)]
+    assert [each["below"] for each in logged(caplog, "no space left")] == [follower.path.parent, leader.path.parent]
     assert len(logged(caplog, "space on the device again")) == 1
+
+
+def test_a_leader_that_cannot_open_its_next_segment_transfers_leadership_and_logs_the_cause(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    leader, successor, _ = cluster.start()
+    Disks(cluster)
+    leader.fail_disk(errno.EMFILE, "create")
+    for _ in range(2):
+        leader.write(b"k", value=bytes(SEGMENT_BYTES))
+    assert successor.raft.is_leader
+    [line] = logged(caplog, "no space left")
+    assert line["error"].endswith("raise the limit of open files")
 
 
 def test_servers_of_an_older_release_are_asked_for_their_disk_space(cluster: Cluster) -> None:

@@ -1,0 +1,46 @@
+"""A sick server on the overview, and for ``doctor``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyconsul.testing.processes import Cluster, run_command
+from tests.process import hanging_disk_agent
+from tests.support.browser_settings import DESKTOP
+from tests.ui.site_under_test import Site
+from tests.ui.test_verification import look_at
+
+expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
+pytestmark = pytest.mark.slow
+
+STALLED = "this server's disk is stalled"
+
+
+def test_a_hung_disk_is_an_alarm_until_it_recovers(browser: Any, tmp_path: Path) -> None:
+    with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
+        for agent in cluster.agents:
+            agent.command = hanging_disk_agent.command(agent.data_dir)
+        cluster.start()
+        sick, good = cluster.leader(), cluster.followers()[0]
+        hang = sick.data_dir / hanging_disk_agent.HANG
+        with Site(browser, good.http_url, DESKTOP) as site:
+            page = site.open("dc1/overview")
+            verdict, card = page.locator("#verdict"), page.locator(".card").filter(has_text=sick.name)
+            hang.touch()
+            good.kv_put("key", b"x")
+            expect(verdict).to_contain_text(f"Degraded. {sick.name} is alive, but sick since", timeout=60_000)
+            expect(verdict).to_contain_text(STALLED)
+            expect(verdict).to_contain_text("The cluster works, it survives no further loss.")
+            expect(card).to_contain_text(STALLED)
+            look_at(site, tmp_path, "sick")
+            for agent in (good, sick):
+                found = run_command("doctor", address=agent.address)
+                assert found.returncode == 2 and found.stdout.startswith(f"1. The server {sick.name} is sick since")
+
+            hang.unlink()
+            expect(verdict).to_contain_text("Healthy.", timeout=60_000)
+            expect(card).not_to_contain_text(STALLED)
+    cluster.assert_no_tracebacks()

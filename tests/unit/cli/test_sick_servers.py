@@ -1,0 +1,67 @@
+"""What ``doctor`` and ``operator autopilot state`` say of sick servers."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE
+from pyconsul_cli import verification
+from pyconsul_cli.sick_servers import PATH, REMEDIES, SEE
+from tests.unit.cli.canned_agent import CannedAgent, Run
+from tests.unit.cli.test_verification import DIFFERS, closed, result  # noqa: F401 (a fixture)
+
+pytestmark = pytest.mark.usefixtures("closed")
+
+SINCE = "2030-01-01T00:00:00Z"
+
+
+def server(*kinds: str, healthy: bool = False) -> dict[str, Any]:
+    problems = [{"Kind": kind, "Reason": f"it is {kind}", "Since": SINCE} for kind in kinds]
+    fields = {"Name": "b", "Healthy": healthy, "SerfStatus": "alive", "StableSince": SINCE}
+    return fields | ({"Problems": problems} if kinds else {})
+
+
+def doctor(run: Run, agent: CannedAgent, found: dict[str, Any]) -> tuple[int, str]:
+    agent.says(f"GET {PATH}", {"Servers": [found]}, 200 if found["Healthy"] else 429)
+    return run("doctor", environ=agent.environ)[:2]
+
+
+@pytest.mark.parametrize("kind", [DISK_FULL, DISK_STALLED, BEHIND, OUT_OF_SERVICE, "of-a-later-version"])
+def test_doctor_fails_with_the_server_the_cause_its_beginning_and_the_remedy(
+    run: Run, agent: CannedAgent, kind: str
+) -> None:
+    code, stdout = doctor(run, agent, server(kind))
+    assert code == 2
+    assert stdout.startswith(f"1. The server b is sick since {SINCE}: it is {kind}.\n   {REMEDIES.get(kind, SEE)}\n")
+
+
+def test_doctor_does_not_repeat_that_a_server_with_a_sick_disk_is_behind(run: Run, agent: CannedAgent) -> None:
+    stdout = doctor(run, agent, server(DISK_STALLED, BEHIND))[1]
+    assert DISK_STALLED in stdout and "2. " not in stdout
+
+
+def test_doctor_reports_a_server_that_differs_once(run: Run, agent: CannedAgent) -> None:
+    agent.says(f"GET {verification.PATH}", result(**DIFFERS))
+    stdout = doctor(run, agent, server(OUT_OF_SERVICE))[1]
+    assert stdout.startswith("1. The state of b differs") and "2. " not in stdout
+
+
+@pytest.mark.parametrize("healthy", [False, True])
+def test_doctor_has_at_most_a_note_for_a_server_without_problems(run: Run, agent: CannedAgent, healthy: bool) -> None:
+    code, stdout = doctor(run, agent, server(healthy=healthy))
+    assert code == 0 and ("Note: Autopilot counts b as unhealthy" in stdout) != healthy
+
+
+def test_doctor_says_if_it_may_not_read_the_health(run: Run, agent: CannedAgent) -> None:
+    agent.says(f"GET {PATH}", b"Permission denied", 403)
+    assert "Note: Whether all servers are healthy could not be read" in run("doctor", environ=agent.environ)[1]
+
+
+def test_autopilot_state_has_a_line_for_each_problem(run: Run, agent: CannedAgent) -> None:
+    agent.says("GET /v1/operator/autopilot/state", {"Servers": {"1": server(healthy=True), "2": server(DISK_FULL)}})
+    stdout = run("operator", "autopilot", "state", environ=agent.environ)[1]
+    assert [line for line in stdout.splitlines() if "Problem" in line] == [
+        f"      Problem:         it is disk-full (since {SINCE})"
+    ]
