@@ -12,6 +12,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.admission import peer_of
 from pyconsul.net.frames import FrameReader
 from pyconsul.net.keepalive import set_user_timeout
+from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff
 from pyconsul.system.failures import INTERNAL
 from pyconsul.system.time_slices import TimeSlices
 
@@ -31,11 +32,12 @@ so it would not notice.
 
 
 def configure_socket(transport: asyncio.BaseTransport) -> asyncio.Transport:
-    """Sets the socket options of a new connection: TCP_NODELAY, keepalive and the user timeout."""
+    """Sets a new connection's socket options: TCP_NODELAY, keepalive, the user timeout and those of retransmission."""
     sock = transport.get_extra_info("socket")
     if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         set_user_timeout(sock, USER_TIMEOUT_SECONDS)
+        limit_backoff(sock)
     # uvloop's transports have the interface of asyncio's, but are not subclasses.
     return cast(asyncio.Transport, transport)
 
@@ -167,6 +169,12 @@ class FrameConnection(OutboundProtocol):
     def unsent_bytes(self) -> int:
         """Bytes buffered for sending."""
         return self._outgoing_bytes + (self._transport.get_write_buffer_size() if self._transport is not None else 0)
+
+    @property
+    def in_flight(self) -> InFlight | None:
+        """What the kernel has taken, and the peer's host has not acknowledged."""
+        sock = self._transport.get_extra_info("socket") if self._transport is not None else None
+        return in_flight(sock) if sock is not None else None
 
     def send(self, payload: bytes) -> bool:
         """Queues one frame for the end of this loop iteration. False: closed, or the peer does not keep up."""

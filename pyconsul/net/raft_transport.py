@@ -1,12 +1,17 @@
 """Sends Raft messages between servers, with one outgoing connection to each peer.
 
 Messages that cannot be sent now are dropped, because Raft retransmits. Payloads are opaque here.
+
+Under packet loss, TCP doubles its wait with each retransmission, and one connection can be silent for many election
+timeouts. A new one starts without that backoff. So a stalled connection is replaced, but only once a new one is made.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
+from collections import deque
 from collections.abc import Callable
 
 from pyconsul.errors import DecodeError
@@ -19,50 +24,118 @@ REDIAL_SECONDS_MAX = 1.0
 REDIAL_SECONDS_MIN = 0.05
 QUEUE_WHILE_DIALLING_MAX = 64
 
+CHECK_SECONDS = 0.05
+"""How often a connection is checked while it has data in flight, and how soon a slow dial is joined by another."""
+DIALS_MAX = 8
+STALL_SECONDS = 0.1
+"""A connection is stalled if nothing was acknowledged for this long, plus two round trips."""
+STALLED_BYTES_MAX = 64 * 1024
+"""A connection with more to deliver is not replaced: a large message would begin again and again."""
+LOSSY_STALLS, LOSSY_SECONDS = 3, 5.0
+"""A link is lossy if this many of its connections were replaced within this time."""
+WARN_SECONDS = 60.0
+
 
 class _Peer:
-    """One outgoing connection with its reconnect backoff."""
+    """One outgoing connection, and the dials that race to open or to replace it."""
 
     def __init__(self, transport: RaftTransport, address: str) -> None:
         self.address = address
         self._transport = transport
+        self._loop = asyncio.get_running_loop()
         self._connection: FrameConnection | None = None
-        self._dialling: asyncio.Task[None] | None = None
+        self._dials: list[asyncio.Task[None]] = []
         self._queued: list[bytes] = []
         self._backoff = REDIAL_SECONDS_MIN
         self._not_before = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+        self._has_sent = False  # since the last check
+        self._stalls: deque[float] = deque(maxlen=LOSSY_STALLS)
+        self._warned = -math.inf
 
     def send(self, payload: bytes) -> None:
+        if self._connection is not None:
+            self._connection.send(payload)
+        else:
+            if not self._dials:
+                self._add_dial()
+            if self._dials and len(self._queued) < QUEUE_WHILE_DIALLING_MAX:
+                self._queued.append(payload)
+        self._has_sent = True
+        if self._timer is None:
+            self._check_later(self._loop.time())
+
+    def _check_later(self, busy_since: float) -> None:
+        self._timer = self._loop.call_later(CHECK_SECONDS, self._check, busy_since)
+
+    def _check(self, busy_since: float) -> None:
+        """``busy_since``: since when each check has found data in flight. The silence of an idle peer is no stall."""
+        self._timer = None
+        has_sent, self._has_sent = self._has_sent, False
         connection = self._connection
-        if connection is not None:
-            connection.send(payload)
+        if connection is None:
+            if self._dials:
+                self._add_dial()
+                self._check_later(busy_since)
             return
-        loop = asyncio.get_running_loop()
-        if self._dialling is None:
-            if loop.time() < self._not_before:
-                return
-            self._dialling = loop.create_task(self._dial())
-        if len(self._queued) < QUEUE_WHILE_DIALLING_MAX:
-            self._queued.append(payload)
+        flight = connection.in_flight
+        if flight is None:
+            self._cancel_dials()
+            if has_sent:  # the kernel may not have it yet
+                self._check_later(self._loop.time())
+            return
+        waited = min(flight.silent_seconds, self._loop.time() - busy_since)
+        is_small = flight.size + connection.unsent_bytes <= STALLED_BYTES_MAX
+        if is_small and waited >= STALL_SECONDS + 2 * flight.round_trip_seconds:
+            self._add_dial()
+        else:
+            self._cancel_dials()
+        self._check_later(busy_since)
+
+    def _add_dial(self) -> None:
+        if len(self._dials) < DIALS_MAX and self._loop.time() >= self._not_before:
+            self._dials.append(self._loop.create_task(self._dial()))
+
+    def _cancel_dials(self) -> None:
+        for dial in self._dials:
+            if dial is not asyncio.current_task():
+                dial.cancel()
+        self._dials.clear()
 
     async def _dial(self) -> None:
-        loop = asyncio.get_running_loop()
+        """The first dial that ends decides for all."""
+        began = self._loop.time()
         try:
             connection = await self._transport.dialer.dial(self.address, RAFT_PROTOCOL, self._unexpected, self._closed)
         except Exception as error:
-            self._dialling = None
+            self._cancel_dials()
             self._queued.clear()
-            self._not_before = loop.time() + self._backoff
+            self._not_before = began + self._backoff
             self._backoff = min(2 * self._backoff, REDIAL_SECONDS_MAX)
-            self._transport.unreachable(self.address, str(dial_failure(self.address, error)))
+            why = str(dial_failure(self.address, error))
+            if self._connection is None:
+                self._transport.unreachable(self.address, why)
             return
-        self._dialling = None
-        self._connection = connection
+        self._cancel_dials()
+        stalled, self._connection = self._connection, connection
         self._backoff = REDIAL_SECONDS_MIN
         self._transport.reachable(self.address)
         queued, self._queued = self._queued, []
         for payload in queued:
-            connection.send(payload)
+            self.send(payload)
+        if stalled is not None:
+            stalled.close()
+            self._count_stall()
+            self._transport.on_lost(self.address)
+
+    def _count_stall(self) -> None:
+        now = self._loop.time()
+        self._stalls.append(now)
+        if len(self._stalls) == LOSSY_STALLS and now - self._stalls[0] <= LOSSY_SECONDS:
+            self._transport.on_lossy(self.address)
+            if now - self._warned >= WARN_SECONDS:
+                self._warned = now
+                self._transport.logger.warning("the link to a raft peer loses packets", extra=pairs(peer=self.address))
 
     def _unexpected(self, connection: FrameConnection, payloads: list[bytes]) -> None:
         raise DecodeError("unexpected response on a one-way connection")
@@ -73,9 +146,9 @@ class _Peer:
             self._transport.on_lost(self.address)
 
     def close(self) -> None:
-        if self._dialling is not None:
-            self._dialling.cancel()
-            self._dialling = None
+        self._cancel_dials()
+        if self._timer is not None:
+            self._timer.cancel()
         if self._connection is not None:
             self._connection.close()
 
@@ -83,20 +156,22 @@ class _Peer:
 class RaftTransport:
     """Sends payloads to addresses and passes received ones to ``on_payloads`` (which raises DecodeError for bad ones).
 
-    ``on_lost(address)``: a connection broke or could not be made, so messages in flight are probably lost.
+    ``on_lost(address)``: a connection broke, was replaced or could not be made, so messages in flight are probably
+    lost. ``on_lossy(address)``: a connection was replaced, and its link is lossy.
     """
 
     def __init__(
         self, logger: logging.Logger, on_payloads: Callable[[list[bytes]], None], dialer: Dialer | None = None
     ) -> None:
         self.dialer = dialer or Dialer()
-        self._logger = logger
+        self.logger = logger
         self._on_payloads = on_payloads
         self._peers: dict[str, _Peer] = {}
         self._unreachable: set[str] = set()
         self._hosts: set[str] = set()
         self._closed = False
         self.on_lost: Callable[[str], None] = _ignore
+        self.on_lossy: Callable[[str], None] = _ignore
 
     def send(self, address: str, payload: bytes) -> None:
         if self._closed:  # the last disk writes finish after the close, and still send messages
@@ -129,18 +204,18 @@ class RaftTransport:
 
     def _incoming_closed(self, connection: FrameConnection, reason: str) -> None:
         if reason not in ("EOF", "closed here"):
-            self._logger.debug("raft connection closed", extra=pairs(peer=connection.peer, reason=reason))
+            self.logger.debug("raft connection closed", extra=pairs(peer=connection.peer, reason=reason))
 
     def unreachable(self, address: str, why: str) -> None:
         self.on_lost(address)
         if address not in self._unreachable:
             self._unreachable.add(address)
-            self._logger.warning("failed to reach raft peer", extra=pairs(peer=address, error=why))
+            self.logger.warning("failed to reach raft peer", extra=pairs(peer=address, error=why))
 
     def reachable(self, address: str) -> None:
         if address in self._unreachable:
             self._unreachable.discard(address)
-            self._logger.info("raft peer is reachable again", extra=pairs(peer=address))
+            self.logger.info("raft peer is reachable again", extra=pairs(peer=address))
 
     def close(self) -> None:
         self._closed = True

@@ -106,6 +106,7 @@ async def test_a_raft_peer_is_dialed_again(monkeypatch: pytest.MonkeyPatch) -> N
     transport.send("peer:8300", b"first")
     await asyncio.wait_for(delivered.wait(), 30)
     assert dialer.dial.await_count == 2
+    transport.close()
 
 
 async def test_all_calls_to_another_datacenter_fail_with_their_dial_even_if_a_callback_raises() -> None:

@@ -1,0 +1,88 @@
+"""What Linux is told about retransmissions, and what it tells."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import socket
+import sys
+from contextlib import suppress
+from unittest.mock import Mock
+
+import pytest
+
+from pyconsul.net.connection import configure_socket
+from pyconsul.net.frames import RAFT_PROTOCOL
+from pyconsul.net.listener import Listener
+from pyconsul.net.retransmission import LIMITS, TCP_RTO_MIN_US, in_flight, limit_backoff
+from tests.unit.net.test_raft_transport import LOGGER, transport
+from tests.unit.net.test_rpc import deafen
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has these socket options")
+
+
+@pytest.fixture
+def ends():
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as near,
+        server.accept()[0] as far,
+    ):
+        yield near, far
+
+
+@pytest.mark.parametrize("option", LIMITS)
+def test_a_connection_between_agents_limits_its_backoff(ends, option):
+    near, _ = ends
+    try:
+        near.getsockopt(socket.IPPROTO_TCP, option)
+    except OSError:
+        pytest.skip("this kernel lacks the option")
+    configure_socket(Mock(get_extra_info=lambda name: near))
+    rounding = 10_000 if option == TCP_RTO_MIN_US else 0  # to the kernel's ticks
+    assert near.getsockopt(socket.IPPROTO_TCP, option) == pytest.approx(LIMITS[option], abs=rounding)
+
+
+def test_an_option_that_the_kernel_lacks_is_skipped():
+    old = Mock(setsockopt=Mock(side_effect=OSError(errno.ENOPROTOOPT, "Protocol not available")))
+    limit_backoff(old)
+    assert old.setsockopt.call_count == len(LIMITS)
+
+
+def test_bytes_are_in_flight_while_the_peers_host_does_not_acknowledge_them(ends):
+    near, far = ends
+    assert in_flight(near) is None
+    deafen(Mock(get_extra_info=lambda name: far))
+    near.sendall(b"dropped")
+    assert in_flight(near).size == len(b"dropped")
+
+
+def test_nothing_is_in_flight_on_a_closed_socket_or_if_the_kernel_tells_too_little(ends):
+    near, _ = ends
+    near.close()
+    assert in_flight(near) is None
+    assert in_flight(Mock(getsockopt=lambda *_: bytes(104))) is None
+
+
+async def test_raft_messages_arrive_again_when_the_packets_of_their_connection_are_dropped(monkeypatch):
+    monkeypatch.setattr("pyconsul.net.raft_transport.CHECK_SECONDS", 0.005)
+    monkeypatch.setattr("pyconsul.net.raft_transport.STALL_SECONDS", 0.01)
+    monkeypatch.setattr("pyconsul.net.connection.USER_TIMEOUT_SECONDS", 600)  # or the kernel would end it
+    sender, _, lost = transport()
+    receiver, received, _ = transport()
+    listener = Listener(LOGGER)
+    listener.protocols[RAFT_PROTOCOL] = receiver.accept
+    address = f"127.0.0.1:{await listener.start('127.0.0.1', 0)}"
+    try:
+        sender.send(address, b"first")
+        assert await asyncio.wait_for(received.get(), 10) == [b"first"]
+        for connection in listener.accepted:
+            with suppress(AttributeError, OSError):  # that of a dial that lost the race may be closed already
+                deafen(connection.transport)
+        sender.send(address, b"dropped")
+        assert await asyncio.wait_for(lost.get(), 30) == address
+        sender.send(address, b"by a new connection")
+        assert await asyncio.wait_for(received.get(), 10) == [b"by a new connection"]
+    finally:
+        sender.close()
+        await listener.stop()
