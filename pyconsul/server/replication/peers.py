@@ -1,12 +1,25 @@
-"""The Raft peers: their addresses, and which connections are needed."""
+"""The Raft peers: their addresses, which connections are needed, and what a leader does about lossy links."""
 
 from __future__ import annotations
+
+import logging
 
 import msgspec
 
 from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage
+from pyconsul.raft.quorum import majority
+from pyconsul.raft.role import LEADER
+
+log = logging.getLogger("agent.server.raft")
+
+LOSSY_TIMEOUTS = 4
+"""For how many election timeouts a link counts as lossy. A transfer that fails is not repeated sooner."""
+SETTLE_TIMEOUTS = 64
+"""For how many election timeouts a server that had a lossy link as a follower does not give up leadership over lossy
+links. If all links are lossy, no leader is better than another.
+"""
 
 _encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # the hook reads large entries from disk
 
@@ -22,6 +35,9 @@ class Peers:
         self._transport = transport
         self._configured: dict[str, str] = {}
         self._leaving: dict[str, str] = {}  # removed, but not notified yet
+        self._lossy_until: dict[str, int] = {}  # ticks, by address
+        self._keep_leading_until = 0
+        transport.on_lossy = self._on_lossy
 
     def send(self, message: AnyMessage) -> None:
         """Messages to a peer without a known address are lost. Raises StorageError for entries that cannot be read."""
@@ -49,6 +65,29 @@ class Peers:
     def tick(self) -> None:
         if self._leaving and not self._leaving.keys() <= self._core.progress().keys():
             self._close_others()
+        if self._lossy_until:
+            self._leave_lossy_links()
+
+    def _after(self, election_timeouts: int) -> int:
+        return self._core.ticks + election_timeouts * self._core.config.election_ticks
+
+    def _on_lossy(self, address: str) -> None:
+        self._lossy_until[address] = self._after(LOSSY_TIMEOUTS)
+        if self._core.role is not LEADER:
+            self._keep_leading_until = self._after(SETTLE_TIMEOUTS)
+
+    def _leave_lossy_links(self) -> None:
+        """Transfers leadership if each quorum needs a lossy link of this leader: the others may have better ones."""
+        core = self._core
+        self._lossy_until = lossy = {at: until for at, until in self._lossy_until.items() if core.ticks < until}
+        if core.role is not LEADER or core.transferring or core.ticks < self._keep_leading_until:
+            return
+        sound = [voter for voter in core.voters if self.address_of(voter) not in lossy]
+        # Of two voters, each needs the same link.
+        if len(core.voters) > 2 and len(sound) < majority(len(core.voters)):
+            log.warning("transferring leadership, because the links to the other servers lose packets")
+            self._keep_leading_until = self._after(LOSSY_TIMEOUTS)
+            core.transfer_leadership(None)
 
     def _close_others(self) -> None:
         """Closes connections to servers that left.
