@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import sys
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import ExitStack
 from pathlib import Path
 
 import msgspec
@@ -40,7 +41,8 @@ def parser() -> argparse.ArgumentParser:
 def run_all(plans: list[Plan], parallel: int) -> bool:
     """Saves each result beside its logs. Returns whether all runs had one."""
     complete = True
-    with ThreadPoolExecutor(parallel) as pool:
+    with ThreadPoolExecutor(parallel) as pool, ExitStack() as stack:
+        stack.callback(pool.shutdown, cancel_futures=True)  # after an interrupt
         runs = {pool.submit(measure, plan): plan for plan in plans}
         for number, done in enumerate(as_completed(runs), 1):
             plan = runs[done]

@@ -10,6 +10,8 @@ import msgspec
 
 COLUMNS = ("read", "write", "renewal", "blocking query", "stream", "DNS")
 WATCHED = COLUMNS[3:]
+STALE = "stale data"
+"""The error of a read that lacks an acknowledged change."""
 
 
 class Mark(NamedTuple):

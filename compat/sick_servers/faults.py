@@ -28,8 +28,9 @@ BALLAST_TO_FILL = 30
 """More values than fit into what a server has allocated ahead."""
 BALLAST_TO_CATCH_UP = 80
 CATCH_UP_BYTES_PER_S = 250_000
-SLOW_DISK_WRITES_PER_S = 4
+SLOW_DISK_WRITES_PER_S = 1
 CPU_QUOTA_US, CPU_PERIOD_US = 1000, 100_000
+NO_EFFECT = "the fault had no effect"
 
 Evidence = Callable[[], str]
 """Called at the end of the fault: tells what it did. Raises NotInjected if it did nothing."""
@@ -46,7 +47,7 @@ class Fault(NamedTuple):
 
 def shown(effective: object, evidence: str) -> str:
     if not effective:
-        raise NotInjected(f"the fault had no effect: {evidence}")
+        raise NotInjected(f"{NO_EFFECT}: {evidence}")
     return evidence
 
 
@@ -134,8 +135,8 @@ def hung_disk(stack: ExitStack, sick: Host, others: Sequence[Host]) -> Evidence:
 def limit(stack: ExitStack, sick: Host, controller: str, settings: dict[str, str]) -> Path:
     """Moves the process into a new cgroup (version 1) with these settings, and returns its folder."""
     root = CGROUPS / controller
-    if not (root / "cgroup.procs").exists():
-        raise NotInjected(f"this machine has no cgroup controller {root}")
+    if not os.access(root / "cgroup.procs", os.W_OK):
+        raise NotInjected(f"this machine has no writable cgroup controller {root}")
     group = root / f"pyconsul-sick-{sick.pid}"
     group.mkdir()
     stack.callback(wait_for, "the cgroup is empty", lambda: group.rmdir() is None)
@@ -205,7 +206,7 @@ FAULTS = {
     "catching-up": Fault("catching up", catching_up, roles=("follower",)),
     "full-disk": Fault("full disk", full_disk, needs_disks=True),
     "hung-disk": Fault("hung disk", hung_disk, needs_disks=True),
-    "slow-disk": Fault(f"disk with {SLOW_DISK_WRITES_PER_S} writes a second", slow_disk, needs_disks=True),
+    "slow-disk": Fault(f"slow disk: {1 / SLOW_DISK_WRITES_PER_S:g} s for each write", slow_disk, needs_disks=True),
     "paused": Fault("paused process", paused),
     "starved": Fault(f"{100 * CPU_QUOTA_US // CPU_PERIOD_US} % of a CPU", starved_cpu),
     "no-descriptors": Fault("no file descriptors", no_descriptors),

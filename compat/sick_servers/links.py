@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from compat.sick_servers.hosts import Host
+from compat.sick_servers.hosts import Host, NotInjected
 from tests.support.netns import run_ip
 from tests.support.wan import DESTINATION, IFF_NO_PI, IFF_TUN, PACKET_BYTES, TUN, TUNSETIFF
 
@@ -47,6 +47,8 @@ class Direction:
 
 def damage(stack: ExitStack, sick: Host, others: Sequence[Host], inward: Direction, outward: Direction) -> None:
     """Until ``stack`` is closed. ``inward`` is the direction to ``sick``."""
+    if not os.access(TUN, os.W_OK):
+        raise NotInjected(f"this machine has no {TUN}")
     ends = {socket.inet_aton(host.address): _tunnel(stack, host) for host in (sick, *others)}
     directions = {end: outward if to == socket.inet_aton(sick.address) else inward for to, end in ends.items()}
     stop = threading.Event()

@@ -17,7 +17,7 @@ import dns.exception
 import dns.message
 import dns.rcode
 
-from compat.sick_servers.cells import COLUMNS, WATCHED, Cell, Mark, cell
+from compat.sick_servers.cells import COLUMNS, STALE, WATCHED, Cell, Mark, cell
 from compat.sick_servers.hosts import Host
 from pyconsul.testing.processes import wait_for
 from tests.support.event_stream import events
@@ -52,6 +52,8 @@ class Column:
     def noting_errors(self) -> Iterator[None]:
         try:
             yield
+        except WrongResponse as error:
+            self.errors.append((time.monotonic(), str(error)))
         except FAILURES as error:
             self.errors.append((time.monotonic(), f"{type(error).__name__}: {error}"[:200]))
 
@@ -193,7 +195,7 @@ class Client:
         newest = max(self._probes.indexes.values(), default=0)
         (entry,) = await self._ask("GET", f"/v1/kv/{NAME}")
         if entry["ModifyIndex"] < newest:
-            raise WrongResponse("stale")
+            raise WrongResponse(STALE)
 
     async def _look_up(self) -> None:
         column = self.columns["DNS"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from compat.sick_servers.cells import COLUMNS, WATCHED, Cell, Result
+from compat.sick_servers.cells import COLUMNS, STALE, WATCHED, Cell, Result
 from compat.sick_servers.faults import FAULTS, ROWS
 
 GOAL_S = 3.0
@@ -19,7 +19,7 @@ SETUPS = {
 LEGEND = f"""\
 Seconds without correct service at most, and the number of errors in brackets. `>`: until the fault ended. `–`: the
 cluster acknowledged no change to wait for. Bold: over {GOAL_S:.0f} s or an error of a blocking query at pyconsul's
-agent; over {TOLERANCE_S:.0f} s later than with Consul's servers at Consul's agent; a lost session."""
+agent; over {TOLERANCE_S:.0f} s later than with Consul's servers at Consul's agent; a stale read; a lost session."""
 
 
 def is_blind(result: Result, column: str) -> bool:
@@ -31,6 +31,8 @@ def is_blind(result: Result, column: str) -> bool:
 def misses(result: Result, agent: str, column: str, consul: Result | None) -> bool:
     """``consul``: the same row with Consul's servers."""
     cell = result.agents[agent].cells[column]
+    if STALE in cell.errors:
+        return True
     if agent == "pyconsul":
         return cell.seconds > GOAL_S or (column == "blocking query" and bool(cell.errors))
     if result.servers == "consul" or consul is None or not consul.agents or is_blind(consul, column):

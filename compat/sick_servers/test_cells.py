@@ -1,6 +1,6 @@
 """The figures of a cell, and which of them miss the goal."""
 
-from compat.sick_servers.cells import COLUMNS, Cell, Mark, Result, Served, cell
+from compat.sick_servers.cells import COLUMNS, STALE, Cell, Mark, Result, Served, cell
 from compat.sick_servers.table import figures
 
 GOOD = Cell(0.1, 0.0, True, 100, {})
@@ -31,6 +31,10 @@ def test_our_agent_misses_the_goal_by_time_by_an_error_of_a_blocking_query_or_by
     assert figures(result("pyconsul", "pyconsul", 3.1), "pyconsul") == [*["**3.1**"] * 6, "kept"]
     failed = result("pyconsul", "pyconsul", 3.0, errors={"500": 2}, session_lost=True)
     assert figures(failed, "pyconsul") == [*["3.0 (2)"] * 3, "**3.0 (2)**", "3.0 (2)", "3.0 (2)", "**lost**"]
+
+
+def test_one_stale_read_misses_the_goal():
+    assert figures(result("pyconsul", "consul", 0.3, errors={STALE: 1}), "consul")[0] == "**0.3 (1)**"
 
 
 def test_consuls_agent_misses_the_goal_if_it_waits_longer_than_with_consuls_servers():
