@@ -33,7 +33,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("seed", type=int)
     parser.add_argument("--faults", help=f"one after the other, else as the seed says: {', '.join(FAULTS)}")
-    parser.add_argument("--bound", type=float, default=BOUND_SECONDS, help="the longest wait that is allowed")
+    parser.add_argument("--bound", type=float, default=BOUND_SECONDS, help="the longest wait at a client agent")
     chosen = parser.parse_args()
     faults = chosen.faults.split(",") if chosen.faults else None
     if unknown := set(faults or ()) - set(FAULTS):

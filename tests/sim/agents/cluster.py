@@ -10,7 +10,7 @@ from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from tests.sim.agents.history import History
-from tests.sim.agents.liveness import BOUND_SECONDS, Liveness
+from tests.sim.agents.liveness import AT_SERVER_SECONDS, BOUND_SECONDS, Liveness
 from tests.sim.agents.machine import SERVERS, AgentMachine, Machine
 from tests.sim.agents.nemesis import FAULTS, Nemesis
 from tests.sim.agents.surroundings import surroundings
@@ -118,7 +118,7 @@ class Cluster:
             self.begin(restore_backups(self))
         self.liveness.check()
         await self.nemesis.run(self.setting.faults)
-        await asyncio.sleep(self.liveness.bound_seconds + 0.5)  # who still waits is found out
+        await asyncio.sleep(self.liveness.bound_seconds + AT_SERVER_SECONDS + 0.2)  # who still waits is found out
 
     def kill_all(self) -> None:
         for each in (*self.servers, *self.clients):

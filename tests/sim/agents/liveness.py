@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from tests.sim.agents.cluster import Cluster
 
 BOUND_SECONDS = 4.0
+"""At a client agent."""
+AT_SERVER_SECONDS = 1.0
+"""How much longer it may take at a server, which may be the sick one."""
 CHECK_SECONDS = 0.1
 
 
@@ -58,6 +61,6 @@ class Liveness:
             seconds = runtime.now - waits_since()
             key = fault, f"{what} at a {'server' if user.at.is_server else 'client agent'}"
             self.longest[key] = max(self.longest.get(key, 0.0), seconds)
-            if seconds > self.bound_seconds:
+            if seconds > self.bound_seconds + AT_SERVER_SECONDS * user.at.is_server:
                 raise Violation(f"no {what} at {user.at.name} for {seconds:.1f} s, with a healthy quorum ({fault})")
         runtime.push(CHECK_SECONDS, IO, self.check)

@@ -41,6 +41,8 @@ class _Story(logging.Handler):
         self._cluster = cluster
 
     def emit(self, record: logging.LogRecord) -> None:
+        if current_process().dead:
+            return
         pairs = " ".join(f"{name}={value}" for name, value in getattr(record, "pairs", {}).items())
         self._cluster.log(current_process().name, f"[{record.levelname}] {record.getMessage()} {pairs}")
 

@@ -1,0 +1,50 @@
+"""Seeds of whole simulated agents. A failure names the command that repeats it."""
+
+from __future__ import annotations
+
+import os
+import random
+import subprocess
+import sys
+
+import pytest
+
+from tests.sim.agent_cluster import run_seed
+from tests.sim.agents.nemesis import FAULTS
+from tests.support import seed_of_commit
+
+IN_DEFAULT_RUN = ("cut-off:follower", "hung-disk:leader")
+
+
+@pytest.mark.parametrize(
+    "fault", [pytest.param(each, marks=[] if each in IN_DEFAULT_RUN else [pytest.mark.slow]) for each in FAULTS]
+)
+def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
+    counts = run_seed(FAULTS.index(fault), [fault]).counts
+    for what in ("reads", "writes", "stale reads", "blocking queries", "stream events: change"):
+        assert counts[what] > 20, what
+
+
+def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> None:
+    cluster = run_seed(1, [])
+    assert [what for what in cluster.counts if what.startswith("failed")] == []
+    assert 0 < cluster.counts["stream events: reset"] <= 5 * cluster.history.replacements
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(0)
+def test_the_api_stays_correct_and_available_in_new_runs() -> None:
+    first = random.Random(seed_of_commit.seed()).randrange(10_000, 10_000_000)
+    for seed in range(first, first + len(FAULTS)):
+        run_seed(seed)
+
+
+@pytest.mark.slow
+def test_a_seed_gives_the_same_story_in_each_process() -> None:
+    command = [sys.executable, "-m", "tests.sim.agent_cluster", "4", "--faults", "power-loss:leader"]
+    first, second = (
+        subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout
+        for each in "12"
+    )
+    assert first == second
+    assert b"restored snapshot" in first
