@@ -15,8 +15,9 @@ import heapq
 import itertools
 import os
 import random
+import sys
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from pathlib import Path
 from typing import Any
@@ -94,6 +95,7 @@ class SimLoop(asyncio.AbstractEventLoop):
     def __init__(self, process: Process) -> None:
         self.process = process
         self.tasks: dict[asyncio.Task[Any], None] = {}  # a set would have another order in each run
+        self.generators: list[AsyncGenerator[Any, Any]] = []
         self.task_numbers = itertools.count()
         self._jobs_until = 0.0
 
@@ -353,6 +355,10 @@ class Process:
                 if coroutine is not None:
                     coroutine.close()
         self.loop.tasks.clear()
+        for generator in self.loop.generators:
+            with contextlib.suppress(BaseException):
+                generator.aclose().send(None)
+        self.loop.generators.clear()
         _stepping.pop()
         asyncio._set_running_loop(running)
 
@@ -444,6 +450,17 @@ class Runtime:
 
 def _no_check(process: Process) -> None:
     """Until a checker is there."""
+
+
+@contextlib.contextmanager
+def generators_of_processes() -> Iterator[None]:
+    """Asynchronous generators end with their process, and not in whatever step the garbage collector runs."""
+    before = sys.get_asyncgen_hooks()
+    sys.set_asyncgen_hooks(lambda generator: current_process().loop.generators.append(generator), lambda _: None)
+    try:
+        yield
+    finally:
+        sys.set_asyncgen_hooks(*before)
 
 
 _stepping: list[Process] = []

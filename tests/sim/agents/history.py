@@ -48,7 +48,8 @@ class History:
     def __init__(self, runtime: Runtime) -> None:
         self.versions = [Version(dict.fromkeys(KEYS), 0, 0.0, False)]
         self.floor = self.replacements = 0
-        self.restores_requested = 0
+        self.restores_possible = 0
+        """The restores that were requested and not refused."""
         self._runtime = runtime
         self._applied_index = 0
         self._restores = 0
@@ -64,8 +65,7 @@ class History:
         self._applied_index = index = store.applied_index
         self._note(store, replaced)
         self._restores += replaced
-        if self._restores > self.restores_requested:
-            self._fail(f"a restore is applied twice, at {index}")
+        self._check_restores()
         for value in () if isinstance(command, RestorePiece) else VALUE.findall(data):
             if self._logged.setdefault(value, index) != index:
                 self._fail(f"a write is applied twice: {value!r} at {self._logged[value]} and {index}")
@@ -85,6 +85,10 @@ class History:
         if replaced or keys != self.versions[-1].keys:
             self.versions.append(Version(keys, store.state_index, self._runtime.now, replaced))
 
+    def _check_restores(self) -> None:
+        if self._restores > self.restores_possible:
+            self._fail("a restore is applied twice, or although it was refused")
+
     def _fail(self, text: str) -> None:
         self._runtime.failures.append(Violation(text))
 
@@ -99,6 +103,10 @@ class History:
         if value in self._written:
             raise Violation(f"{who}: a refused write is applied: {value!r}")
         self._refused.add(value)
+
+    def restore_refused(self) -> None:
+        self.restores_possible -= 1
+        self._check_restores()
 
     def read(self, who: str, view: View, floor: int) -> None:
         """A linearizable read, which began at this ``floor``."""

@@ -15,13 +15,13 @@ from pyconsul.gossip.pool import keyring_file, pool, snapshot_file
 from pyconsul.local import persistence
 from pyconsul.net import listener
 from pyconsul.net.http import server as http_server
-from pyconsul.server import consensus_server
+from pyconsul.server import archives, consensus_server
 from pyconsul.server.replication import startup
 from pyconsul.state import history
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import text_file
 from pyconsul.system.work_thread import WorkThread
-from tests.sim.runtime import current_process
+from tests.sim.runtime import current_process, generators_of_processes
 from tests.sim.servers.fakes import SimDiskWriter, SimStorage, bind_both, current_node
 from tests.sim.servers.log import Failures
 from tests.sim.servers.sockets import SimSocket
@@ -71,7 +71,7 @@ async def _in_thread(thread: WorkThread, work: Callable[[], Any]) -> Any:
 def surroundings(cluster: Cluster) -> Iterator[None]:
     """Also lets the history see what the servers apply, and what they have after a recovery."""
     ids = random.Random(f"IDs of {cluster.runtime.seed}")
-    apply, open_stored = StateMachine.apply, consensus_server.open_stored
+    apply, open_stored, scratch_file = StateMachine.apply, consensus_server.open_stored, archives._scratch_file
 
     def watched_apply(machine: StateMachine, index: int, command: Any, data: bytes = b"") -> Any:
         before = machine.store
@@ -88,11 +88,13 @@ def surroundings(cluster: Cluster) -> Iterator[None]:
 
     with contextlib.ExitStack() as stack:
         stack.enter_context(_log_of(cluster))
+        stack.enter_context(generators_of_processes())
         for module in (keyring_file, persistence, snapshot_file, text_file):
             stack.enter_context(mock.patch.object(module, "Files", lambda: current_node().files))
         for target, name, value in (
             (startup, "RaftStorage", SimStorage),
             (consensus_server, "DiskWriter", SimDiskWriter),
+            (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
             (WorkThread, "run", _in_thread),
             (listener, "bind_tcp", _bind),
             (http_server, "_listen", _bind),

@@ -242,7 +242,9 @@ async def restore_backups(cluster: Cluster) -> None:
         await asyncio.sleep(chance.uniform(0.5, 5.0))
         if saved.status == 200:
             at = chance.choice(agents)
-            cluster.history.restores_requested += 1
+            cluster.history.restores_possible += 1
             restored = await request(at, "PUT", "/v1/snapshot", saved.body)
+            if restored.body.startswith(NOT_APPLIED):
+                cluster.history.restore_refused()
             cluster.log("--", f"restore at {at.name}: {restored}")
             cluster.count("restores" if restored.status == 200 else "failed restores")
