@@ -13,7 +13,7 @@ from unittest import mock
 
 from pyconsul.gossip.pool import keyring_file, pool, snapshot_file
 from pyconsul.local import persistence
-from pyconsul.net import listener
+from pyconsul.net import connection, listener
 from pyconsul.net.http import server as http_server
 from pyconsul.server import archives, consensus_server
 from pyconsul.server.replication import startup
@@ -97,6 +97,7 @@ def surroundings(cluster: Cluster) -> Iterator[None]:
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
             (WorkThread, "run", _in_thread),
             (listener, "bind_tcp", _bind),
+            (connection, "in_flight", lambda sock: sock.stream.in_flight()),
             (http_server, "_listen", _bind),
             (pool, "bind_both", bind_both),
             (history, "PACE_MAX", history.PACE_MAX if cluster.setting.coalesces else history.LOCK_PACE - 1),

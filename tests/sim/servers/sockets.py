@@ -19,6 +19,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from pyconsul.net.retransmission import InFlight
 from tests.sim.runtime import IO, Process
 
 if TYPE_CHECKING:
@@ -41,8 +42,9 @@ class SimSocket:
 
     family = socket.AF_INET
 
-    def __init__(self, address: Address) -> None:
+    def __init__(self, address: Address, stream: SimStream | None = None) -> None:
         self.address = address
+        self.stream = stream
         self.user_timeout_seconds = math.inf
 
     def fileno(self) -> int:
@@ -216,14 +218,15 @@ class SimStream(asyncio.Transport):
     peer: SimStream
 
     def __init__(self, sockets: Sockets, local: Address, remote: Address) -> None:
-        self._socket = SimSocket(local)
+        self._socket = SimSocket(local, self)
         super().__init__({"sockname": local, "peername": remote, "socket": self._socket})
         self.sockets = sockets
         self.local = local
         self.remote = remote
         self._protocol: Any = None
         self._closing = False
-        self._outgoing: deque[tuple[float, Callable[[], None]]] = deque()  # each with the time when it was sent
+        self._outgoing: deque[tuple[float, int, Callable[[], None]]] = deque()  # when it was sent, and its size
+        self._delivered_at = sockets.network.runtime.now
         self._reading = True
         self._sending = self._wrote_eof = False
         self._unread: deque[bytes] = deque()  # b"": the end
@@ -247,7 +250,7 @@ class SimStream(asyncio.Transport):
         cut = runtime.random.randrange(1, len(data)) if len(data) > 1 and runtime.chance(SPLIT_CHANCE) else len(data)
         for piece in (data[:cut], data[cut:]):
             if piece:
-                self._send(partial(self.peer._receive, bytes(piece)))
+                self._send(partial(self.peer._receive, bytes(piece)), len(piece))
 
     def is_closing(self) -> bool:
         return self._closing
@@ -270,6 +273,13 @@ class SimStream(asyncio.Transport):
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """The network takes everything at once."""
+
+    def in_flight(self) -> InFlight | None:
+        """What the kernel would tell. All that has arrived counts as acknowledged."""
+        if not self._outgoing:
+            return None
+        network, size = self.sockets.network, sum(size for _, size, _ in self._outgoing)
+        return InFlight(size, network.runtime.now - self._delivered_at, network.setting.slow_network)
 
     def pause_reading(self) -> None:
         self._reading = False
@@ -299,8 +309,8 @@ class SimStream(asyncio.Transport):
 
     # What the network does
 
-    def _send(self, action: Callable[[], None]) -> None:
-        self._outgoing.append((self.sockets.network.runtime.now, action))
+    def _send(self, action: Callable[[], None], size: int = 0) -> None:
+        self._outgoing.append((self.sockets.network.runtime.now, size, action))
         if not self._sending:
             self._sending = True
             self._try(DATA_RETRY)
@@ -326,7 +336,8 @@ class SimStream(asyncio.Transport):
                 network.runtime.push(0.0, IO, partial(self.abort, timeout), self.sockets.process)
             network.runtime.push(retry, IO, again)
             return
-        _, action = self._outgoing.popleft()
+        *_, action = self._outgoing.popleft()
+        self._delivered_at = network.runtime.now
         if not peer.sockets.process.dead:
             network.runtime.push(0.0, IO, action, peer.sockets.process)
         elif not self._closing and not self.sockets.process.dead:
