@@ -7,7 +7,7 @@ from typing import Any
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
-from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE, STARVED
 from pyconsul_cli import verification
 from pyconsul_cli.diagnostics import Finding
 from pyconsul_cli.hint_tools import lookup_client
@@ -17,6 +17,7 @@ SEE = 'See "A server is sick" in docs/reference/repair.md.'
 REMEDIES = {
     DISK_FULL: f"Make room in its data directory, or raise its limit of open files if its log says so. {SEE}",
     DISK_STALLED: f"Check its disk, and what else writes to it. Stop no other server meanwhile. {SEE}",
+    STARVED: f"Raise its limit of processor time, or relieve its host. Check for swapping. {SEE}",
     BEHIND: f"If it stays so, check its processor load and its network to the leader. {SEE}",
     OUT_OF_SERVICE: verification.REMEDY,
 }

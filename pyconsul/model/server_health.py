@@ -7,8 +7,8 @@ import msgspec
 NO_LEADER, BEHIND, OUT_OF_SERVICE = "no-leader", "behind", "out-of-service"
 """The kinds of problems with reads."""
 
-DISK_FULL, DISK_STALLED = "disk-full", "disk-stalled"
-"""The kinds of problems with storage."""
+DISK_FULL, DISK_STALLED, STARVED = "disk-full", "disk-stalled", "starved"
+"""The kinds of problems with storing entries. A starved server gets almost no processor time."""
 
 
 class Problem(msgspec.Struct, array_like=True, frozen=True):

@@ -19,6 +19,7 @@ from pyconsul.model.server_health import (
     DISK_STALLED,
     NO_LEADER,
     OUT_OF_SERVICE,
+    STARVED,
     HealthReport,
     Problem,
 )
@@ -49,8 +50,13 @@ CUT_OFF_TICKS = 40
 STALLED_TICKS = 40
 """The disk is stalled when a save takes this long."""
 
+STARVED_TICKS, STARVED_SHARE = 16, 0.05
+"""A server is starved when it has missed so many more ticks than it has run, while it had at most this share of a
+processor. A busy one has more. One gap counts for at most a third, so that a pause is no starvation.
+"""
+
 RECOVERY_TICKS = 60
-"""A server counts as behind, or its disk as stalled, until it has stayed below half of the threshold for this long."""
+"""A problem that has a threshold lasts until the server has stayed below half of that for this long."""
 
 UNKNOWN_AGE_SECONDS = 365 * 86400.0
 """The staleness of a server that has not been up to date since its start. DNS allows more by default."""
@@ -60,13 +66,19 @@ REASONS = {
     BEHIND: "this server is behind the leader",
     DISK_FULL: "this server's disk is full",
     DISK_STALLED: "this server's disk is stalled: writes to the log take seconds",
+    STARVED: "this server gets almost no processor time",
 }
 WARNINGS = {
     BEHIND: "this server is behind the leader, and forwards requests to it",
     DISK_STALLED: "the disk is stalled: this server does not count as a copy of new writes",
+    STARVED: "this server gets almost no processor time: check the limits and the load of its host",
 }
 """The other problems are logged where they are found."""
-RECOVERIES = {BEHIND: "this server keeps up with the leader again", DISK_STALLED: "the disk keeps up again"}
+RECOVERIES = {
+    BEHIND: "this server keeps up with the leader again",
+    DISK_STALLED: "the disk keeps up again",
+    STARVED: "this server gets enough processor time again",
+}
 CUT_OFF = "still no leader: blocking queries and streams end unless they allow stale data"
 
 
@@ -98,7 +110,8 @@ class ServerHealth:
         self._logger = logger
         self._watchers: dict[Callable[[], None], None] = {}
         self._behind, self._far_behind = Threshold(BEHIND_TICKS), Threshold(FAR_BEHIND_TICKS)
-        self._stalled = Threshold(STALLED_TICKS)
+        self._stalled, self._starved = Threshold(STALLED_TICKS), Threshold(STARVED_TICKS)
+        self._missed_ticks, self._last_tick = 0, (clock.monotonic(), clock.cpu())
         self._ticks = 0
         self._leader = ""
         self._leader_tick = 0
@@ -167,6 +180,7 @@ class ServerHealth:
         if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun:
             self._saves_done, self._save_tick = raft.saves_done, now
         self._stalled.tick(now - self._save_tick)
+        self._starved.tick(self._count_missed_ticks())
         self._far_behind.tick(now - self._confirmed_tick if raft.reads.are_behind else 0)
         if raft.is_leader:
             self._confirmed(now, raft.last_contact, raft.leads_and_caught_up and raft.core.has_lease())
@@ -196,8 +210,8 @@ class ServerHealth:
         is_behind = self._behind.is_exceeded
         reads = OUT_OF_SERVICE if raft.out_of_service else NO_LEADER if not leader else BEHIND if is_behind else ""
         self.reads = self._problem(self.reads, reads)
-        storage = DISK_FULL if raft.disk_full else DISK_STALLED if self._stalled.is_exceeded else ""
-        self.storage = self._problem(self.storage, storage)
+        slow = STARVED if self._starved.is_exceeded else DISK_STALLED if self._stalled.is_exceeded else ""
+        self.storage = self._problem(self.storage, DISK_FULL if raft.disk_full else slow)
         is_cut_off = not leader and now - self._leader_tick >= CUT_OFF_TICKS
         if is_cut_off and not self.is_cut_off and raft.heard_from_leader:
             self._logger.warning(CUT_OFF)
@@ -222,6 +236,15 @@ class ServerHealth:
         if not kind:
             return None
         return Problem(kind, REASONS.get(kind) or self._raft.out_of_service, int(self._clock.wall() * SECOND))
+
+    def _count_missed_ticks(self) -> int:
+        (began, cpu_began), (now, cpu) = self._last_tick, (self._clock.monotonic(), self._clock.cpu())
+        self._last_tick = now, cpu
+        missed = round((now - began) / self._raft.tick_seconds) - 1
+        is_starved = missed > 0 and cpu - cpu_began <= STARVED_SHARE * (now - began)
+        change = min(missed, STARVED_TICKS // 3) if is_starved else -1
+        self._missed_ticks = max(0, min(STARVED_TICKS, self._missed_ticks + change))
+        return self._missed_ticks
 
     def _probe(self) -> None:
         self._probe_tick = self._ticks

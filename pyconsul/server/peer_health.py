@@ -89,9 +89,13 @@ class PeerHealth:
         }
         return {id_: problems for id_, problems in found.items() if problems}
 
-    def healthy_voters(self) -> list[Progress]:
-        """The other voters that are in contact and have reported no problem, those with the longest log first."""
-        sick, voters = self.problems(), self._raft.core.voters
+    def healthy_voters(self, excused: str = "") -> list[Progress]:
+        """The other voters that are in contact and have reported no problem, those with the longest log first.
+
+        ``excused``: a kind of problem that does not count.
+        """
+        sick = {id_ for id_, problems in self.problems().items() if any(each.kind != excused for each in problems)}
+        voters = self._raft.core.voters
         healthy = [peer for peer in self._in_contact().values() if peer.id in voters and peer.id not in sick]
         return sorted(healthy, key=lambda peer: (-peer.match, -peer.last_contact))
 

@@ -26,7 +26,6 @@ NOT_A_PEER = "This server is not in the Raft configuration."
 RESTORING = "This server is restoring a snapshot from the leader."
 BEHIND = "This server is catching up with the leader."
 DISK_FULL = "This server's disk is full."
-DISK_STALLED = "This server's disk is stalled: writes to the log take seconds."
 APPLIES_SLOWLY = "It has committed entries left to apply."
 RECEIVES_SLOWLY = "The leader's messages reach it late, or did so moments ago."
 LEADER_DISK_FULL = "The leader's disk is full."
@@ -67,7 +66,7 @@ def _known_reason(server: ConsensusServer) -> str:
     if raft.uncommitted_seconds >= STALLED_SECONDS:
         return STALLED
     if storage is not None and not raft.is_leader:
-        return DISK_STALLED
+        return f"{storage.reason.capitalize()}."
     return _behind(server) if reads is not None else ""
 
 

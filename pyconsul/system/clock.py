@@ -22,6 +22,9 @@ class Clock(Protocol):
 
     def wall(self) -> float: ...
 
+    def cpu(self) -> float:
+        """The processor time that this process has used."""
+
 
 class Random(Protocol):
     """The subset of ``random.Random`` that the cores need, so that a seeded one can stand in."""
@@ -49,6 +52,7 @@ class SystemClock:
     # No wrappers: these are called for every request.
     monotonic = staticmethod(_time.monotonic)
     wall = staticmethod(_time.time)
+    cpu = staticmethod(_time.process_time)
 
 
 class GracePeriod(Generic[K]):

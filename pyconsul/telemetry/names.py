@@ -103,7 +103,9 @@ AUTOPILOT_TOLERANCE = _gauge("autopilot.failure_tolerance", "How many servers ma
 HEALTH_READS = _gauge(
     "server.health.reads_problem", "1 while this server knows no leader, is behind it or is out of service, else 0."
 )
-HEALTH_STORAGE = _gauge("server.health.storage_problem", "1 while this server's disk is full or stalled, else 0.")
+HEALTH_STORAGE = _gauge(
+    "server.health.storage_problem", "1 while this server's disk is full or stalled or it is starved, else 0."
+)
 HEALTH_STALENESS = _gauge(
     "server.health.staleness_seconds", "Seconds since this server's state was last known to be current."
 )

@@ -14,3 +14,6 @@ class SetClock:
 
     def wall(self) -> float:
         return self.now
+
+    def cpu(self) -> float:
+        return self.now

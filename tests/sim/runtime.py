@@ -312,6 +312,9 @@ class Process:
     def wall(self) -> float:
         return 1_700_000_000 + self.wall_offset + self.runtime.now
 
+    def cpu(self) -> float:
+        return self.monotonic()  # a simulated process is late only because it is busy or paused
+
     def spawn(self, function: Callable[[], Coroutine[Any, Any, Any]]) -> None:
         """A task of this process, begun in its next turn."""
         self.runtime.push(0.0, IO, lambda: self.loop.create_task(function()), self)

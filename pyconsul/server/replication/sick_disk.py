@@ -1,4 +1,4 @@
-"""A leader whose disk is full or stalled transfers leadership to a healthy server.
+"""A leader that cannot store entries in time transfers leadership to a healthy server.
 
 The other servers are asked first. Those with a sick disk could not store their votes. Without a quorum that can, the
 leader would be deposed and not replaced, and then reads, which need no disk, would fail as well.
@@ -11,7 +11,7 @@ import logging
 import math
 from pathlib import Path
 
-from pyconsul.model.server_health import DISK_STALLED, Problem
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, STARVED, Problem
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -24,7 +24,7 @@ FULL_FOLLOWER = "no space left on device: this server falls behind until there i
 RETRY_SECONDS = 2.0
 
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 15.0, 600.0
-"""The pause between two transfers for a stalled disk. It doubles, so that disks that stall in turn cause few elections.
+"""The pause between two transfers for slowness. It doubles, so that servers that are slow in turn cause few elections.
 
 That can be afforded, because healthy followers commit without the leader's disk. A full one refuses writes.
 """
@@ -67,7 +67,7 @@ class SickDisk:
     def _due(self) -> Problem | None:
         """The problem, if a transfer may begin for it now."""
         problem = self._problem()
-        is_early = problem and problem.kind == DISK_STALLED and self._clock.monotonic() < self._backoff_until
+        is_early = problem and problem.kind != DISK_FULL and self._clock.monotonic() < self._backoff_until
         return None if is_early or self._raft.core.transferring else problem
 
     async def _transfer_loop(self) -> None:
@@ -81,13 +81,14 @@ class SickDisk:
     def _transfer(self, problem: Problem, replied: set[str]) -> None:
         """The longest log of a quorum has all committed entries, so the successor is caught up."""
         core = self._raft.core
-        healthy = [peer for peer in self._peers.healthy_voters() if peer.id in replied]
+        excused = BEHIND if problem.kind == STARVED else ""  # this leader is the cause
+        healthy = [peer for peer in self._peers.healthy_voters(excused) if peer.id in replied]
         if problem.kind == DISK_STALLED:
             # Disks that stall together are noticed a moment apart. Theirs must have stored what this one waits for.
             healthy = [peer for peer in healthy if peer.match >= min(core.persisted_index + 1, core.last_index)]
         if 2 * len(healthy) <= len(core.voters):
             return
-        if problem.kind == DISK_STALLED:
+        if problem.kind != DISK_FULL:
             self._back_off()
         core.transfer_leadership(healthy[0].id)
         self._logger.info(

@@ -10,7 +10,6 @@ import pytest
 from pyconsul.agent.gauges import ServerGauges
 from pyconsul.formats import FOURTH
 from pyconsul.model.server_health import DISK_STALLED
-from pyconsul.server import readiness
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.telemetry import names
@@ -37,7 +36,7 @@ async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
     monkeypatch.setattr(sick.raft.writer, "save", lambda batch: None)
     await sick.consensus.write(KVSet(b"a", b"", 0))
     await until(lambda: not sick.raft.is_leader, "another leader")
-    await reports(sick, readiness.DISK_STALLED)
+    await reports(sick, "This server's disk is stalled: writes to the log take seconds.")
     await reports(await cluster.leader(), "")
 
     async with asyncio.timeout(60):

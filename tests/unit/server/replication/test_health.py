@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, NO_LEADER, OUT_OF_SERVICE
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, NO_LEADER, OUT_OF_SERVICE, STARVED
 from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.health import (
@@ -140,6 +140,19 @@ def test_a_pause_of_the_process_counts_as_staleness_but_not_as_sickness(cluster,
     cluster.block(10)
     assert leading.staleness_seconds >= 10 and following.staleness_seconds >= 10
     assert kinds(leading) == kinds(following) == (None, None)
+
+
+@pytest.mark.parametrize(("share", "gaps", "kind"), [(0.01, 4, STARVED), (0.01, 1, None), (0.3, 40, None)])
+def test_late_ticks_are_starvation_only_if_they_recur_and_the_process_hardly_runs(cluster, share, gaps, kind):
+    [server] = cluster.start("a")
+    server.process.cpu = lambda: share * server.process.monotonic()
+    health = health_of(server)
+    for _ in range(gaps):
+        cluster.block(1.0)
+        cluster.settle()
+    assert kinds(health) == (None, kind)
+    cluster.tick(2 * RECOVERY_TICKS)
+    assert kinds(health) == (None, None)
 
 
 def test_a_restarted_follower_reports_an_unknown_age_until_it_has_caught_up(cluster, three):
