@@ -19,6 +19,8 @@ from pyconsul.system.time_slices import TimeSlices
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
 """Past this, ``send`` refuses: the peer does not keep up, and memory is bounded."""
 
+LARGE_FRAME_BYTES = 4096
+
 FRAMES_PER_ITERATION = 64
 """Frames that one connection handles per event loop iteration; then other connections and timers run."""
 
@@ -84,6 +86,8 @@ class FrameConnection(OutboundProtocol):
         self.time_slices: TimeSlices | None = None
         """Work for the peer. It is paused while the write buffer is full."""
         self.answers = False
+        self.reports_progress = False
+        """``on_frames`` is also called without payloads, when more of a large frame has arrived."""
         self.from_server = True
         """False if certificates are verified, and the peer's is not that of a server."""
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
@@ -104,7 +108,7 @@ class FrameConnection(OutboundProtocol):
             return
         if self._waiting:
             self._waiting += payloads
-        elif payloads:
+        elif payloads or (self.reports_progress and self._reader.unfinished_bytes > LARGE_FRAME_BYTES):
             self._dispatch(payloads)
 
     def _dispatch(self, payloads: list[bytes]) -> None:

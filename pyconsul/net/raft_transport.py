@@ -156,6 +156,8 @@ class _Peer:
 class RaftTransport:
     """Sends payloads to addresses and passes received ones to ``on_payloads`` (which raises DecodeError for bad ones).
 
+    Without payloads, that call says that more of a large one has arrived.
+
     ``on_lost(address)``: a connection broke, was replaced or could not be made, so messages in flight are probably
     lost. ``on_lossy(address)``: a connection was replaced, and its link is lossy.
     """
@@ -200,7 +202,9 @@ class RaftTransport:
 
     def accept(self) -> FrameConnection:
         """The protocol factory for the Listener."""
-        return FrameConnection(lambda _, payloads: self._on_payloads(payloads), self._incoming_closed)
+        connection = FrameConnection(lambda _, payloads: self._on_payloads(payloads), self._incoming_closed)
+        connection.reports_progress = True
+        return connection
 
     def _incoming_closed(self, connection: FrameConnection, reason: str) -> None:
         if reason not in ("EOF", "closed here"):

@@ -282,6 +282,16 @@ class Raft:
         for peer in self.peers.values():
             peer.last_contact += ticks
 
+    def leader_is_sending(self) -> bool:
+        """A part of a large message has arrived. Only leaders send those, and heartbeats wait behind them.
+
+        So a follower on a slow link does not campaign; it still votes. Returns whether this server follows a leader.
+        """
+        follows = self.role is not LEADER and bool(self.leader_id)
+        if follows:
+            self.election_elapsed = 0
+        return follows
+
     def step(self, message: AnyMessage) -> None:
         """Handles a message. Raises PeerError if it violates the protocol; then nothing has changed.
 

@@ -300,7 +300,7 @@ class RaftLoop:
             self.read_index(lambda confirmed: done(confirmed and self.leads_and_caught_up), lease=True)
 
     def receive(self, payloads: list[bytes]) -> None:
-        """Handles messages from peers. Raises DecodeError."""
+        """Handles messages from peers; none: a large one is arriving. Raises DecodeError."""
         if self._stopped:
             return
         try:
@@ -312,6 +312,10 @@ class RaftLoop:
 
     def _receive(self, payloads: list[bytes]) -> None:
         core = self.core
+        if not payloads:
+            if core.leader_is_sending():
+                self.last_contact = self._clock.monotonic()
+            return
         for payload in payloads:
             try:
                 message = _decode(payload)

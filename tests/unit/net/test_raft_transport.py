@@ -52,3 +52,12 @@ async def test_nobody_is_called_after_the_end() -> None:
     before = asyncio.all_tasks()
     sender.send("127.0.0.1:1", b"too late")
     assert asyncio.all_tasks() == before
+
+
+async def test_a_part_of_a_large_message_is_told_as_no_payloads_and_a_part_of_a_small_one_is_not() -> None:
+    receiver, received, _ = transport()
+    connection = receiver.accept()
+    connection.data_received((100_000).to_bytes(4, "big") + bytes(100))
+    assert received.empty()
+    connection.data_received(bytes(50_000))
+    assert received.get_nowait() == []

@@ -202,3 +202,19 @@ def test_a_delay_around_the_threshold_does_not_flap():
         threshold.tick(delay)
         states.append(threshold.is_exceeded)
     assert states == [False] + [True] * (len(states) - 1)
+
+
+def test_a_follower_that_receives_one_large_message_for_long_keeps_its_leader_and_is_behind(cluster, three):
+    leader, follower, _, following = three
+    cluster.hold(lambda message: message.to == follower.id)
+    for _ in range(2 * CUT_OFF_TICKS):
+        follower.receive()
+        cluster.tick()
+    assert follower.core.leader_id == leader.id and kinds(following) == (BEHIND, None)
+    assert following.staleness_seconds >= 2 * CUT_OFF_TICKS * TICK
+
+
+def test_a_follower_that_receives_a_large_message_of_a_dead_leader_still_votes(cluster, three):
+    leader, follower, _, _ = three
+    leader.crash()
+    cluster.until(lambda: follower.receive() or follower.core.leader_id == "c")
