@@ -11,13 +11,13 @@ import asyncio
 import tempfile
 import weakref
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import IO, Any, NamedTuple
 
 from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
 from pyconsul.server.ca import new_ca
 from pyconsul.server.secondary.own_data import is_unconfirmed, keeps_own_data
@@ -233,5 +233,7 @@ class _Restore:
             raise CallerError(RESTORE_ABORTED, 500)
 
     async def abort(self) -> None:
+        """Its own failure must not replace the restore's error. The leader gives up an abandoned restore, too."""
         if self._pieces:
-            await self._consensus.write(RestoreEnd(self._id))
+            with suppress(PyconsulError):
+                await self._consensus.write(RestoreEnd(self._id))

@@ -36,7 +36,7 @@ from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.failures import describe
 from pyconsul.server.replication.history_pager import HistoryPager
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.replication.sick_disk import SickDisk
+from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.replication.startup import open_stored
 from pyconsul.server.replication.withheld_votes import WithheldVotes
@@ -97,7 +97,7 @@ class ConsensusServer:
         self._local_ca: CertificateAuthority
         self._expiry: Expiry
         self._peer_health: PeerHealth
-        self._sick_disk: SickDisk
+        self._sick_leader: SickLeader
         self._kept_own_data = False
         self._tasks = Tasks(lambda error: self.raft.fail(error))
 
@@ -113,7 +113,7 @@ class ConsensusServer:
         self._storage = storage
         self._writer = DiskWriter(
             storage, asyncio.get_running_loop(), core.stored, lambda error: self.raft.fail(error),
-            lambda full: self._sick_disk.set_full(full),
+            lambda full: self._sick_leader.set_full(full),
         )  # fmt: skip
         self.snapshots = Snapshotter(storage, self._raft_logger, config.raft, clock)
         transport = self.connections.create_raft_transport(
@@ -132,7 +132,7 @@ class ConsensusServer:
             raft, self.health, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
         )
         self._peer_health = peers = PeerHealth(raft, self.health, pool, consensus.format_gate.format_of, clock, logger)
-        self._sick_disk = SickDisk(raft, self.health, peers, config.data_dir, clock, self._tasks, self._raft_logger)
+        self._sick_leader = SickLeader(raft, self.health, peers, config.data_dir, clock, self._tasks, self._raft_logger)
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (
             CertificateAuthority(*ca_arguments)

@@ -68,6 +68,7 @@ REASONS = {
     DISK_STALLED: "this server's disk is stalled: writes to the log take seconds",
     STARVED: "this server gets almost no processor time",
 }
+NO_DESCRIPTORS = "this server has no file descriptor left for its log"
 WARNINGS = {
     BEHIND: "this server is behind the leader, and forwards requests to it",
     DISK_STALLED: "the disk is stalled: this server does not count as a copy of new writes",
@@ -235,7 +236,8 @@ class ServerHealth:
             self._logger.info(RECOVERIES[before.kind], extra=pairs(after=f"{seconds:.0f}s"))
         if not kind:
             return None
-        return Problem(kind, REASONS.get(kind) or self._raft.out_of_service, int(self._clock.wall() * SECOND))
+        reason = NO_DESCRIPTORS if kind == DISK_FULL and self._raft.writer.lacks_descriptors else REASONS.get(kind)
+        return Problem(kind, reason or self._raft.out_of_service, int(self._clock.wall() * SECOND))
 
     def _count_missed_ticks(self) -> int:
         (began, cpu_began), (now, cpu) = self._last_tick, (self._clock.monotonic(), self._clock.cpu())

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
-from pyconsul.model.server_health import DISK_FULL, NO_LEADER, HealthReport, Problem
+from pyconsul.model.server_health import BEHIND, DISK_FULL, NO_LEADER, HealthReport, Problem
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.raft.progress import Progress
@@ -24,6 +24,8 @@ from pyconsul.system.tasks import poll_until
 POLL_SECONDS = 1.0
 NEWCOMER_SECONDS = 0.125
 CALL_SECONDS_MAX = 1.0
+
+LATE = "this server takes more than a second to report its health"
 
 
 class PeerHealth:
@@ -109,7 +111,7 @@ class PeerHealth:
         return {id_: peer for id_, peer in peers.items() if core.ticks - peer.last_contact < core.config.election_ticks}
 
     async def _ask(self, server: Server) -> bool:
-        client = self._pool.client(server.address)
+        client, began = self._pool.client(server.address), self._clock.monotonic()
         try:
             if self._format_of(server.id) >= SERVER_HEALTH.since:
                 self._reports[server.id] = await client.invoke(SERVER_HEALTH, None, CALL_SECONDS_MAX)
@@ -117,8 +119,13 @@ class PeerHealth:
                 self._reports.pop(server.id, None)
             else:
                 full = Problem(DISK_FULL, REASONS[DISK_FULL], int(self._clock.wall() * SECOND))
-                self._reports.setdefault(server.id, HealthReport(storage=full))
+                known = self._reports.get(server.id)
+                self._reports[server.id] = HealthReport(storage=(known and known.storage) or full)
         except PyconsulError as error:
             self._logger.debug("a server has not reported its health", extra=pairs(id=server.id, error=error))
+            if self._clock.monotonic() - began >= CALL_SECONDS_MAX / 2 and server.id in self._in_contact():
+                known = self._reports.get(server.id)
+                if known is None or known.problem is None:
+                    self._reports[server.id] = HealthReport(Problem(BEHIND, LATE, int(self._clock.wall() * SECOND)))
             return False
         return True

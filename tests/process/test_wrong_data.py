@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import resource
 import shutil
@@ -153,7 +154,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
     cluster.assert_no_tracebacks()
 
 
-def test_a_quarantined_server_serves_its_state_by_no_route(tmp_path: Path) -> None:
+def test_a_quarantined_server_forwards_and_serves_its_own_state_by_no_route(tmp_path: Path) -> None:
     settings = 'raft_verification { repair = false interval = "0s" } performance { rpc_hold_timeout = "3s" }'
     with Cluster(tmp_path, extra=(*PATIENT, "-hcl", settings)) as cluster, ThreadPoolExecutor() as pool:
         for agent in cluster.agents:
@@ -174,16 +175,27 @@ def test_a_quarantined_server_serves_its_state_by_no_route(tmp_path: Path) -> No
 
         code, said = verify(leader)
         assert code == 2 and follower.name in said and "keys" in said
-        paths = ["kv/k", "kv/k?stale", "kv/k?consistent", "catalog/nodes?stale", "snapshot?stale", "stream?kv=k&stale"]
-        requests = [pool.submit(follower.request, "GET", f"/v1/{path}") for path in paths]
-        requests += [pool.submit(follower.request, "PUT", "/v1/kv/other"), blocked]
+        for mode in ("", "stale", "consistent"):
+            assert follower.request("GET", f"/v1/kv/k?raw&{mode}").body == b"new"
+        assert json.loads(blocked.result().body)[0]["Value"] == "bmV3"
+        assert follower.request("PUT", "/v1/kv/other").body == b"true"
         question = dns.message.make_query(f"{leader.name}.node.consul", "A")
-        assert dns.query.udp(question, follower.address, 30, 8600).rcode() == dns.rcode.SERVFAIL
-        for request in requests:
-            assert request.result().status == 500 and DIFFERS in request.result().body
+        assert dns.query.udp(question, follower.address, 30, 8600).answer
         assert [event.name for event in stream if event.name] == ["end"]
         connection.close()
         ready = follower.request("GET", "/v1/status/ready")
         assert ready.status != 200 and b"differs" in ready.body
-        assert leader.kv_get("k") == b"new"
+
+        for other in cluster.agents:
+            if other is not follower:
+                other.kill9()
+        wait_for("it has no leader", lambda: not follower.leader_address())
+        paths = ["kv/k", "kv/k?stale", "kv/k?consistent", "catalog/nodes?stale", "snapshot?stale"]
+        requests = [pool.submit(follower.request, "GET", f"/v1/{path}") for path in paths]
+        requests.append(pool.submit(follower.request, "PUT", "/v1/kv/other"))
+        assert dns.query.udp(question, follower.address, 30, 8600).rcode() == dns.rcode.SERVFAIL
+        for request in requests:
+            assert request.result().status == 500 and DIFFERS in request.result().body
+        refused = follower.request("GET", "/v1/stream?kv=k&stale").body
+        assert refused.startswith(b"event: end\n") and b"differs" in refused
     cluster.assert_no_tracebacks()

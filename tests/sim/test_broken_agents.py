@@ -19,7 +19,7 @@ from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.health import ServerHealth
-from pyconsul.server.replication.sick_disk import SickDisk
+from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.state.recent_changes import RecentChanges
 from pyconsul.state.timeline import Timeline
 from tests.sim.agent_cluster import run_seed
@@ -80,7 +80,7 @@ def a_late_reply_to_read_index_is_ignored(patch: Patch) -> None:
 
 @bug("hung-disk:leader", "still leads")
 def a_leader_with_a_hung_disk_stays(patch: Patch) -> None:
-    patch.setattr(SickDisk, "_problem", lambda self: None)
+    patch.setattr(SickLeader, "_problem", lambda self: None)
 
 
 # Safety

@@ -22,8 +22,8 @@ HEAD = EVENT_STREAM_HEAD + b"Cache-Control: no-cache\r\nX-Accel-Buffering: no\r\
 
 BOUNDARY = b"\n\n"
 """Ends each event, and occurs nowhere else."""
-RETRY_MS = 1000
-"""How long a standard client waits before it reconnects."""
+RETRY_MS, RESUME_MS = 1000, 250
+"""How long a standard client waits before it reconnects: after a refusal, and after a stream that has worked."""
 
 SNAPSHOT_PART_BYTES = 60 * 1024
 """Of its changes. By default, Go's SSE clients read no event above 64 KiB."""
@@ -51,8 +51,8 @@ def is_temporary(status: int) -> bool:
     return status >= 500 or status == 429
 
 
-def end(error: Response) -> bytes:
-    retry = b"retry: %d\n" % RETRY_MS if is_temporary(error.status) else b""
+def end(error: Response, retry_ms: int = RESUME_MS) -> bytes:
+    retry = b"retry: %d\n" % retry_ms if is_temporary(error.status) else b""
     return b"event: end\n%bdata: %b\n\n" % (retry, json.encode({"Status": error.status, "Error": to_text(error.body)}))
 
 

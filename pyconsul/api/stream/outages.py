@@ -18,7 +18,7 @@ def for_client(headers: dict[bytes, bytes], response: Response) -> Response:
         return response
     last_id = headers.get(b"last-event-id", b"")
     kept = b"id: %b\n" % last_id if last_id.isdigit() else b""  # by the standard, each response begins without an ID
-    return Response(200, kept + events.end(response), events.HEAD)
+    return Response(200, kept + events.end(response, events.RETRY_MS), events.HEAD)
 
 
 def for_client_later(headers: dict[bytes, bytes], answer: Answer) -> Answer:

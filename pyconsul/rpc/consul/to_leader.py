@@ -46,7 +46,7 @@ class SickServerRouter:
         forwarder.on_leader_changed = self._leader_changed
 
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
-        if self.forwarder.health.reads is not None and self.is_misplaced(call):
+        if (self.forwarder.health.reads is not None or self.forwarder.is_shedding) and self.is_misplaced(call):
             return self.send_away(call, time_slices, done)
         waiting = _WaitingCall(self, call, time_slices, done)
         return waiting.track(self._dispatcher.begin(call, time_slices, waiting.reply))
@@ -62,6 +62,8 @@ class SickServerRouter:
             is_stale = argument.flag("AllowStale")
         except (DecodeError, RecursionError):  # the dispatcher rejects it
             return False
+        if self.forwarder.is_shedding:
+            return not call.method.startswith("Operator.")
         if is_stale:
             return self.forwarder.forwards(ReadMode.STALE) and not call.method.startswith("Operator.")
         is_blocking = _is_read(call) and bool(call.argument["MinQueryIndex"])
@@ -70,7 +72,7 @@ class SickServerRouter:
 
     def send_away(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
         forwarder = self.forwarder
-        if not forwarder.is_active:
+        if forwarder.is_shedding or not forwarder.is_active:
             self._refuse(call, done)
             return None
         if self._leader is None:

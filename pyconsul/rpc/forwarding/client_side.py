@@ -19,6 +19,7 @@ from weakref import WeakSet
 
 import msgspec
 
+from pyconsul.api.catalog.health_stream import STREAMING_HEAD
 from pyconsul.api.query import with_less_wait
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
 from pyconsul.net.dial import Dialer
@@ -384,7 +385,7 @@ class HttpExchange(_RetriedRequest):
             return
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
-        if body is not None and answer.head.startswith(EVENT_STREAM_HEAD):
+        if body is not None and (answer.head.startswith(EVENT_STREAM_HEAD) or STREAMING_HEAD in answer.head):
             self.rpc.streams[self.address].add(body)
         self.stop()
         self._respond(answer, body)

@@ -21,7 +21,7 @@ from pyconsul.dns.backend import DnsBackend, DnsRequest, Done
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import DecodeError
 from pyconsul.formats import FIRST, FOURTH
-from pyconsul.model.server_health import NO_LEADER
+from pyconsul.model.server_health import NO_LEADER, STARVED
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
@@ -57,6 +57,8 @@ class LeaderForwarder:
         """Empty while there is no leader."""
         self.is_active = False
         """Whether reads that must be fresh go to the leader."""
+        self.is_shedding = False
+        """Whether this server is a starved follower: refusing a call is cheaper than serving or forwarding it."""
         self.waiting: dict[Movable, None] = {}
         """The requests that can be begun again without harm."""
         self.on_leader_changed: Callable[[], None] = lambda: None
@@ -75,6 +77,8 @@ class LeaderForwarder:
             and leader.id != self._own_id
             and (leader.format or FIRST) >= LEADER_FORMAT_MIN
         )
+        storage, follows = self.health.storage, leader is not None and leader.id != self._own_id
+        self.is_shedding = follows and storage is not None and storage.kind == STARVED
         if leader is not None:
             self.rpc.servers.update([leader])
         address = "" if leader is None else leader.rpc_address
@@ -82,7 +86,7 @@ class LeaderForwarder:
             self.leader_address = address
             self.on_leader_changed()
         is_newly_cut_off, self._was_cut_off = self.health.is_cut_off > self._was_cut_off, self.health.is_cut_off
-        if self.is_active or was_active or is_newly_cut_off:
+        if self.is_active or was_active or self.is_shedding or is_newly_cut_off:
             for request in self.waiting:
                 self._time_slices.later(request.reconsider)
 

@@ -14,6 +14,7 @@ from functools import partial
 
 from pyconsul.errors import DecodeError, DiskFullError, StorageError
 from pyconsul.raft.messages import Entry, HardState
+from pyconsul.storage.files import TOO_MANY_OPEN
 from pyconsul.storage.raft_storage import RaftStorage
 
 
@@ -78,7 +79,8 @@ class DiskWriter:
         self._loop = loop
         self.failure: Exception | None = None
         self.full_error = ""
-        """Why the disk last counted as full, which a lack of file descriptors also causes."""
+        self.lacks_descriptors = False
+        """Why the disk last counted as full, and whether the cause was a lack of file descriptors."""
         self.on_failure = on_failure
         self._on_large = on_large
         self._on_full = on_full
@@ -190,6 +192,7 @@ class DiskWriter:
             except DiskFullError as error:
                 if not self._full:
                     self._full, self.full_error = True, str(error)
+                    self.lacks_descriptors = getattr(error.__cause__, "errno", 0) in TOO_MANY_OPEN
                     self.report(self._on_full, True)
                 return False
         if self._full:

@@ -258,7 +258,7 @@ class RaftLoop:
             self._loop.call_soon(done, NotLeaderError())
             return
         if self.disk_full:
-            self._loop.call_soon(done, OverloadedError(FULL_DISK))
+            self._loop.call_soon(done, NotLeaderError() if self.core.transferring else OverloadedError(FULL_DISK))
             return
         if len(self._proposals) + len(self._pending) >= self.proposals_max:
             self._loop.call_soon(done, OverloadedError(f"more than {self.proposals_max} writes are waiting"))

@@ -40,7 +40,7 @@ async def test_reasons(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Non
         await reports(other, "")
     with monkeypatch.context() as patch:
         patch.setattr(leader.raft, "disk_full", True)
-        patch.setattr(leader._sick_disk, "_transfer", lambda *arguments: None)
+        patch.setattr(leader._sick_leader, "_transfer", lambda *arguments: None)
         await reports(follower, readiness.LEADER_DISK_FULL)
     with monkeypatch.context() as patch:
         patch.setattr(follower.snapshots, "installing", True)

@@ -64,7 +64,7 @@ async def test_a_leader_with_a_stalled_disk_is_ready_while_writes_are_committed(
         await cluster.start(number)
     await cluster.voters(3)
     leader = await cluster.leader()
-    monkeypatch.setattr(leader._sick_disk, "_transfer", lambda *arguments: None)
+    monkeypatch.setattr(leader._sick_leader, "_transfer", lambda *arguments: None)
     monkeypatch.setattr(leader.raft.writer, "save", lambda batch: None)
     await leader.consensus.write(KVSet(b"a", b"", 0))
     await until(lambda: leader.health.storage is not None, "a stalled disk")

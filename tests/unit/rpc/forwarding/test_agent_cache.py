@@ -96,6 +96,13 @@ async def test_a_lost_stream_is_replaced_without_a_pause(pair: Pair, monkeypatch
     assert (await eventually(pair, HEALTH, has("n2"))).headers["Age"] == "0"
 
 
+async def test_the_stream_of_an_entry_leaves_its_server_with_the_agent(pair: Pair) -> None:
+    await pair.ask(HEALTH)
+    (address,), before = pair.rpc.addresses_in_use(), len(pair.calls)
+    pair.rpc.leave(address, "it is sick")
+    await until(lambda: len(pair.calls) > before, "the next subscription")
+
+
 async def test_a_result_ages_from_the_end_of_its_stream_at_a_sick_server(pair: Pair, monkeypatch, caplog) -> None:
     health = pair.backend.consensus.health = pair.server.publisher.api.consensus.health = SettableHealth()
     await pair.ask(HEALTH)

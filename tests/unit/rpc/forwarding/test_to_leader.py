@@ -16,7 +16,7 @@ from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply
 from pyconsul.errors import NoLeaderError
 from pyconsul.formats import FORMAT, THIRD
-from pyconsul.model.server_health import BEHIND, NO_LEADER, Problem
+from pyconsul.model.server_health import BEHIND, NO_LEADER, STARVED, Problem
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.http.request import Request
@@ -48,7 +48,7 @@ FRESH = ReadMode.DEFAULT, ReadMode.CONSISTENT
 
 
 class Health(SettableHealth):
-    reads, is_cut_off, staleness_seconds = None, False, 2.0
+    reads, storage, is_cut_off, staleness_seconds = None, None, False, 2.0
 
     def error(self):
         return NoLeaderError("No cluster leader: the cause")
@@ -274,6 +274,16 @@ async def test_a_server_that_is_cut_off_refuses_consuls_agents_with_the_words_th
     assert await pair.call("Status.Peers")
     pair.follower.put(b"new")
     assert value_of(await stale) == b"new"
+
+
+async def test_a_starved_follower_sends_consuls_agents_elsewhere_and_serves_its_own_clients(pair):
+    blocking = await pair.waiting_call(AllowStale=True)
+    pair.health.storage = Problem(STARVED, "", 0)
+    pair.health.refuse()
+    for call in (blocking, pair.call()):
+        with pytest.raises(CallError, match=r"^No cluster leader"):
+            await call
+    assert await pair.ask("/v1/kv/a?raw") == b"follower"
 
 
 async def test_consuls_agents_are_sent_elsewhere_if_the_leader_cannot_be_reached(pair):

@@ -12,7 +12,7 @@ from pyconsul.errors import RpcError
 from pyconsul.formats import FORMAT
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.peer_health import PeerHealth
-from pyconsul.server.replication.sick_disk import SickDisk
+from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.server.rpc_methods import SERVER_HEALTH
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.tasks import Tasks
@@ -42,7 +42,7 @@ class Disks:
         health.update()
         raft.on_tick, raft.on_soft_state = health.tick, lambda soft: health.update()
         peers = PeerHealth(raft, health, pool, lambda id_: FORMAT - (id_ in self._older), clock, LOGGER)
-        disk = SickDisk(raft, health, peers, server.path.parent, clock, Tasks(server.failures.append), LOGGER)
+        disk = SickLeader(raft, health, peers, server.path.parent, clock, Tasks(server.failures.append), LOGGER)
         self.peers[server.id], server.on_full = peers, disk.set_full
         handlers = self._handlers[server.id] = {}
         peers.register(SimpleNamespace(register=handlers.__setitem__))

@@ -9,12 +9,12 @@ import pytest
 
 from pyconsul.errors import OverloadedError
 from pyconsul.raft.config import DemoteVoter
-from pyconsul.raft.messages import AppendRequest, TimeoutNow
+from pyconsul.raft.messages import AppendRequest, ReadIndexRequest, TimeoutNow
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.health import RECOVERY_TICKS, STALLED_TICKS
 from pyconsul.server.peer_health import CALL_SECONDS_MAX
-from pyconsul.server.replication import sick_disk
-from pyconsul.server.replication.sick_disk import FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS
+from pyconsul.server.replication import sick_leader
+from pyconsul.server.replication.sick_leader import FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS
 from tests.unit.server.replication.health_kit import Disks
 from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Cluster, Server, logged, types
 
@@ -253,7 +253,7 @@ def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = (STALLED_TICKS + RECOVERY_TICKS) * TICK + 2
-    monkeypatch.setattr(sick_disk, "BACKOFF_SECONDS_MIN", first)
+    monkeypatch.setattr(sick_leader, "BACKOFF_SECONDS_MIN", first)
     slow, other, _ = cluster.start()
     Disks(cluster)
     times = []
@@ -279,3 +279,17 @@ def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: Clu
     report_full(slow)
     cluster.wait(RETRY_SECONDS)
     assert other.raft.is_leader
+
+
+def test_a_starved_leader_hands_over_although_its_followers_take_themselves_for_behind(cluster: Cluster) -> None:
+    leader, *followers = cluster.start()
+    leader.process.cpu = lambda: 0.0
+    disks = Disks(cluster)
+    cluster.hold(lambda message: type(message) is ReadIndexRequest)
+    cluster.tick(3 * ELECTION_TICKS)
+    leader.run(disks.peers[leader.id].refresh())
+    assert set(disks.peers[leader.id].problems()) == {each.id for each in followers} and successors(cluster) == []
+    for _ in range(4):
+        cluster.block(7 * TICK)
+        cluster.settle()
+    assert len(successors(cluster)) == 1

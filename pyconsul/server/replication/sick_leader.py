@@ -30,7 +30,7 @@ That can be afforded, because healthy followers commit without the leader's disk
 """
 
 
-class SickDisk:
+class SickLeader:
     """Acts on ``health.storage``. ``set_full`` is called when the disk with ``data_dir`` fills, or has space."""
 
     def __init__(

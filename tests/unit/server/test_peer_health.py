@@ -1,0 +1,42 @@
+"""The leader's view of a server that replies to Raft, and does not report its health."""
+
+from __future__ import annotations
+
+import logging
+from types import SimpleNamespace
+
+import pytest
+
+from pyconsul.errors import RpcError
+from pyconsul.formats import FORMAT
+from pyconsul.model.server_health import HealthReport
+from pyconsul.server.backend import AlwaysHealthy
+from pyconsul.server.peer_health import LATE, PeerHealth
+from pyconsul.testing.clocks import SetClock
+
+
+@pytest.mark.parametrize(("seconds", "reasons"), [(1.0, [LATE]), (0.0, [])])
+async def test_a_report_that_times_out_is_a_problem_until_one_arrives_and_a_broken_connection_is_none(seconds, reasons):
+    clock, replies = SetClock(), [HealthReport()]
+    core = SimpleNamespace(
+        id="a", ticks=0, config=SimpleNamespace(election_ticks=10),
+        configuration=SimpleNamespace(servers=[SimpleNamespace(id="b", address="b:1")]),
+        progress=lambda: {"b": SimpleNamespace(last_contact=0)},
+    )  # fmt: skip
+
+    async def fail(*call):
+        clock.now += seconds
+        raise RpcError("no reply", sent=True)
+
+    async def reply(*call):
+        return replies.pop()
+
+    client = SimpleNamespace(invoke=fail)
+    pool = SimpleNamespace(client=lambda address: client)
+    peers = PeerHealth(
+        SimpleNamespace(core=core), AlwaysHealthy(), pool, lambda id_: FORMAT, clock, logging.getLogger()
+    )
+    await peers.refresh()
+    assert [problem.reason for problem in peers.problems().get("b", ())] == reasons
+    client.invoke = reply
+    assert await peers.refresh() == {"b"} and peers.problems() == {}
