@@ -178,7 +178,7 @@ class ServerHealth:
         self._ticks = now = self._ticks + 1
         if raft.last_contact != self._contact:
             self._contact, self._contact_tick = raft.last_contact, now
-        if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun:
+        if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun or raft.disk_full:
             self._saves_done, self._save_tick = raft.saves_done, now
         self._stalled.tick(now - self._save_tick)
         self._starved.tick(self._count_missed_ticks())

@@ -158,7 +158,7 @@ class RpcPool:
     def keep_only(self, address: str) -> None:
         """Closes all other connections. Requests in progress on them fail with RpcError."""
         for other in [each for each in self._clients if each != address]:
-            self._clients.pop(other).close()
+            self._clients.pop(other).close("the leader has changed")
 
     def drop(self, address: str, reason: str = "closed") -> None:
         """Closes the connection to a dead server. Requests in progress on it fail with RpcError."""

@@ -179,6 +179,18 @@ def test_a_hung_disk_is_stalled_and_the_leader_still_serves_reads(cluster, three
     assert kinds(leading) == (None, None)
 
 
+def test_a_disk_that_was_full_for_long_is_not_called_stalled_afterwards(cluster, three):
+    leader, follower, _, following = three
+    follower.fail_disk()
+    leader.write(b"key")
+    cluster.tick(2 * STALLED_TICKS)
+    assert following.storage.kind == DISK_FULL
+    follower.mend_disk()
+    cluster.until(lambda: not follower.raft.disk_full)
+    cluster.tick()
+    assert following.storage is None
+
+
 def test_the_error_names_a_full_disk_rather_than_the_lag_that_it_causes(cluster, three):
     leader, follower, _, following = three
     starve(cluster, leader, follower)
