@@ -86,6 +86,11 @@ class Deferred:
         return self._followed is not None and self._followed.waits_for_news
 
     @property
+    def is_awaited(self) -> bool:
+        """Whether its reader still waits for the response."""
+        return self._done is not None
+
+    @property
     def is_unstarted(self) -> bool:
         """Whether it is certain that nothing was done for the request yet, so that it may be begun again."""
         return False

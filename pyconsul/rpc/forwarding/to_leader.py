@@ -6,8 +6,10 @@ health changes are begun again at the right place. docs/design/server-health.md,
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Hashable
 from contextlib import suppress
+from functools import partial
 from typing import Protocol
 
 import msgspec
@@ -15,6 +17,7 @@ import msgspec
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, GlobalEndpoint
 from pyconsul.api.errors import error_response
+from pyconsul.api.keys.kv import DeferredRead
 from pyconsul.api.query import Query, with_less_wait
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.dns.backend import DnsBackend, DnsRequest, Done
@@ -62,6 +65,8 @@ class LeaderForwarder:
         self.waiting: dict[Movable, None] = {}
         """The requests that can be begun again without harm."""
         self.on_leader_changed: Callable[[], None] = lambda: None
+        self._plain_reads: deque[tuple[Deferred, Endpoint, Api, Request, Query]] = deque()
+        """The latest reads of one key. An entry in ``waiting`` would make each of them a tenth slower."""
         self._leader = leader
         self._own_id = own_id
         self._was_cut_off = False
@@ -89,6 +94,13 @@ class LeaderForwarder:
         if self.is_active or was_active or self.is_shedding or is_newly_cut_off:
             for request in self.waiting:
                 self._time_slices.later(request.reconsider)
+        while self.is_active and self._plain_reads:
+            self._time_slices.later(partial(self._hedge, *self._plain_reads.popleft()))
+
+    def _hedge(self, answer: Deferred, endpoint: Endpoint, api: Api, request: Request, query: Query) -> None:
+        """Sends the read to the leader as well. The first response counts."""
+        if answer.is_awaited and self.route(endpoint, api, request, query):
+            answer.follow(self.forward(api, request, query))
 
     def forwards(self, mode: ReadMode) -> bool:
         """Whether a request in this mode goes to the leader now. Writes count as default reads."""
@@ -100,7 +112,15 @@ class LeaderForwarder:
         """``Endpoint.serve``, here or at the leader."""
         via = self.route(endpoint, api, request, query) if self.is_active else ""
         answer = self.forward(api, request, query) if via else endpoint.serve(api, request, argument, query)
-        if isinstance(answer, Response) or not (request.method in READ_METHODS or answer.is_unstarted):
+        if isinstance(answer, Response):
+            return answer
+        if type(answer) is DeferredRead:
+            reads = self._plain_reads
+            while reads and not reads[0][0].is_awaited:
+                reads.popleft()
+            reads.append((answer, endpoint, api, request, query))
+            return answer
+        if not (request.method in READ_METHODS or answer.is_unstarted):
             return answer
         return _WaitingRequest(self, endpoint, api, request, argument, query, answer, via)
 

@@ -220,12 +220,15 @@ async def test_a_client_that_goes_away_cancels_its_moved_query_at_the_leader(pai
 
 async def test_a_read_and_a_write_that_wait_for_fresh_state_move_and_the_write_happens_once(pair):
     release = pair.hold_reads()
-    read, write = pair.begin("/v1/kv/a?raw"), pair.begin("/v1/kv/b", "PUT")
+    read, write, plain = pair.begin("/v1/kv/a?raw"), pair.begin("/v1/kv/b", "PUT"), []
+    pair.begin("/v1/kv/a").then(plain.append)
     pair.fall_behind()
+    await until(lambda: plain, "the plain read")
     assert (await body_of(read), await body_of(write)) == (b"leader", b"true")
     release()
     await pair.follower.backend.consensus.write(KVSet(b"later", b""))
     assert pair.leader.get(b"b").value == b"written" and pair.follower.get(b"b") is None
+    assert [b"bGVhZGVy" in response.body for response in plain] == [True]
 
 
 async def test_a_write_that_was_submitted_does_not_move(pair):
