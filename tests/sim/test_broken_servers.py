@@ -39,7 +39,7 @@ from tests.sim.injected_bugs import cases, find
 from tests.sim.runtime import SimFiles
 from tests.sim.server_cluster import run_seed
 from tests.sim.servers import fakes
-from tests.sim.servers.fault_model import HEARSAY
+from tests.sim.servers.fault_model import FAULTS, HEARSAY
 
 Patch = pytest.MonkeyPatch
 BUGS: dict[str, Callable[[Patch], None]] = {}
@@ -413,6 +413,21 @@ def a_repair_replaces_nothing(patch: Patch) -> None:
     patch.setattr(Snapshotter, "replace_state", nothing)
 
 
+ONLY_FAULTS = {
+    "a_refused_snapshot_is_sent_again_and_again": set(),
+    "an_exception_in_apply_drops_the_entry": {"exception"},
+    "late_ticks_are_counted_once": {"pause"},
+    "sessions_are_renewed_by_the_lease_alone": {"member", "loss"},
+    "the_lease_is_not_checked_after_a_pause": {"pause"},
+    "waiting_writes_survive_leadership": {"partition"},
+}
+"""For the bugs that few seeds show when faults of all kinds happen."""
+
+
+def run_with(name: str, seed: int) -> None:
+    run_seed(seed, without=frozenset(FAULTS).difference(ONLY_FAULTS.get(name, FAULTS)), gossip=HEARSAY)
+
+
 SHOWN_BY = {
     "a_damaged_snapshot_ends_its_receiver": 17,
     "a_failed_sync_is_ignored": 6,
@@ -446,4 +461,4 @@ SHOWN_BY = {
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
 def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     BUGS[name](monkeypatch)
-    find(partial(run_seed, gossip=HEARSAY), seed, SEEDS_MAX)
+    find(partial(run_with, name), seed, SEEDS_MAX)

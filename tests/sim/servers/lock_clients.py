@@ -15,7 +15,6 @@ from tests.sim.servers.kv_clients import EXTERNAL, Clients, sleep
 
 if TYPE_CHECKING:
     from tests.sim.servers.cluster import Cluster
-    from tests.sim.servers.node import Node
 
 LOCKS = [b"lock/1", b"lock/2"]
 
@@ -37,11 +36,12 @@ class Lockers:
             each = runtime.random.choice(running)
             assert each.process is not None
             assert each.server is not None
-            each.process.spawn(partial(self._lock_life, each, each.server, number))
+            each.process.spawn(partial(self._lock_life, each.server))
         runtime.push(runtime.random.uniform(0.5, 4.0), IO, partial(self.turn, number))
 
-    async def _lock_life(self, each: Node, server: ConsensusServer, number: int) -> None:
-        """Creates a session, takes a lock, renews for a while, then releases, destroys, or is silent for ever."""
+    async def _lock_life(self, server: ConsensusServer) -> None:
+        """Creates a session, takes a lock, renews for a while, then releases, destroys, is silent for ever, or until
+        the last moment."""
         runtime, checker = self.runtime, self.checker
         session_id = str(UUID(int=runtime.random.getrandbits(128), version=4))
         ttl = runtime.random.choice([0.6, 1.5])
@@ -61,23 +61,37 @@ class Lockers:
             if outcome == "done" and result is True:
                 checker.acquired(key, session_id, called)
             await sleep(runtime.random.uniform(0.05, ttl))
-            called = runtime.now
-            other = runtime.random.choice([one for one in self.cluster.nodes.values() if one.running] or [each])
-            if other.server is None or other is not each:
-                other = each
-            try:
-                renewed = await server.consensus.renew_session(session_id)
-            except PyconsulError:
-                checker.count("renewal refused")
-                continue
-            if renewed is None:
-                checker.count("renewal too late")
+            if not await self._renew(server, session_id, ttl):
                 return
-            checker.session_alive(session_id, ttl, called)
-        how = runtime.random.choice(["release", "destroy", "silence"])
+        how = runtime.random.choice(["release", "destroy", "silence", "last moment"])
         if how == "release":
             checker.releases(key, session_id)
             await self.clients.submit(server, commands.KVUnlock(key, b"free " + session_id.encode(), 0, session_id))
         elif how == "destroy":
             checker.sessions[session_id].given_up = True
             await self.clients.submit(server, commands.SessionDestroy(session_id))
+        elif how == "last moment":
+            await self._until_it_is_being_ended(session_id, 3 * ttl)
+            await self._renew(server, session_id, ttl)
+
+    async def _renew(self, server: ConsensusServer, session_id: str, ttl: float) -> bool:
+        """Returns False if the session is known to have ended."""
+        called = self.runtime.now
+        try:
+            renewed = await server.consensus.renew_session(session_id)
+        except PyconsulError:
+            self.checker.count("renewal refused")
+            return True
+        if renewed is None:
+            self.checker.count("renewal too late")
+            return False
+        self.checker.session_alive(session_id, ttl, called)
+        return True
+
+    async def _until_it_is_being_ended(self, session_id: str, seconds_max: float) -> None:
+        """A leader has proposed its end, which is not applied yet. By chance, a renewal would rarely come just then."""
+        deadline = self.runtime.now + seconds_max
+        while self.runtime.now < deadline:
+            if any(session_id in each.server._expiry._invalidating for each in self.cluster.leading()):
+                return
+            await sleep(0.01)

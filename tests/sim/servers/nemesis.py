@@ -11,14 +11,23 @@ if TYPE_CHECKING:
     from tests.sim.servers.cluster import Cluster
     from tests.sim.servers.node import Node
 
+KINDS = (
+    "crash", "power", "pause", "pause", "lag", "split", "one-way", "pair", "heal", "heal", "all", "full", "slow", "clock",
+)  # fmt: skip
+FAULT_OF = {"split": "partition", "one-way": "partition", "pair": "partition", "all": "power"}
+"""The name in ``FAULTS``, where it is another."""
+
 
 class Nemesis:
+    """In a run without some kinds of faults, the others are more frequent."""
+
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.runtime = cluster.runtime
         self.checker = cluster.checker
         self.setting = cluster.setting
         self.network = cluster.network
+        self._kinds = [kind for kind in KINDS if self.setting.with_fault(FAULT_OF.get(kind, kind))]
 
     def turn(self) -> None:
         runtime, chance = self.runtime, self.runtime.random
@@ -27,14 +36,8 @@ class Nemesis:
         runtime.push(chance.expovariate(1 / self.setting.nemesis_pause), IO, self.turn)
         nodes = self.cluster.nodes
         victim = (self.cluster.leader() if runtime.chance(0.5) else None) or chance.choice(list(nodes.values()))
-        kind = chance.choice(
-            ["crash", "power", "pause", "pause", "lag", "split", "one-way", "pair", "heal", "heal", "all", "full",
-             "slow", "clock"]
-        )  # fmt: skip
+        kind = chance.choice(self._kinds)
         names = list(nodes)
-        group = "partition" if kind in ("split", "one-way", "pair") else "power" if kind == "all" else kind
-        if kind != "heal" and not self.setting.with_fault(group):
-            return
         process = victim.process
         alive = process is not None and not process.dead
         self.cluster.log(victim, f"nemesis: {kind}")

@@ -46,6 +46,8 @@ class Operator:
         try:
             if change == "transfer":
                 core.transfer_leadership(self.runtime.random.choice([None, target.name]))
+            elif change == "transfer to it":
+                core.transfer_leadership(target.name)
             elif change == "leave":
                 self.cluster.gossip.leave(target)
             elif change == "force-leave":
@@ -56,7 +58,7 @@ class Operator:
             self.cluster.log(leader, f"refuses {change}: {error}")
         else:
             self.cluster.log(leader, f"membership: {change}")
-            self.checker.count("transfer" if change == "transfer" else "membership change")
+            self.checker.count("transfer" if change in ("transfer", "transfer to it") else "membership change")
         raft.wake()
 
     def hand_over_in_vain(self) -> None:
@@ -65,7 +67,6 @@ class Operator:
         others = [each for each in self.cluster.nodes.values() if each.running and each is not leader]
         if leader is not None and others and self.setting.with_fault("member"):
             heir = self.runtime.random.choice(others)
-            self.runtime.push(
-                0.0, IO, partial(self._change_members, leader, leader.raft, heir, "transfer"), leader.process
-            )
-            self.runtime.push(0.001, IO, partial(heir.die, False))
+            transfer = partial(self._change_members, leader, leader.raft, heir, "transfer to it")
+            self.runtime.push(0.0, IO, transfer, leader.process)
+            self.runtime.push(self.runtime.random.choice([0.0, 0.0, 0.001]), IO, partial(heir.die, False))
