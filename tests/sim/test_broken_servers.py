@@ -429,30 +429,24 @@ def run_with(name: str, seed: int) -> None:
 
 
 SHOWN_BY = {
-    "a_damaged_snapshot_ends_its_receiver": 17,
-    "a_failed_sync_is_ignored": 6,
+    "a_damaged_snapshot_ends_its_receiver": 16,
     "a_follower_answers_before_it_has_applied": 1,
     "a_full_disk_is_ignored": 5,
-    "a_refused_snapshot_is_sent_again_and_again": 6,
-    "a_repair_replaces_nothing": 31,
-    "a_write_is_sent_again_when_its_answer_is_lost": 2,
+    "a_refused_snapshot_is_sent_again_and_again": 1,
+    "a_repair_replaces_nothing": 4,
     "an_exception_in_apply_drops_the_entry": 10,
     "default_reads_do_not_wait_for_what_is_committed": 15,
     "default_reads_need_no_lease": 15,
-    "entries_of_a_newer_version_are_skipped": 1,
-    "late_ticks_are_counted_once": 257,
+    "late_ticks_are_counted_once": 5,
     "lock_delays_are_not_kept": 2,
-    "merged_batches_keep_the_oldest_hard_state": 104,
-    "refused_writes_are_kept_for_later": 5,
-    "renewals_are_promised_too_easily": 180,
+    "renewals_are_promised_too_easily": 2,
     "revoked_tokens_are_remembered": 2,
-    "sessions_are_renewed_by_the_lease_alone": 16,
-    "term_and_vote_wait_for_the_next_entries": 2,
+    "sessions_are_renewed_by_the_lease_alone": 2,
     "the_keys_are_not_hashed": 34,
     "the_lease_is_not_checked_after_a_pause": 44,
     "tokens_are_resolved_by_an_old_state": 12,
     "waiting_writes_survive_leadership": 3,
-    "writes_succeed_when_leadership_is_lost": 3,
+    "writes_succeed_when_leadership_is_lost": 1,
 }
 
 

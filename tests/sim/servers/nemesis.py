@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from tests.sim.servers.node import Node
 
 KINDS = (
-    "crash", "power", "pause", "pause", "lag", "split", "one-way", "pair", "heal", "heal", "all", "full", "slow", "clock",
+    "crash", "power", "pause", "pause", "lag", "split", "one-way", "pair", "heal", "heal", "all", "full", "slow",
+    "clock",
 )  # fmt: skip
 FAULT_OF = {"split": "partition", "one-way": "partition", "pair": "partition", "all": "power"}
 """The name in ``FAULTS``, where it is another."""
