@@ -105,18 +105,22 @@ class Query:
 NO_QUERY = Query([])
 
 
+def wait_of(target: bytes) -> float:
+    """The ``wait`` in a request's target, in seconds. 0 if there is none, or the server is going to reject it."""
+    found = _WAIT.search(target.partition(b"?")[2])
+    try:
+        return max(0.0, parse_duration(to_text(unescape(found[2]))) / SECOND) if found else 0.0
+    except DecodeError:
+        return 0.0
+
+
 def with_less_wait(target: bytes, seconds: float) -> bytes:
     """The target of a blocking query that is repeated after so long: it still ends when its client expects."""
-
-    def shortened(found: re.Match[bytes]) -> bytes:
-        try:
-            wait_ns = parse_duration(to_text(unescape(found[2])))
-        except DecodeError:
-            return found[0]  # for the server to reject
-        return found[0] if wait_ns <= 0 else b"%b%dms" % (found[1], max(1, 1000 * (wait_ns / SECOND - seconds)))
-
-    path, mark, query = target.partition(b"?")
-    return path + mark + _WAIT.sub(shortened, query, count=1)
+    wait = wait_of(target)
+    if not wait:
+        return target
+    path, _, query = target.partition(b"?")
+    return path + b"?" + _WAIT.sub(rb"\g<1>%dms" % max(1, 1000 * (wait - seconds)), query, count=1)
 
 
 class QueryCache:

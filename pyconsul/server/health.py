@@ -42,7 +42,7 @@ HEARD_TICKS = 3 * HEARTBEAT_TICKS
 """After a longer silence the leader is to blame, and an election is near."""
 
 FAR_BEHIND_TICKS = 100
-"""The leader also serves a follower's stale reads if it answers, and the follower's state is this much older."""
+"""The leader also serves a follower's stale reads if that is this far behind, and is known to be in touch with it."""
 
 CUT_OFF_TICKS = 40
 """An election takes less. After this long without a leader, the other servers may have one."""
@@ -182,7 +182,8 @@ class ServerHealth:
             self._saves_done, self._save_tick = raft.saves_done, now
         self._stalled.tick(now - self._save_tick)
         self._starved.tick(self._count_missed_ticks())
-        self._far_behind.tick(now - self._confirmed_tick if raft.reads.are_behind else 0)
+        catches_up = raft.reads.are_behind or raft.last_large_part == raft.last_contact
+        self._far_behind.tick(now - self._confirmed_tick if catches_up else 0)
         if raft.is_leader:
             self._confirmed(now, raft.last_contact, raft.leads_and_caught_up and raft.core.has_lease())
         elif raft.core.leader_id:

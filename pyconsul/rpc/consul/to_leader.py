@@ -16,10 +16,10 @@ from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.config_entries import argument_of
 from pyconsul.rpc.consul.dispatch import Done, Reply, RpcDispatcher
 from pyconsul.rpc.consul.handlers import REQUEST
+from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
 from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
 from pyconsul.rpc.wire.client import ConsulRpcClient
-from pyconsul.rpc.wire.router import WAIT_SECONDS
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.role_log import OLD_LEADER_SECONDS
 from pyconsul.system.time_slices import TimeSlices
@@ -142,7 +142,7 @@ class _WaitingCall(Deferred):
         del router.forwarder.waiting[self]
         serving.cancel()
         if _is_read(call) and call.argument["MinQueryIndex"]:  # it still ends when its caller expects
-            wait_ns = call.argument.get("MaxQueryTime") or WAIT_SECONDS * SECOND
+            wait_ns = call.argument.get("MaxQueryTime") or DEFAULT_WAIT_SECONDS * SECOND
             waited_ns = (router.forwarder.rpc.clock.monotonic() - self._began) * SECOND
             call = call._replace(argument={**call.argument, "MaxQueryTime": max(1, int(wait_ns - waited_ns))})
         self._followed = router.send_away(call, self._time_slices, self.reply)

@@ -19,8 +19,9 @@ from weakref import WeakSet
 
 import msgspec
 
+from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.api.catalog.health_stream import STREAMING_HEAD
-from pyconsul.api.query import with_less_wait
+from pyconsul.api.query import wait_of, with_less_wait
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
@@ -51,7 +52,13 @@ _NO_LEADER = str(NoLeaderError()).encode()
 """The first words of the error of a server that has done nothing with the request."""
 _RENEWAL = b"/v1/session/renew/"
 
-_MAY_WAIT = re.compile(rb"[?&]index=0*[1-9]|^/v1/(?:snapshot|operator/raft/verify)")
+DEFAULT_WAIT_SECONDS = 300.0
+"""How long the caller of a blocking query that names no time expects it to wait."""
+HELD_FACTOR = 1.125
+"""A request that took this much longer than ``rpc_hold_timeout`` was not merely held: it had begun to block."""
+
+_BLOCKS = re.compile(rb"[?&]index=0*[1-9]")
+_MAY_WAIT = re.compile(_BLOCKS.pattern + rb"|^/v1/(?:snapshot|operator/raft/verify)")
 """Finds the targets that have no timeout: blocking queries, and what takes as long as the state is large."""
 
 OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
@@ -160,6 +167,7 @@ class _RetriedRequest:
         "_began",
         "_deadline",
         "_number",
+        "_patience",
         "_sent_at",
         "_timer",
         "_tried",
@@ -178,6 +186,8 @@ class _RetriedRequest:
         self._tried = 0
         self._began = self._sent_at = 0.0
         self._deadline = 0.0
+        self._patience = 0.0
+        """How long refusals are retried beyond ``rpc_hold_timeout``."""
         self._timer: asyncio.TimerHandle | None = None
         self.client: RpcClient | None = None
         """The client that sent the request, even if the pool has replaced it since."""
@@ -255,7 +265,7 @@ class _RetriedRequest:
     def retry_refused(self, may_repeat: bool = True) -> bool:
         """The server has no leader. Returns whether the request is retried: not if it was held for long enough."""
         self._server_failed()
-        retries = may_repeat and self.rpc.clock.monotonic() - self._began < self.rpc.hold_seconds
+        retries = may_repeat and self.rpc.clock.monotonic() - self._began < self.rpc.hold_seconds + self._patience
         if retries:
             self._retry_later()
         return retries
@@ -369,6 +379,17 @@ class HttpExchange(_RetriedRequest):
                 return
             await client.invoke(HTTP_BODY, (number, b"", True), None)
 
+    def _retry_without_leader(self) -> bool:
+        """A query that was blocking outlasts an outage of all servers until its ``wait`` ends, as at Consul's agents.
+
+        Go's lock would give up at an error. The agent's cache needs the error, to know that its entry ages.
+        """
+        call, rpc = self._call, self.rpc
+        was_blocking = rpc.clock.monotonic() - self._sent_at > HELD_FACTOR * rpc.hold_seconds
+        if was_blocking and call.method == b"GET" and _BLOCKS.search(call.target) and FILLS_CACHE not in call.headers:
+            self._patience = (wait_of(call.target) or DEFAULT_WAIT_SECONDS) - rpc.hold_seconds
+        return self.retry_refused(self._body is None)
+
     def _on_reply(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if self.finished:
             return
@@ -381,7 +402,7 @@ class HttpExchange(_RetriedRequest):
         except DecodeError as error:
             self.fail(error)
             return
-        if answer.status == 500 and answer.body.startswith(_NO_LEADER) and self.retry_refused(self._body is None):
+        if answer.status == 500 and answer.body.startswith(_NO_LEADER) and self._retry_without_leader():
             return
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None

@@ -18,6 +18,7 @@ from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulErr
 from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
+from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.wire.client import ConsulRpcClient, Done
 from pyconsul.rpc.wire.grpc_status import GrpcStatusError
@@ -34,8 +35,6 @@ CALL_SECONDS = 60.0
 
 WAIT_SECONDS = 600.0
 """The longest wait of a blocking query that gives no ``MaxQueryTime``."""
-DEFAULT_WAIT_SECONDS = 300.0
-"""How long the caller of such a query expects it to wait."""
 
 BACKOFF_SECONDS = 0.25
 """The pause after all servers of a datacenter have refused a call."""

@@ -136,6 +136,8 @@ class RaftLoop:
         """For how long the log has had uncommitted entries, without any of them being committed."""
         self.heard_from_leader = False
         self.last_contact = clock.monotonic()
+        self.last_large_part = 0.0
+        """When a part of a large message of the leader last arrived."""
         self.peers = Peers(core, transport)
         self.writer = writer
         self._snapshots = snapshots
@@ -314,7 +316,7 @@ class RaftLoop:
         core = self.core
         if not payloads:
             if core.leader_is_sending():
-                self.last_contact = self._clock.monotonic()
+                self.last_contact = self.last_large_part = self._clock.monotonic()
             return
         for payload in payloads:
             try:

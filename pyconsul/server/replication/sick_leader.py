@@ -45,7 +45,7 @@ class SickLeader:
         self._tasks = tasks
         self._logger = logger
         self._transfer_task: asyncio.Task[None] | None = None
-        self._backoff_seconds, self._backoff_until = 0.0, -math.inf
+        self._backoff_seconds, self._backoff_until, self._backoff_term = 0.0, -math.inf, 0
         health.watch(self._health_changed)
 
     def set_full(self, full: bool) -> None:
@@ -58,8 +58,15 @@ class SickLeader:
         self._health.update()
 
     def _health_changed(self) -> None:
+        self._leave_if_starved()
         if self._problem() and (self._transfer_task is None or self._transfer_task.done()):
             self._transfer_task = self._tasks.start(self._transfer_loop())
+
+    def _leave_if_starved(self) -> None:
+        """By the last reports: a starved leader would not get new ones in time."""
+        problem = self._due()
+        if problem and problem.kind == STARVED:
+            self._transfer(problem, set(self._raft.core.voters))
 
     def _problem(self) -> Problem | None:
         return self._health.storage if self._raft.is_leader else None
@@ -67,11 +74,15 @@ class SickLeader:
     def _due(self) -> Problem | None:
         """The problem, if a transfer may begin for it now."""
         problem = self._problem()
-        is_early = problem and problem.kind != DISK_FULL and self._clock.monotonic() < self._backoff_until
+        if problem is None:
+            return None
+        is_retry = problem.kind == STARVED and self._backoff_term == self._raft.core.term
+        is_early = problem.kind != DISK_FULL and not is_retry and self._clock.monotonic() < self._backoff_until
         return None if is_early or self._raft.core.transferring else problem
 
     async def _transfer_loop(self) -> None:
         while self._problem():
+            self._leave_if_starved()
             if self._due():
                 replied = await self._peers.refresh()
                 if problem := self._due():
@@ -88,7 +99,7 @@ class SickLeader:
             healthy = [peer for peer in healthy if peer.match >= min(core.persisted_index + 1, core.last_index)]
         if 2 * len(healthy) <= len(core.voters):
             return
-        if problem.kind != DISK_FULL:
+        if problem.kind == DISK_STALLED or (problem.kind == STARVED and self._backoff_term != core.term):
             self._back_off()
         core.transfer_leadership(healthy[0].id)
         self._logger.info(
@@ -101,4 +112,4 @@ class SickLeader:
         now = self._clock.monotonic()
         doubled = min(2 * self._backoff_seconds, BACKOFF_SECONDS_MAX)
         self._backoff_seconds = BACKOFF_SECONDS_MIN if now - self._backoff_until > BACKOFF_SECONDS_MAX else doubled
-        self._backoff_until = now + self._backoff_seconds
+        self._backoff_until, self._backoff_term = now + self._backoff_seconds, self._raft.core.term

@@ -20,6 +20,7 @@ from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.server.rpc_methods import SERVER_HEALTH
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import seeded_random
+from pyconsul.testing.clocks import SetClock
 from tests.unit.rpc.forwarding.test_client_side import FakeServer, client_of, info, until
 
 REPORTS = {
@@ -155,6 +156,19 @@ async def test_a_request_that_a_server_refuses_for_lack_of_a_leader_goes_to_the_
     second.waiting[0][1](HttpAnswer(500, b"", False, b"No cluster leader"), None)
     await until(lambda: result, "the error")
     assert result[0].body == b"No cluster leader" and len(first.calls) == 1
+
+
+@pytest.mark.parametrize(("first_seconds", "attempts"), [(9.5, 8), (7.4, 1)])
+async def test_only_a_query_that_was_blocking_outlasts_an_outage_until_its_wait_ends(agent, first_seconds, attempts):
+    rpc, first, second = agent
+    rpc.clock, rpc.hold_seconds, rpc.pause = SetClock(), 7.0, lambda: 0.0
+    result, answered = await waiting_at(rpc, first, b"GET", b"/v1/kv/a?index=7&wait=55s"), 0
+    while not result:
+        rpc.clock.now += 7.0 if answered else first_seconds
+        (first if first.waiting else second).waiting.pop()[1](HttpAnswer(500, b"", False, b"No cluster leader"), None)
+        answered += 1
+        await until(lambda: result or first.waiting or second.waiting, "the error or a retry")
+    assert answered == attempts and result[0].body == b"No cluster leader"
 
 
 @pytest.mark.parametrize(

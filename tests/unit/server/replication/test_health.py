@@ -219,11 +219,11 @@ def test_a_delay_around_the_threshold_does_not_flap():
 def test_a_follower_that_receives_one_large_message_for_long_keeps_its_leader_and_is_behind(cluster, three):
     leader, follower, _, following = three
     cluster.hold(lambda message: message.to == follower.id)
-    for _ in range(2 * CUT_OFF_TICKS):
+    for _ in range(FAR_BEHIND_TICKS + 1):
         follower.receive()
         cluster.tick()
     assert follower.core.leader_id == leader.id and kinds(following) == (BEHIND, None)
-    assert following.staleness_seconds >= 2 * CUT_OFF_TICKS * TICK
+    assert following.staleness_seconds >= FAR_BEHIND_TICKS * TICK and refused(following) == set(ReadMode)
 
 
 def test_a_follower_that_receives_a_large_message_of_a_dead_leader_still_votes(cluster, three):

@@ -289,6 +289,7 @@ def test_a_starved_leader_hands_over_although_its_followers_take_themselves_for_
     cluster.tick(3 * ELECTION_TICKS)
     leader.run(disks.peers[leader.id].refresh())
     assert set(disks.peers[leader.id].problems()) == {each.id for each in followers} and successors(cluster) == []
+    disks.delays = {each.id: 2 * CALL_SECONDS_MAX for each in followers}
     for _ in range(4):
         cluster.block(7 * TICK)
         cluster.settle()
