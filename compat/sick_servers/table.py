@@ -37,7 +37,9 @@ def misses(result: Result, agent: str, column: str, consul: Result | None) -> bo
         return cell.seconds > GOAL_S or (column == "blocking query" and bool(cell.errors))
     if result.servers == "consul" or consul is None or not consul.agents or is_blind(consul, column):
         return False
-    return cell.seconds > consul.agents[agent].cells[column].seconds + TOLERANCE_S
+    theirs = consul.agents[agent].cells[column]
+    neither_recovers = not cell.ended and not theirs.ended and theirs.seconds > GOAL_S
+    return not neither_recovers and cell.seconds > theirs.seconds + TOLERANCE_S
 
 
 def figure(cell: Cell, blind: bool) -> str:

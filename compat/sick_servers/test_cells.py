@@ -6,8 +6,8 @@ from compat.sick_servers.table import figures
 GOOD = Cell(0.1, 0.0, True, 100, {})
 
 
-def result(servers, agent, seconds, changes=GOOD, errors=None, session_lost=False):
-    cells = dict.fromkeys(COLUMNS, Cell(seconds, 0.0, True, 100, errors or {}))
+def result(servers, agent, seconds, changes=GOOD, errors=None, session_lost=False, ended=True):
+    cells = dict.fromkeys(COLUMNS, Cell(seconds, 0.0, ended, 100, errors or {}))
     return Result(servers, "cut-off/leader", "", {agent: Served(cells, session_lost)}, changes)
 
 
@@ -41,6 +41,12 @@ def test_consuls_agent_misses_the_goal_if_it_waits_longer_than_with_consuls_serv
     ours = result("pyconsul", "consul", 8.0)
     assert figures(ours, "consul", result("consul", "consul", 7.5))[0] == "8.0"
     assert figures(ours, "consul", result("consul", "consul", 2.0))[0] == "**8.0**"
+
+
+def test_of_two_outages_that_last_until_the_fault_ends_neither_is_the_longer():
+    ours = result("pyconsul", "consul", 24.0, ended=False)
+    assert figures(ours, "consul", result("consul", "consul", 21.0, ended=False))[0] == ">24.0"
+    assert figures(ours, "consul", result("consul", "consul", 21.0))[0] == "**>24.0**"
 
 
 def test_watchers_have_no_figure_in_a_cluster_that_acknowledges_no_change():
