@@ -50,7 +50,7 @@ CUT_OFF_TICKS = 40
 STALLED_TICKS = 40
 """The disk is stalled when a save takes this long."""
 
-STARVED_TICKS, STARVED_SHARE = 16, 0.05
+STARVED_TICKS, STARVED_SHARE = 30, 0.05
 """A server is starved when it has missed so many more ticks than it has run, while it had at most this share of a
 processor. A busy one has more. One gap counts for at most a third, so that a pause is no starvation.
 """
@@ -176,6 +176,8 @@ class ServerHealth:
     def tick(self) -> None:
         raft = self._raft
         self._ticks = now = self._ticks + 1
+        if raft.core.leader_id != self._leader:  # the core's output has not been handled yet
+            self.update()
         if raft.last_contact != self._contact:
             self._contact, self._contact_tick = raft.last_contact, now
         if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun or raft.disk_full:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
-from pyconsul.model.server_health import BEHIND, DISK_FULL, NO_LEADER, HealthReport, Problem
+from pyconsul.model.server_health import BEHIND, DISK_FULL, NO_LEADER, STARVED, HealthReport, Problem
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.raft.progress import Progress
@@ -23,7 +23,8 @@ from pyconsul.system.tasks import poll_until
 
 POLL_SECONDS = 1.0
 NEWCOMER_SECONDS = 0.125
-CALL_SECONDS_MAX = 1.0
+CALL_SECONDS_MAX, STARVED_CALL_SECONDS_MAX = 1.0, 5.0
+"""The second: while this server is starved, and so is itself the slow one."""
 
 LATE = "this server takes more than a second to report its health"
 
@@ -91,14 +92,17 @@ class PeerHealth:
         }
         return {id_: problems for id_, problems in found.items() if problems}
 
-    def healthy_voters(self, excused: str = "") -> list[Progress]:
+    def healthy_voters(self, only: str = "") -> list[Progress]:
         """The other voters that are in contact and have reported no problem, those with the longest log first.
 
-        ``excused``: a kind of problem that does not count.
+        ``only``: instead, those that have reported this kind of problem and no other.
         """
-        sick = {id_ for id_, problems in self.problems().items() if any(each.kind != excused for each in problems)}
-        voters = self._raft.core.voters
-        healthy = [peer for peer in self._in_contact().values() if peer.id in voters and peer.id not in sick]
+        problems, voters, wanted = self.problems(), self._raft.core.voters, [only] if only else []
+        healthy = [
+            peer
+            for peer in self._in_contact().values()
+            if peer.id in voters and [each.kind for each in problems.get(peer.id, ())] == wanted
+        ]
         return sorted(healthy, key=lambda peer: (-peer.match, -peer.last_contact))
 
     def successor(self) -> str | None:
@@ -112,10 +116,12 @@ class PeerHealth:
 
     async def _ask(self, server: Server) -> bool:
         client, began = self._pool.client(server.address), self._clock.monotonic()
+        own = self._own.report().storage
+        seconds_max = STARVED_CALL_SECONDS_MAX if own is not None and own.kind == STARVED else CALL_SECONDS_MAX
         try:
             if self._format_of(server.id) >= SERVER_HEALTH.since:
-                self._reports[server.id] = await client.invoke(SERVER_HEALTH, None, CALL_SECONDS_MAX)
-            elif await client.invoke(HAS_DISK_SPACE, None, CALL_SECONDS_MAX):
+                self._reports[server.id] = await client.invoke(SERVER_HEALTH, None, seconds_max)
+            elif await client.invoke(HAS_DISK_SPACE, None, seconds_max):
                 self._reports.pop(server.id, None)
             else:
                 full = Problem(DISK_FULL, REASONS[DISK_FULL], int(self._clock.wall() * SECOND))
@@ -123,7 +129,7 @@ class PeerHealth:
                 self._reports[server.id] = HealthReport(storage=(known and known.storage) or full)
         except PyconsulError as error:
             self._logger.debug("a server has not reported its health", extra=pairs(id=server.id, error=error))
-            if self._clock.monotonic() - began >= CALL_SECONDS_MAX / 2 and server.id in self._in_contact():
+            if self._clock.monotonic() - began >= seconds_max / 2 and server.id in self._in_contact():
                 known = self._reports.get(server.id)
                 if known is None or known.problem is None:
                     self._reports[server.id] = HealthReport(Problem(BEHIND, LATE, int(self._clock.wall() * SECOND)))

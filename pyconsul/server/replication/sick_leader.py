@@ -21,7 +21,7 @@ from pyconsul.system.tasks import Tasks
 
 FULL_LEADER = "no space left on device: writes are refused until there is space or another leader, reads still work"
 FULL_FOLLOWER = "no space left on device: this server falls behind until there is space"
-RETRY_SECONDS = 2.0
+RETRY_SECONDS, STARVED_RETRY_SECONDS = 2.0, 0.2
 
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 15.0, 600.0
 """The pause between two transfers for slowness. It doubles, so that servers that are slow in turn cause few elections.
@@ -45,7 +45,7 @@ class SickLeader:
         self._tasks = tasks
         self._logger = logger
         self._transfer_task: asyncio.Task[None] | None = None
-        self._backoff_seconds, self._backoff_until, self._backoff_term = 0.0, -math.inf, 0
+        self._backoff_seconds, self._backoff_until = 0.0, -math.inf
         health.watch(self._health_changed)
 
     def set_full(self, full: bool) -> None:
@@ -58,15 +58,8 @@ class SickLeader:
         self._health.update()
 
     def _health_changed(self) -> None:
-        self._leave_if_starved()
         if self._problem() and (self._transfer_task is None or self._transfer_task.done()):
             self._transfer_task = self._tasks.start(self._transfer_loop())
-
-    def _leave_if_starved(self) -> None:
-        """By the last reports: a starved leader would not get new ones in time."""
-        problem = self._due()
-        if problem and problem.kind == STARVED:
-            self._transfer(problem, set(self._raft.core.voters))
 
     def _problem(self) -> Problem | None:
         return self._health.storage if self._raft.is_leader else None
@@ -74,32 +67,30 @@ class SickLeader:
     def _due(self) -> Problem | None:
         """The problem, if a transfer may begin for it now."""
         problem = self._problem()
-        if problem is None:
-            return None
-        is_retry = problem.kind == STARVED and self._backoff_term == self._raft.core.term
-        is_early = problem.kind != DISK_FULL and not is_retry and self._clock.monotonic() < self._backoff_until
+        is_early = problem and problem.kind != DISK_FULL and self._clock.monotonic() < self._backoff_until
         return None if is_early or self._raft.core.transferring else problem
 
     async def _transfer_loop(self) -> None:
-        while self._problem():
-            self._leave_if_starved()
+        while problem := self._problem():
+            is_starved = problem.kind == STARVED
             if self._due():
                 replied = await self._peers.refresh()
-                if problem := self._due():
-                    self._transfer(problem, replied)
-            await asyncio.sleep(RETRY_SECONDS)
+                if due := self._due():
+                    self._transfer(due, replied)
+            await asyncio.sleep(STARVED_RETRY_SECONDS if is_starved else RETRY_SECONDS)
 
     def _transfer(self, problem: Problem, replied: set[str]) -> None:
         """The longest log of a quorum has all committed entries, so the successor is caught up."""
         core = self._raft.core
-        excused = BEHIND if problem.kind == STARVED else ""  # this leader is the cause
-        healthy = [peer for peer in self._peers.healthy_voters(excused) if peer.id in replied]
+        # On a shared host, all may be starved in turn. Followers that run, and wait for this leader, would do better.
+        candidates = self._peers.healthy_voters(only=BEHIND if problem.kind == STARVED else "")
+        healthy = [peer for peer in candidates if peer.id in replied]
         if problem.kind == DISK_STALLED:
             # Disks that stall together are noticed a moment apart. Theirs must have stored what this one waits for.
             healthy = [peer for peer in healthy if peer.match >= min(core.persisted_index + 1, core.last_index)]
         if 2 * len(healthy) <= len(core.voters):
             return
-        if problem.kind == DISK_STALLED or (problem.kind == STARVED and self._backoff_term != core.term):
+        if problem.kind != DISK_FULL:
             self._back_off()
         core.transfer_leadership(healthy[0].id)
         self._logger.info(
@@ -112,4 +103,4 @@ class SickLeader:
         now = self._clock.monotonic()
         doubled = min(2 * self._backoff_seconds, BACKOFF_SECONDS_MAX)
         self._backoff_seconds = BACKOFF_SECONDS_MIN if now - self._backoff_until > BACKOFF_SECONDS_MAX else doubled
-        self._backoff_until, self._backoff_term = now + self._backoff_seconds, self._raft.core.term
+        self._backoff_until = now + self._backoff_seconds

@@ -122,6 +122,16 @@ def test_a_follower_that_was_behind_a_slow_leader_is_healthy_as_soon_as_the_next
     assert kinds(following) == (None, None)
 
 
+def test_a_follower_is_not_behind_a_leader_that_it_has_just_found(cluster, three):
+    _, follower, _, following = three
+    cluster.isolate(follower)
+    cluster.until(lambda: following.is_cut_off)
+    follower.core.leader_id, follower.raft.last_contact = "a", follower.process.monotonic()
+    follower.call(following.tick)
+    assert kinds(following) == (None, None)
+    follower.core.leader_id = ""
+
+
 def test_a_server_that_is_cut_off_refuses_all_but_stale_reads_until_it_has_a_leader(cluster, three):
     _, follower, _, following = three
     cluster.isolate(follower)

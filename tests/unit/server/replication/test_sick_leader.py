@@ -281,16 +281,20 @@ def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: Clu
     assert other.raft.is_leader
 
 
-def test_a_starved_leader_hands_over_although_its_followers_take_themselves_for_behind(cluster: Cluster) -> None:
+@pytest.mark.parametrize(
+    ("followers_wait", "followers_starve", "transfers"), [(True, False, 1), (False, False, 0), (True, True, 0)]
+)
+def test_a_starved_leader_hands_over_only_to_followers_that_run_and_wait_for_it(
+    cluster: Cluster, followers_wait: bool, followers_starve: bool, transfers: int
+) -> None:
     leader, *followers = cluster.start()
-    leader.process.cpu = lambda: 0.0
+    for server in [leader, *followers] if followers_starve else [leader]:
+        server.process.cpu = lambda: 0.0
     disks = Disks(cluster)
-    cluster.hold(lambda message: type(message) is ReadIndexRequest)
+    cluster.hold(lambda message: followers_wait and type(message) is ReadIndexRequest)
     cluster.tick(3 * ELECTION_TICKS)
-    leader.run(disks.peers[leader.id].refresh())
-    assert set(disks.peers[leader.id].problems()) == {each.id for each in followers} and successors(cluster) == []
-    disks.delays = {each.id: 2 * CALL_SECONDS_MAX for each in followers}
-    for _ in range(4):
+    disks.delays = {each.id: 1.5 * CALL_SECONDS_MAX for each in followers}
+    for _ in range(14):
         cluster.block(7 * TICK)
         cluster.settle()
-    assert len(successors(cluster)) == 1
+    assert leader.id in disks.peers[leader.id].problems() and len(successors(cluster)) == transfers
