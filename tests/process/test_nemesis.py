@@ -333,5 +333,5 @@ def test_streams_under_faults_with_many_restores_and_a_short_log(tmp_path: Path)
                 wait_until_healed(agents)
     print(f"nemesis: {dict(nemesis.counts)}")
     total = sum(judge_streams(tmp_path).values(), Counter[str]())
-    assert total["resets by a Raft snapshot"]
+    assert total["resets by a restore"] and total["resumes at another server"]
     assert total["writes without a response"]
