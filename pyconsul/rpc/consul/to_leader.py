@@ -9,17 +9,16 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from pyconsul.codec.duration import SECOND
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.config_entries import argument_of
 from pyconsul.rpc.consul.dispatch import Done, Reply, RpcDispatcher
 from pyconsul.rpc.consul.handlers import REQUEST
-from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
 from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
 from pyconsul.rpc.wire.client import ConsulRpcClient
+from pyconsul.rpc.wire.router import with_less_query_time
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.role_log import OLD_LEADER_SECONDS
 from pyconsul.system.time_slices import TimeSlices
@@ -32,6 +31,10 @@ NOT_REFUSED = (REQUEST, "ACL.", "ConfigEntry.", "Intention.")
 
 def _is_read(call: RpcCall) -> bool:
     return isinstance(call.argument, dict) and "MinQueryIndex" in call.argument
+
+
+def _is_blocking(call: RpcCall) -> bool:
+    return _is_read(call) and bool(call.argument["MinQueryIndex"])
 
 
 class SickServerRouter:
@@ -66,8 +69,7 @@ class SickServerRouter:
             return not call.method.startswith("Operator.")
         if is_stale:
             return self.forwarder.forwards(ReadMode.STALE) and not call.method.startswith("Operator.")
-        is_blocking = _is_read(call) and bool(call.argument["MinQueryIndex"])
-        refusable = is_blocking or not call.method.startswith(NOT_REFUSED)
+        refusable = _is_blocking(call) or not call.method.startswith(NOT_REFUSED)
         return self.forwarder.is_active or (self.forwarder.health.is_cut_off and refusable)
 
     def send_away(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
@@ -141,8 +143,7 @@ class _WaitingCall(Deferred):
             return
         del router.forwarder.waiting[self]
         serving.cancel()
-        if _is_read(call) and call.argument["MinQueryIndex"]:  # it still ends when its caller expects
-            wait_ns = call.argument.get("MaxQueryTime") or DEFAULT_WAIT_SECONDS * SECOND
-            waited_ns = (router.forwarder.rpc.clock.monotonic() - self._began) * SECOND
-            call = call._replace(argument={**call.argument, "MaxQueryTime": max(1, int(wait_ns - waited_ns))})
+        if _is_blocking(call):
+            waited = router.forwarder.rpc.clock.monotonic() - self._began
+            call = call._replace(argument=with_less_query_time(call.argument, waited))
         self._followed = router.send_away(call, self._time_slices, self.reply)

@@ -32,7 +32,7 @@ from pyconsul.net.rpc_client import Done, RpcClient
 from pyconsul.rpc.forwarding.first_release import OLDER
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HTTP_BODY, HTTP_CALL, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
-from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
 from pyconsul.system.clock import Clock, Random
@@ -45,8 +45,6 @@ A = TypeVar("A")
 R = TypeVar("R")
 
 NO_SERVERS = "No known Consul servers"
-
-BACKOFF_SECONDS = 0.25
 
 _NO_LEADER = str(NoLeaderError()).encode()
 """The first words of the error of a server that has done nothing with the request."""
@@ -157,7 +155,7 @@ class ClientRpc:
 
     def pause(self) -> float:
         """The backoff after all servers have failed, in seconds."""
-        return BACKOFF_SECONDS * (1 + self._random.random())
+        return backoff_seconds(self._random)
 
 
 class _RetriedRequest:

@@ -7,6 +7,13 @@ from collections.abc import Iterator
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 
+BACKOFF_SECONDS = 0.25
+
+
+def backoff_seconds(random: Random) -> float:
+    """The pause after all servers of a list have failed, with jitter."""
+    return BACKOFF_SECONDS * (1 + random.random())
+
 
 class ServerList:
     """The known servers, the current one first.

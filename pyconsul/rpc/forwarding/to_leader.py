@@ -74,15 +74,10 @@ class LeaderForwarder:
         health.watch(self._health_changed)
 
     def _health_changed(self) -> None:
-        leader, reads, was_active = self._leader(), self.health.reads, self.is_active
-        self.is_active = (
-            reads is not None
-            and reads.kind != NO_LEADER
-            and leader is not None
-            and leader.id != self._own_id
-            and (leader.format or FIRST) >= LEADER_FORMAT_MIN
-        )
-        storage, follows = self.health.storage, leader is not None and leader.id != self._own_id
+        leader, reads, storage, was_active = self._leader(), self.health.reads, self.health.storage, self.is_active
+        follows = leader is not None and leader.id != self._own_id
+        takes_requests = leader is not None and (leader.format or FIRST) >= LEADER_FORMAT_MIN
+        self.is_active = follows and takes_requests and reads is not None and reads.kind != NO_LEADER
         self.is_shedding = follows and storage is not None and storage.kind == STARVED
         if leader is not None:
             self.rpc.servers.update([leader])

@@ -19,7 +19,7 @@ from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
-from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
 from pyconsul.rpc.wire.client import ConsulRpcClient, Done
 from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.server.tags import ServerInfo
@@ -36,8 +36,6 @@ CALL_SECONDS = 60.0
 WAIT_SECONDS = 600.0
 """The longest wait of a blocking query that gives no ``MaxQueryTime``."""
 
-BACKOFF_SECONDS = 0.25
-"""The pause after all servers of a datacenter have refused a call."""
 SERVED_SECONDS = 30.0
 """A server that has kept a blocking query for so long has served it, so earlier failures are forgotten."""
 
@@ -53,6 +51,12 @@ def timeout_for(argument: dict[str, Any]) -> float | None:
     if not argument.get("MinQueryIndex"):
         return None
     return (argument.get("MaxQueryTime", 0) / SECOND or WAIT_SECONDS) * 17 / 16 + CALL_SECONDS
+
+
+def with_less_query_time(argument: dict[str, Any], seconds: float) -> dict[str, Any]:
+    """The argument of a blocking query that is repeated after so long: it still ends when its caller expects."""
+    wait_ns = argument.get("MaxQueryTime") or DEFAULT_WAIT_SECONDS * SECOND
+    return {**argument, "MaxQueryTime": max(SECOND // 1000, int(wait_ns - seconds * SECOND))}
 
 
 def _is_refusal(text: str) -> bool:
@@ -236,7 +240,7 @@ class WanRouter:
         raise failure
 
     def pause(self) -> float:
-        return BACKOFF_SECONDS * (1 + self._random.random())
+        return backoff_seconds(self._random)
 
     def failed(self, datacenter: str, method: str, server: str, error: PyconsulError) -> None:
         """Logs a call that got no usable reply, at most once a second per datacenter."""
@@ -346,8 +350,7 @@ class RemoteCall:
         if current is None or current.rpc_address in self._tried:
             return False
         if self._blocks:
-            wait_ns = argument.get("MaxQueryTime") or DEFAULT_WAIT_SECONDS * SECOND
-            argument = {**argument, "MaxQueryTime": max(SECOND // 1000, int(wait_ns - (now - self._began) * SECOND))}
+            argument = with_less_query_time(argument, now - self._began)
         self._sent_at = now
         self._send(argument)
         return True

@@ -16,6 +16,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.net.dial import Dialer
+from pyconsul.rpc.forwarding import server_list
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
 from pyconsul.rpc.wire.calls import pack
@@ -247,7 +248,7 @@ class Scripted:
         loop = asyncio.get_running_loop()
         monkeypatch.setattr(loop, "time", lambda real=loop.time: real() + self.skipped)
         monkeypatch.setattr(wan_router, "caller", self._caller)
-        monkeypatch.setattr(module, "BACKOFF_SECONDS", 0.0)
+        monkeypatch.setattr(server_list, "BACKOFF_SECONDS", 0.0)
         wan_router.update([server(number) for number in range(1, count + 1)])
 
     def _caller(self, info: ServerInfo) -> Any:
