@@ -100,6 +100,10 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w -]", "", each).replace(" ", "-") for each in words}
 
 
+def is_on_the_site(page: Path) -> bool:
+    return page.resolve().parent == ROOT or page.resolve().is_relative_to(DOCS)
+
+
 def test_links_lead_to_pages_and_headings() -> None:
     dead = []
     for page in (*ROOT.glob("*.md"), *DOCS.rglob("*.md")):
@@ -108,6 +112,8 @@ def test_links_lead_to_pages_and_headings() -> None:
             target = page.parent / file if file else page
             if "://" not in link and not (target.exists() and (not heading or heading in anchors(target))):
                 dead.append(f"{page.relative_to(ROOT)}: {link}")
+            elif "://" not in link and target.suffix == ".md" and not is_on_the_site(target):
+                dead.append(f"{page.relative_to(ROOT)}: {link} is not on the site")
     assert dead == []
 
 
