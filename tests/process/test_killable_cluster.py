@@ -24,9 +24,12 @@ with pyconsul.testing.cluster(1, pathlib.Path(sys.argv[1])) as consul:
 @pytest.mark.slow
 def test_its_servers_end_with_tests_that_are_killed(tmp_path: Path) -> None:
     def refused() -> bool:
-        with pyconsul.Client(url, retry_s=0) as client, pytest.raises(pyconsul.RequestError) as failed:
-            client.leader()
-        return failed.value.refused
+        try:
+            with pyconsul.Client(url, retry_s=0) as client:
+                client.leader()
+        except pyconsul.RequestError as error:
+            return error.refused
+        return False  # it has yet to notice
 
     command = [sys.executable, "-c", TESTS_THAT_STAND_STILL, str(tmp_path)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as tests:
