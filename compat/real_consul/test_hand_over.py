@@ -91,7 +91,11 @@ def test_a_move_that_fails_is_undone_by_starting_the_old_servers(consul: str, tm
         code, output = fleet.migrate(new, read=read)
         assert code == 1
         start_again(fleet, output)
-        assert fleet.locks() == before
+        # Consul's leader ends the sessions of nodes that it does not know yet, if it is elected before the join.
+        assert "sessions and locks may end" in output
+        for now, then in zip(fleet.locks(), before, strict=True):
+            released = {name: value for name, value in then.items() if name != "Session"}
+            assert now in (then, released | {"ModifyIndex": now["ModifyIndex"]})
 
 
 def can_write(host: AgentProcess) -> bool:
