@@ -35,9 +35,20 @@ KNOWN = {
 """Differences that remain, with the reason."""
 
 
+def register_own_node_again(agent: AgentProcess) -> None:
+    """In one write. The order of its indexes would depend on who was first at the start, its agent or the leader."""
+    [own] = agent.request("GET", "/v1/health/service/consul").json()
+    node = {name: own["Node"][name] for name in ("ID", "Node", "Address", "TaggedAddresses")}
+    node["NodeMeta"] = own["Node"]["Meta"]
+    for path, body in (("deregister", {"Node": agent.name}), ("register", own | node)):
+        call(agent.http_url, "PUT", f"/v1/catalog/{path}", json.dumps(body).encode())
+
+
 @pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize("theme", sorted(THEMES))
 def test_conversations(pair: tuple[AgentProcess, AgentProcess], theme: str, seeds: range) -> None:
+    for agent in pair:
+        register_own_node_again(agent)
     found = list(compare(theme, seeds, pair[0].http_url, pair[1].http_url))
     new = [difference for difference in found if not any(re.search(known, difference, re.DOTALL) for known in KNOWN)]
     assert not new, "\n".join(new)
