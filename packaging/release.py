@@ -40,6 +40,7 @@ STEPS = {
     "slow": "dev.py test -q -m slow",
     "bare-machine": ".ci/bare-machine",
     "newest-python": ".ci/newest-python",
+    "lowest-versions": "packaging/lowest_versions.py",
     "wheel": "dev.py wheel",
     "bundle": "dev.py bundle",
     "deb": "dev.py deb",

@@ -140,7 +140,8 @@ def _client_errors(method: str, url: str, timeout_s: float, settings: Settings) 
     except TimeoutError as error:
         raise RequestError(f"{request}: no answer in {timeout_s:g} s", sent=True) from error
     except aiohttp.ClientConnectorError as error:
-        reason = "connect: connection refused" if isinstance(error.os_error, ConnectionRefusedError) else error
+        cause = getattr(error, "os_error", None)  # older versions have none for a certificate
+        reason = "connect: connection refused" if isinstance(cause, ConnectionRefusedError) else error
         raise with_remedy(RequestError(f"{request}: {reason}", refused=True), settings) from error
     except (aiohttp.ClientError, HttpProcessingError, OSError) as error:
         raise RequestError(f"{request}: {error}", sent=True) from error

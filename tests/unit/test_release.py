@@ -40,7 +40,7 @@ version = "0.1.0"
 name = "cd6912d"
 format = 2
 """
-STEPS = ("check", "test", "slow", "bare-machine", "newest-python", "wheel", "bundle", "deb", "image")
+STEPS = ("check", "test", "slow", "bare-machine", "newest-python", "lowest-versions", "wheel", "bundle", "deb", "image")
 MAKE_FILE = '-c \'from pathlib import Path; Path("dist").mkdir(); Path("dist/pyconsul").write_bytes(b"x")\''
 
 

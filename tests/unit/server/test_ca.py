@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
+import threading
 from typing import Any
 from unittest.mock import Mock
 
@@ -15,7 +17,7 @@ from msgspec.structs import replace
 from pyconsul.errors import CallerError
 from pyconsul.model.ca import CaState
 from pyconsul.server.ca import DUE_SECONDS, CertificateAuthority
-from pyconsul.server.certificates import new_csr
+from pyconsul.server.certificates import new_csr, new_key
 from pyconsul.state.archive.ca_records import ca_to_records
 from pyconsul.state.archive.kinds import CA_PROVIDER_STATE
 from pyconsul.state.fsm.commands import AuthoritySet
@@ -206,6 +208,27 @@ async def test_a_configuration_that_consul_stored_signs_and_can_be_replaced(sett
     assert (await authority.certify("web", new_csr()[1])).root_id == first.roots[0].id
     await authority.configure("consul", {})
     assert current(consensus).roots == first.roots
+
+
+@pytest.mark.slow
+def test_other_threads_run_while_an_rsa_key_is_made() -> None:
+    """cryptography holds the GIL before 47."""
+    new_key("rsa", 2048)  # imports release it, too
+    has_run, has_given_up = threading.Event(), threading.Event()
+
+    def make_keys() -> None:
+        if not any(new_key("rsa", 2048) and has_run.is_set() for _ in range(50)):
+            has_given_up.set()
+
+    thread, interval = threading.Thread(target=make_keys), sys.getswitchinterval()
+    sys.setswitchinterval(1000)  # Python takes the GIL from no thread
+    try:
+        thread.start()
+        has_run.set()
+        thread.join()
+    finally:
+        sys.setswitchinterval(interval)
+    assert not has_given_up.is_set()
 
 
 async def test_an_rsa_key_is_validated_only_once(setting: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
