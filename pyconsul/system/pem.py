@@ -201,13 +201,13 @@ def _load_error_text(error: ssl.SSLError, cert_file: str, key_file: str) -> str:
 
 def use_pem(context: ssl.SSLContext, pem: str) -> None:
     """New connections present this certificate; ``pem`` includes its key. Raises ssl.SSLError."""
-    with _as_file(pem) as path:
+    with as_file(pem) as path:
         context.load_cert_chain(path, password=lambda: "")  # otherwise OpenSSL prompts on the terminal
 
 
 @contextmanager
-def _as_file(text: str) -> Iterator[str]:
-    """OpenSSL loads certificates from files only. On Linux this one stays in memory."""
+def as_file(text: str) -> Iterator[str]:
+    """A path for a secret that a library reads from files only. On Linux the file stays in memory."""
     if sys.platform == "linux":
         from pyconsul.system.descriptors import memory_file
 
