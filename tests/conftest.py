@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Generator
+from collections import Counter
+from collections.abc import Callable, Generator
 from itertools import chain
+from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
+from pyconsul.system import limits
 from pyconsul.testing.processes import blocked_ms
 from tests.support.seed_of_commit import seed
 
@@ -27,6 +30,14 @@ settings.register_profile(
     "pyconsul", settings.get_profile("default"), deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("pyconsul")
+
+
+@pytest.fixture
+def reached_limits(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> Callable[[], list[Any]]:
+    """The fields of this test's warnings about limits."""
+    monkeypatch.setattr(limits, "_times", Counter())
+    monkeypatch.setattr(limits, "_muted_until", {})
+    return lambda: [record.pairs for record in caplog.records if record.msg == limits.MESSAGE]
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -26,6 +26,7 @@ from pyconsul.config.sources import HCL_FLAG
 from pyconsul.errors import ConfigError
 from pyconsul.net.loop import run_own_loop
 from pyconsul.storage.text_file import TextFile
+from pyconsul.system.work_thread import use_shared_threads
 
 log = logging.getLogger("agent")
 log.addHandler(logging.NullHandler())  # otherwise Python prints warnings on stderr
@@ -157,6 +158,7 @@ class Server:
         started: futures.Future[None] = futures.Future()
 
         async def serve() -> None:
+            use_shared_threads()
             await self.start()
             assert self._agent is not None
             self._stop_thread = partial(asyncio.get_running_loop().call_soon_threadsafe, self._agent.ended.set)

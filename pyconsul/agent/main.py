@@ -45,6 +45,7 @@ from pyconsul.system.descriptors import raise_limit
 from pyconsul.system.failures import report
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
+from pyconsul.system.work_thread import use_shared_threads
 
 if TYPE_CHECKING:
     from pyconsul.agent.client_agent import ClientAgent
@@ -182,6 +183,7 @@ class _Process:
         self._warn(self._config)
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
+        use_shared_threads()
         for number in SIGNAL_NAMES:
             loop.add_signal_handler(number, self._signals.put_nowait, number)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)

@@ -15,6 +15,7 @@ import msgspec
 from pyconsul.config.sections import TelemetryConfig
 from pyconsul.errors import PeerError
 from pyconsul.gossip.pool.resolve import split_host_port
+from pyconsul.net.resolver import try_addresses
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.formats import as_dogstatsd, as_statsd
 from pyconsul.telemetry.metrics import Interval
@@ -62,7 +63,7 @@ def sinks_of(config: TelemetryConfig) -> list[Sink]:
 
 
 async def _send_stream(host: str, port: int, lines: Iterable[bytes]) -> None:
-    _, writer = await asyncio.open_connection(host, port)
+    _, writer = await try_addresses(host, lambda address: asyncio.open_connection(address, port))
     try:
         writer.writelines(lines)
         await writer.drain()
@@ -72,7 +73,9 @@ async def _send_stream(host: str, port: int, lines: Iterable[bytes]) -> None:
 
 async def _send_datagrams(host: str, port: int, lines: Iterable[bytes]) -> None:
     loop = asyncio.get_running_loop()
-    transport, _ = await loop.create_datagram_endpoint(asyncio.DatagramProtocol, remote_addr=(host, port))
+    transport, _ = await try_addresses(
+        host, lambda address: loop.create_datagram_endpoint(asyncio.DatagramProtocol, remote_addr=(address, port))
+    )
     try:
         for datagram in _datagrams(lines):
             transport.sendto(datagram)

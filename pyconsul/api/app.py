@@ -34,6 +34,7 @@ from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import HTML_HEAD, TEXT_HEAD, Answer, Response, text_response
 from pyconsul.net.http.settings import ServerSettings
 from pyconsul.net.http.style import PLAIN, ResponseStyle, header_lines
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
 
@@ -211,6 +212,7 @@ class App:
         if request.method not in READ_METHODS and not may_write(self._networks, request.peer):
             return text_response(403, RESTRICTED)
         if self._rate is not None and not endpoint.agent_local and not self._rate.take(self.api.clock.monotonic()):
+            limit_reached("limits.rpc_rate", self._rate.per_second, "further requests are refused")
             self._exceeded.total += 1
             return Response(429, b"", endpoint.error_head)
         return None

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager
 
 from pyconsul.errors import CallerError
+from pyconsul.system.limits import limit_reached
 
 WAITING_MAX = 128
 
@@ -21,6 +22,7 @@ class HistoryQueue:
     async def turn(self, client: Hashable) -> AsyncIterator[None]:
         """Waits for the client's earlier requests. Raises CallerError (429) if there are too many."""
         if self._requests[client] >= WAITING_MAX:
+            limit_reached("history_searches", WAITING_MAX, "further searches of the client are refused")
             raise CallerError(f"{WAITING_MAX} searches of the history wait for this client: send fewer at once", 429)
         self._requests[client] += 1
         try:

@@ -79,7 +79,7 @@ class RateLimit:
     """A token bucket that holds ``burst`` tokens and gets ``rate`` new ones per second."""
 
     def __init__(self, rate: float, burst: int, now: float) -> None:
-        self._rate = rate
+        self.per_second = rate
         self.seconds_per_token = 1 / rate if rate else math.inf
         self._burst = burst
         self._tokens = float(burst)
@@ -87,7 +87,7 @@ class RateLimit:
 
     def take(self, now: float) -> bool:
         """Takes a token. Returns False if none is left."""
-        self._tokens = min(self._burst, self._tokens + (now - self._filled) * self._rate)
+        self._tokens = min(self._burst, self._tokens + (now - self._filled) * self.per_second)
         self._filled = now
         if self._tokens < 1:
             return False

@@ -23,11 +23,12 @@ from pyconsul.api.subscription_health import SubscriptionHealth
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL
-from pyconsul.state.feed import Event, Feed, ItemTopic, Topic
+from pyconsul.state.feed import BUFFER_BYTES_MAX, Event, Feed, ItemTopic, Topic
 from pyconsul.state.store import Store
 from pyconsul.state.watch import Handle
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import report
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
 
@@ -385,6 +386,7 @@ class ItemSubscription(Subscription):
 
     def _deliver(self) -> None:
         if self._opening is None and self._position < self._topic.first:
+            limit_reached("subscription_bytes", BUFFER_BYTES_MAX, "a subscriber that is this far behind is reset")
             raise ResetError(TOO_SLOW)
         super()._deliver()
 

@@ -15,6 +15,7 @@ from pyconsul.model.catalog import Health
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Random
 from pyconsul.system.failures import error_for_caller
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.tasks import Tasks
 
 T = TypeVar("T")
@@ -107,6 +108,8 @@ class Lookups:
             self._fetches += 1
             self.pending += 1
             self._tasks.start(self._fetch(wanted, found))
+        else:
+            limit_reached("dns.lookups", FETCHES_MAX, "further targets of the answer get no addresses")
 
     async def _fetch(self, wanted: ParsedName, fetch: Fetch) -> None:
         try:

@@ -9,7 +9,9 @@ from pyconsul.dns import wire
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Record
 from pyconsul.errors import DecodeError
+from pyconsul.net.resolver import try_addresses
 from pyconsul.system.clock import Random
+from pyconsul.system.limits import limit_reached
 
 ANSWERED = (wire.NOERROR, wire.NXDOMAIN)
 IN_FLIGHT_MAX = 1000
@@ -26,6 +28,7 @@ class Recursors:
     async def ask(self, settings: DnsSettings, message: bytes, over_tcp: bool) -> bytes | None:
         """Forwards a message. Returns the answer unchanged except for its ID; None if no recursor answers."""
         if self._in_flight >= IN_FLIGHT_MAX:
+            limit_reached("dns.recursor_queries", IN_FLIGHT_MAX, "further queries for other domains fail")
             return None
         self._in_flight += 1
         try:
@@ -77,7 +80,9 @@ class _Exchange(asyncio.DatagramProtocol):
 
 async def _exchange_udp(host: str, port: int, message: bytes) -> bytes:
     loop = asyncio.get_running_loop()
-    transport, exchange = await loop.create_datagram_endpoint(lambda: _Exchange(message), remote_addr=(host, port))
+    transport, exchange = await try_addresses(
+        host, lambda address: loop.create_datagram_endpoint(lambda: _Exchange(message), remote_addr=(address, port))
+    )
     try:
         transport.sendto(message)
         return await exchange.answer
@@ -86,7 +91,7 @@ async def _exchange_udp(host: str, port: int, message: bytes) -> bytes:
 
 
 async def _exchange_tcp(host: str, port: int, message: bytes) -> bytes:
-    reader, writer = await asyncio.open_connection(host, port)
+    reader, writer = await try_addresses(host, lambda address: asyncio.open_connection(address, port))
     try:
         writer.write(len(message).to_bytes(2, "big") + message)
         return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))

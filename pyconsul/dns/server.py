@@ -15,6 +15,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, address_of, are_descriptors_short
 from pyconsul.net.udp import bind_udp
 from pyconsul.system.clock import Clock, Random
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 
@@ -115,7 +116,10 @@ class ResponseRateLimit:
         """How large the next answer may be."""
         if self._counts and int(self._clock.monotonic()) != self._second:
             self._counts.clear()
-        return wire.PLAIN_MAX if self._counts.get(address, 0) >= LARGE_ANSWERS_MAX else wire.MESSAGE_MAX
+        if self._counts.get(address, 0) < LARGE_ANSWERS_MAX:
+            return wire.MESSAGE_MAX
+        limit_reached("dns.large_answers", LARGE_ANSWERS_MAX, f"answers to {address} are truncated for this second")
+        return wire.PLAIN_MAX
 
     def count(self, address: str) -> None:
         if not self._counts:

@@ -14,6 +14,7 @@ from pyconsul.gossip.context import AT_ONCE, PAUSE, Context
 from pyconsul.gossip.member import Node
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_LEFT, Alive, Dead, NodeState, PushPull, Suspect
 from pyconsul.gossip.swim import LOGGER, Swim
+from pyconsul.system.limits import limit_reached
 
 WAITING_MAX = 128 * 1024
 """The most node records in all pending merges."""
@@ -37,6 +38,7 @@ class Merger:
         merged. Raises DecodeError if the user state is invalid.
         """
         if self._pending and self._pending_nodes + len(remote.nodes) > WAITING_MAX:
+            limit_reached("gossip.states", WAITING_MAX, "further joins and state exchanges fail")
             raise PeerError("too many member states are waiting")
         self._check_versions(remote.nodes)
         if join:

@@ -9,6 +9,7 @@ from pyconsul.gossip.context import Context, OpenStream, Timer
 from pyconsul.gossip.member import NAME_MAX, Node
 from pyconsul.gossip.messages import Ack, Dead, IndirectPing, Nack, Ping, Suspect
 from pyconsul.gossip.swim import LOGGER, Swim
+from pyconsul.system.limits import limit_reached
 
 PENDING_RELAYS_MAX = 1024
 
@@ -199,7 +200,8 @@ class Prober:
     def indirect_ping(self, request: IndirectPing, source: tuple[bytes, int]) -> None:
         swim = self._swim
         config = swim.config
-        full = len(self._relays) >= PENDING_RELAYS_MAX
+        if full := len(self._relays) >= PENDING_RELAYS_MAX:
+            limit_reached("gossip.indirect_probes", PENDING_RELAYS_MAX, "further ones are not relayed")
         if full or len(request.target) not in (4, 16) or len(request.node) > NAME_MAX:
             return
         address, port = source

@@ -30,6 +30,7 @@ from pyconsul.gossip.serf_messages import (
     RelayAddress,
     decode_serf,
 )
+from pyconsul.system.limits import limit_reached
 
 if TYPE_CHECKING:
     from pyconsul.gossip.serf import Serf
@@ -115,6 +116,7 @@ class Queries:
         if len(message) > limit:
             raise CallerError(f"query exceeds limit of {limit} bytes", 500)
         if len(self._open) >= OPEN_MAX:
+            limit_reached("gossip.queries", OPEN_MAX, "further queries are refused")
             raise CallerError("too many queries at once", 500)
         self._open[query.id] = _OpenQuery(query.ltime, query.id, set(), set())
         self._context.after(timeout, lambda: self._close(query.id))

@@ -6,6 +6,8 @@ import math
 from bisect import bisect_left, insort
 from collections.abc import Callable
 
+from pyconsul.system.limits import limit_reached
+
 
 def retransmit_limit(multiplier: int, members: int) -> int:
     """How often one message is sent by one member: enough for an epidemic to reach all."""
@@ -67,6 +69,9 @@ class BroadcastQueue:
         self.size += len(message)
         insort(self._order, _sort_key(item))
         while self.size > self._size_max:
+            limit_reached(
+                "gossip.broadcast_bytes", self._size_max, "the messages that were sent most often are dropped"
+            )
             self._drop_last()
 
     def fetch(self, overhead: int, limit: int) -> list[bytes]:

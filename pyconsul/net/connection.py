@@ -14,6 +14,7 @@ from pyconsul.net.frames import FrameReader
 from pyconsul.net.keepalive import set_user_timeout
 from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff
 from pyconsul.system.failures import INTERNAL
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 UNSENT_BYTES_MAX = 32 * 1024 * 1024
@@ -182,7 +183,10 @@ class FrameConnection(OutboundProtocol):
 
     def send(self, payload: bytes) -> bool:
         """Queues one frame for the end of this loop iteration. False: closed, or the peer does not keep up."""
-        if self._closed or self.unsent_bytes > UNSENT_BYTES_MAX:
+        if self._closed:
+            return False
+        if self.unsent_bytes > UNSENT_BYTES_MAX:
+            limit_reached("rpc.unsent_bytes", UNSENT_BYTES_MAX, f"no more is sent to {self.peer} until it reads")
             return False
         self._outgoing.append(len(payload).to_bytes(4, "big"))
         self._outgoing.append(payload)

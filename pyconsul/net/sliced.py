@@ -10,6 +10,7 @@ import asyncio
 from typing import Any, cast
 
 from pyconsul.net.direct_write import DirectWriter
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 QUEUED_BYTES_MAX = 32 * 1024 * 1024
@@ -60,6 +61,8 @@ class SlicedConnection(asyncio.Protocol, asyncio.Transport):
             time_slices.later(self._deliver)
         self._queued += data
         total.size += len(data)
+        if total.size > total.size_max:
+            limit_reached("queued_input_bytes", total.size_max, "connections no longer take turns")
         if len(self._queued) > READ_AHEAD_BYTES or total.size > total.size_max:
             self._set_paused(True)
 

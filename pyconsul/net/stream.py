@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import logging
 import os
 import socket
 from collections.abc import Awaitable, Callable
@@ -12,8 +13,9 @@ from typing import TypeVar
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError
-from pyconsul.net.admission import accepting, are_descriptors_short
+from pyconsul.net.admission import NO_DESCRIPTORS, RefusalLog, accepting, are_descriptors_short
 from pyconsul.system.failures import reported_as
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.tasks import Tasks
 
 T = TypeVar("T")
@@ -97,6 +99,7 @@ class StreamServer:
         self._handle = handle
         self._server: asyncio.Server | None = None
         self._tasks = Tasks(reported_as("a gossip stream"))
+        self._refusals = RefusalLog(logging.getLogger("agent"), "Gossip connection refused")
 
     async def start(self) -> None:
         self._server = await asyncio.get_running_loop().create_server(accepting(self._accept), sock=self._socket)
@@ -105,10 +108,14 @@ class StreamServer:
         return asyncio.StreamReaderProtocol(asyncio.StreamReader(CHUNK), self._connected)
 
     def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self._tasks) >= CONNECTIONS_MAX or are_descriptors_short(writer.transport, from_agent=True):
+        if len(self._tasks) >= CONNECTIONS_MAX:
+            limit_reached("gossip.streams", CONNECTIONS_MAX, "further connections are closed")
             writer.close()
-            return
-        self._tasks.start(self._run(reader, writer))
+        elif are_descriptors_short(writer.transport, from_agent=True):
+            self._refusals.log(writer.transport, NO_DESCRIPTORS)
+            writer.close()
+        else:
+            self._tasks.start(self._run(reader, writer))
 
     async def _run(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

@@ -33,6 +33,7 @@ from pyconsul.storage.large_files import SyncingWriter, free
 from pyconsul.system.clock import Clock, random_uuid
 from pyconsul.system.tasks import in_steps
 from pyconsul.system.time_slices import TimeSlices
+from pyconsul.system.work_thread import WorkThread
 
 READ_BYTES = 16_384
 """Compressed bytes per read: they may expand a thousandfold."""
@@ -43,6 +44,8 @@ CONVERTED_ROWS = 16
 ROWS_MAX = 256
 """Rows per log entry, so that applying one does not block the event loop."""
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
+
+_threads = WorkThread("snapshot_archives", 4)
 
 
 class SavedSnapshot(NamedTuple):
@@ -86,30 +89,28 @@ class Archives:
             configuration={"Servers": servers},
             configuration_index=configuration_index,
         )
-        loop = asyncio.get_running_loop()
         # The archive begins with the size of the state.
-        file = await loop.run_in_executor(None, _scratch_file)
+        file = await _threads.run(_scratch_file)
         write = SyncingWriter(file).write
         try:
             for piece in write_state(contents, index):
                 meta.size += len(piece)
-                await loop.run_in_executor(None, write, piece)
+                await _threads.run(write, piece)
                 await self._time_slices.next()
         except BaseException:
-            await loop.run_in_executor(None, file.close)
+            await _threads.run(file.close)
             raise
         pieces = self._compressed(file, meta)
         weakref.finalize(pieces, file.close)  # the generator may never be started
         return SavedSnapshot(index, read, pieces)
 
     async def _compressed(self, file: IO[bytes], meta: Meta) -> AsyncGenerator[bytes, None]:
-        loop = asyncio.get_running_loop()
         async with _closing(file):
             writer = ArchiveWriter(int(self._clock.wall()))
             yield writer.begin(meta)
-            await loop.run_in_executor(None, file.seek, 0)
-            while piece := await loop.run_in_executor(None, file.read, PIECE_BYTES):
-                yield await loop.run_in_executor(None, writer.write, piece)
+            await _threads.run(file.seek, 0)
+            while piece := await _threads.run(file.read, PIECE_BYTES):
+                yield await _threads.run(writer.write, piece)
             yield writer.end()
 
     # Restoring
@@ -120,11 +121,10 @@ class Archives:
         Raises DecodeError for a corrupt archive, and other PyconsulErrors. Then nothing has changed, except after
         LeadershipLostError, which leaves the outcome unknown.
         """
-        loop = asyncio.get_running_loop()
-        async with _closing(await loop.run_in_executor(None, _scratch_file)) as file:
+        async with _closing(await _threads.run(_scratch_file)) as file:
             write = SyncingWriter(file).write
             async for data in archive:
-                await loop.run_in_executor(None, write, data)
+                await _threads.run(write, data)
             async for _ in self._rows(file, _Summary()):
                 pass  # a dry run validates the whole archive
             restore, summary = _Restore(self._consensus), _Summary()
@@ -150,10 +150,9 @@ class Archives:
 
     async def _rows(self, file: IO[bytes], summary: _Summary) -> AsyncIterator[Row]:
         """The rows of an archive; ``summary`` is complete at the end. Raises DecodeError."""
-        loop = asyncio.get_running_loop()
         outer, inner = ArchiveReader(), StateReader()
-        await loop.run_in_executor(None, file.seek, 0)
-        while data := await loop.run_in_executor(None, file.read, READ_BYTES):
+        await _threads.run(file.seek, 0)
+        while data := await _threads.run(file.read, READ_BYTES):
             for state in outer.feed(data):
                 for begin in range(0, len(state), STEP_BYTES):
                     for row in inner.feed(state[begin : begin + STEP_BYTES]):
@@ -176,7 +175,7 @@ async def _closing(file: IO[bytes]) -> AsyncIterator[IO[bytes]]:
     try:
         yield file
     finally:
-        await asyncio.get_running_loop().run_in_executor(None, close)
+        await _threads.run(close)
 
 
 @dataclass(slots=True)

@@ -22,6 +22,7 @@ from pyconsul.server.spiffe import SERVICE, Host, SpiffeId
 from pyconsul.state.fsm.commands import AuthoritySet, TombstoneReap
 from pyconsul.system.clock import Clock, GracePeriod, random_uuid
 from pyconsul.system.log import pairs
+from pyconsul.system.work_thread import WorkThread
 
 if TYPE_CHECKING:
     from types import ModuleType
@@ -250,6 +251,10 @@ def retired(root: Root, now: float) -> Root:
     return msgspec.structs.replace(root, private_key="", retired=root.retired or int(now))
 
 
+_x509_threads = WorkThread("certificates", 2)
+"""Two, so that signing goes on while a large key is made."""
+
+
 async def in_x509_thread(work: Callable[[ModuleType], T]) -> T:
     """Runs ``work`` in a thread, with the module ``certificates``, which is slow to import."""
 
@@ -258,4 +263,4 @@ async def in_x509_thread(work: Callable[[ModuleType], T]) -> T:
 
         return work(certificates)
 
-    return await asyncio.get_running_loop().run_in_executor(None, run)
+    return await _x509_threads.run(run)

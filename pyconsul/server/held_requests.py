@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from pyconsul.server.callbacks import call_back
 from pyconsul.system.clock import Clock, Random
+from pyconsul.system.limits import limit_reached
 
 RETRY_SECONDS = 0.1
 """The delay before retrying a leader that was unreachable, or replied that it is not the leader."""
@@ -35,7 +36,9 @@ class HeldRequests:
     def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None]) -> None:
         """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline."""
         now = self._clock.monotonic()
-        if now >= deadline or self._closed or len(self._held) >= HELD_MAX:
+        if is_full := len(self._held) >= HELD_MAX:
+            limit_reached("requests_without_leader", HELD_MAX, "further requests fail at once")
+        if now >= deadline or self._closed or is_full:
             self._loop.call_soon(expired)
             return
         # Without a known leader, only a leader change (or the deadline) helps; a known one is retried.

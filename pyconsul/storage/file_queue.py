@@ -10,7 +10,7 @@ from pyconsul.system.work_thread import WorkThread
 
 Result = TypeVar("Result")
 
-_thread = WorkThread("small files")
+_thread = WorkThread("small_files")
 
 
 async def run_in_file_queue(work: Callable[[], Result]) -> Result:

@@ -1,4 +1,7 @@
-"""Threads for work that would block the event loop. Each kind of work has one, however many servers a process runs."""
+"""Threads for work that would block the event loop.
+
+Each kind of work that can pile up has its own, however many servers a process runs, so that it delays no other kind.
+"""
 
 from __future__ import annotations
 
@@ -6,26 +9,69 @@ import asyncio
 import os
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TypeVar
+from time import monotonic
+from typing import ParamSpec, TypeVar, TypeVarTuple
 
+from pyconsul.system.limits import limit_reached
+
+Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
+Values = TypeVarTuple("Values")
+
+WAIT_SECONDS = 5.0
+"""Work that waits this long for a thread is logged."""
+SHARED_THREADS = 64
+
+
+class ThreadPool(ThreadPoolExecutor):
+    """Logs long waits for a thread: when they end, and when more work arrives while all threads are stuck."""
+
+    def __init__(self, name: str, size: int = 1) -> None:
+        super().__init__(size, name)
+        self._name, self._size = name, size
+        self._running: dict[object, float] = {}
+        """Since when."""
+
+    def submit(
+        self, work: Callable[Arguments, Result], /, *arguments: Arguments.args, **named: Arguments.kwargs
+    ) -> Future[Result]:
+        submitted = monotonic()
+        if len(starts := self._running.copy().values()) >= self._size:
+            self._waited(submitted - max(starts))
+
+        def run() -> Result:
+            job = object()
+            started = self._running[job] = monotonic()
+            self._waited(started - submitted)
+            try:
+                return work(*arguments, **named)
+            finally:
+                del self._running[job]
+
+        return super().submit(run)
+
+    def _waited(self, seconds: float) -> None:
+        if seconds >= WAIT_SECONDS:
+            limit_reached(f"threads.{self._name}", self._size, "work of this kind waits")
+
+
+def use_shared_threads() -> None:
+    """Gives the running event loop its default executor. Python's has only four threads more than there are cores."""
+    asyncio.get_running_loop().set_default_executor(ThreadPool("shared", SHARED_THREADS))
 
 
 class WorkThread:
-    """An executor with a single thread, which starts on first use, also in a forked process."""
+    """The thread for one kind of work, or ``size`` of them. They start on first use, also in a forked process."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, name: str, size: int = 1) -> None:
+        self._name, self._size = name, size
         self._new_executor()
         if hasattr(os, "register_at_fork"):  # not on Windows
             os.register_at_fork(after_in_child=self._new_executor)
 
     def _new_executor(self) -> None:
         """A forked process does not have the threads of its parent, but the executor would wait for them."""
-        self._executor = ThreadPoolExecutor(1, self._name)
+        self._executor = ThreadPool(self._name, self._size)
 
-    def submit(self, work: Callable[[], Result]) -> Future[Result]:
-        return self._executor.submit(work)
-
-    async def run(self, work: Callable[[], Result]) -> Result:
-        return await asyncio.wrap_future(self.submit(work))
+    async def run(self, work: Callable[[*Values], Result], *arguments: *Values) -> Result:
+        return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)

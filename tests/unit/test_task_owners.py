@@ -23,6 +23,7 @@ BARE = {
     "net/http/protocol.py": (1, "closes the connection"),
     "net/outbound/addresses.py": (1, "awaited"),
     "net/raft_transport.py": (1, "counts as a failed dial"),
+    "net/resolver.py": (1, "fails the lookup"),
     "net/rpc_client.py": (1, "counts as a failed dial"),
     "rpc/consul/dispatch.py": (1, "fails the request"),
     "rpc/consul/grpc_stream.py": (1, "fails the request"),

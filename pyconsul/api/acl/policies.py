@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 
 from pyconsul.acl.builtin import BUILT_IN
@@ -35,10 +34,12 @@ from pyconsul.model.acl import POLICY, Policy, Rule
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.acl import POLICIES, AclTables
 from pyconsul.system.clock import random_uuid
+from pyconsul.system.work_thread import WorkThread
 
 _name = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)?")
 LONG_RULES = 16_384
 """Longer rules are parsed in a thread, so that they do not block the event loop."""
+_parsing = WorkThread("policies")
 
 
 def list_all(call: Call) -> AclListQuery:
@@ -125,7 +126,7 @@ async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:
     if len(text) <= LONG_RULES:
         rules, warnings = _read(text)
     else:
-        rules, warnings = await asyncio.get_running_loop().run_in_executor(None, _read, text)
+        rules, warnings = await _parsing.run(_read, text)
     return Policy(id_, name, given.get("description", ""), text, rules, given.get("datacenters", [])), warnings
 
 

@@ -16,9 +16,12 @@ from pyconsul.api.state_query import read_head
 from pyconsul.codec.duration import SECOND
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.system.work_thread import WorkThread
 
 if TYPE_CHECKING:
     from pyconsul.docker.scan import Scan
+
+_scanning = WorkThread("docker_networks")
 
 
 def _may_read_prefix(call: Call) -> None:
@@ -38,11 +41,11 @@ async def damages(call: Call) -> Response:
     options = call.options
     root = _prefix(call) + NETWORK_KEYS
     before, meta = await _read_networks(call.api, options.mode, root)
-    found = await asyncio.to_thread(find_damages, before, before)
+    found = await _scanning.run(find_damages, before, before)
     if found:
         await asyncio.sleep(options.wait_ns / SECOND or SCAN_INTERVAL_S)
         now, meta = await _read_networks(call.api, options.mode, root)
-        found = await asyncio.to_thread(find_damages, before, now)
+        found = await _scanning.run(find_damages, before, now)
     return json_response(found, head=read_head(call.api.consensus.store.kv.index_of_prefix(root.encode()), meta))
 
 
@@ -50,7 +53,7 @@ async def _read_networks(api: Api, mode: ReadMode, root: str) -> tuple[Scan, Rea
     from pyconsul.docker.scan import Scan
 
     meta = await api.consensus.read(mode)
-    return await asyncio.to_thread(Scan, root, api.consensus.store.kv.under(root.encode())), meta
+    return await _scanning.run(Scan, root, api.consensus.store.kv.under(root.encode())), meta
 
 
 ROUTES = (

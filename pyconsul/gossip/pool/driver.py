@@ -39,6 +39,7 @@ from pyconsul.net.udp import UdpEndpoint
 from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import report, reported_as
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.tasks import Tasks
 
 DATAGRAMS_MAX = 1024 * 1024
@@ -139,6 +140,7 @@ class CoreDriver:
 
     def receive(self, data: bytes, source: tuple[bytes, int]) -> None:
         if not self._datagrams.add((data, source), len(data)):
+            limit_reached("gossip.datagram_bytes", DATAGRAMS_MAX, "further datagrams are dropped")
             self.core.counters.dropped_packets += 1
 
     def _handle(self, datagram: tuple[bytes, tuple[bytes, int]]) -> None:

@@ -19,6 +19,7 @@ from pyconsul.gossip.stream_codec import StreamError, StreamMessage
 from pyconsul.net.admission import peer_of
 from pyconsul.net.stream import exchange
 from pyconsul.system.clock import Clock
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 HOLD_SHARE = 0.7
@@ -113,7 +114,10 @@ class Exchanges:
         It joins and rejoins at the same time. Returns its latest state, by which it is then judged. Raises DecodeError.
         """
         peer = self._core.doubtful_joiner(join)
-        if peer is None or self._held >= HELD_MAX:
+        if peer is None:
+            return join
+        if self._held >= HELD_MAX:
+            limit_reached("gossip.held_joins", HELD_MAX, "further joins are answered at once")
             return join
         name = join.nodes[0].name
         self._log.write(

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import ipaddress
-import socket
 
 import msgspec
 
 from pyconsul.errors import PeerError
+from pyconsul.net.resolver import look_up
 
 
 class ResolvedAddress(msgspec.Struct, frozen=True):
@@ -46,8 +45,8 @@ async def resolve(text: str, default_port: int) -> list[ResolvedAddress]:
     except ValueError:
         pass  # a host name
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+        found = await look_up(host, port)
+    except (OSError, ValueError):
         raise PeerError(f"lookup {host}: no such host") from None
-    hosts = dict.fromkeys(str(entry[4][0]).partition("%")[0] for entry in found)
+    hosts = dict.fromkeys(str(address[0]).partition("%")[0] for _, address in found)
     return [ResolvedAddress(name, ipaddress.ip_address(name).packed, port) for name in hosts]

@@ -9,6 +9,7 @@ from pyconsul.errors import StorageError
 from pyconsul.gossip.context import Record
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.system.failures import report
+from pyconsul.system.limits import limit_reached
 
 RECORDS_MAX = 10_000  # a disk that hangs must not fill the memory; the oldest lines matter least
 
@@ -34,6 +35,7 @@ class RecordWriter:
             self._records.clear()  # the rewrite supersedes them
         self._records.append(record)
         if len(self._records) > RECORDS_MAX:
+            limit_reached("gossip.snapshot_records", RECORDS_MAX, "the oldest are not written")
             self._records.pop(0)
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._write_later())

@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Self, TypeVar
 
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.stream_codec import StreamDecoder, StreamError, StreamMessage, encode_stream
+from pyconsul.system.limits import limit_reached
+from pyconsul.system.work_thread import ThreadPool
 
 T = TypeVar("T")
 
@@ -34,7 +35,7 @@ class GossipStreams:
         self.security = security
         self.compression = compression
         self.buffered = 0
-        self.thread = ThreadPoolExecutor(1, "gossip-streams")
+        self.thread = ThreadPool("gossip_streams")
 
     def open(self, initiator: bool) -> GossipStream:
         """Starts a stream. ``initiator``: this side opened the connection."""
@@ -68,6 +69,7 @@ class GossipStream:
         self._buffered += size
         self._streams.buffered += size
         if self._buffered > max(BUFFERED_GUARANTEED, BUFFERED_MAX - self._streams.buffered):
+            limit_reached("gossip.stream_bytes", BUFFERED_MAX, "large streams are closed")
             raise StreamError("the streams of this pool use too much memory", silent=True)
 
     async def read(self, reader: asyncio.StreamReader) -> StreamMessage:

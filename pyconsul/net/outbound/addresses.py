@@ -6,13 +6,13 @@ import asyncio
 import os
 import socket
 from contextlib import suppress
-from ipaddress import ip_address
 from itertools import zip_longest
 from typing import Any
 
 from pyconsul.codec.url import ascii_host
 from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.stream import Stream
+from pyconsul.net.resolver import Target, look_up
 from pyconsul.system.oserrors import errno_text
 
 NEXT_ADDRESS_SECONDS = 0.3
@@ -26,8 +26,6 @@ KNOWN_PORTS = {
     "udp": {"domain": 53},
 }  # fmt: skip
 """The names that Consul knows even without ``/etc/services``."""
-
-Target = tuple[socket.AddressFamily, tuple[Any, ...]]
 
 
 def split_address(address: str, network: str = "tcp") -> tuple[str, int]:
@@ -57,17 +55,12 @@ def split_address(address: str, network: str = "tcp") -> tuple[str, int]:
 async def resolve(address: str, network: str = "tcp") -> list[Target]:
     """The socket addresses, in the resolver's order but with alternating families. Raises OSError."""
     host, port = split_address(address, network)
-    with suppress(ValueError):
-        if ip_address(host).version == 4:
-            return [(socket.AF_INET, (host, port))]
     try:
-        name = ascii_host(host).encode("idna")
-        found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
+        targets = await look_up(ascii_host(host), port)
     except (OSError, ValueError, DecodeError) as error:  # ValueError: an empty label, for one
         is_unknown = not isinstance(error, OSError) or error.errno == socket.EAI_NONAME
         why = "no such host" if is_unknown else str(error.args[-1]).lower()
         raise OSError(f"dial {network}: lookup {host}: {why}") from error
-    targets: list[Target] = [(family, target) for family, _, _, _, target in found]
     if host == "::":  # a service that reports this address may listen on IPv4 only
         targets.append((socket.AF_INET, ("127.0.0.1", port)))
     first = [each for each in targets if each[0] == targets[0][0]]
@@ -115,7 +108,7 @@ async def _attempt(family: socket.AddressFamily, target: tuple[Any, ...]) -> soc
 
 
 async def _connect(connection: socket.socket, target: tuple[Any, ...]) -> None:
-    """uvloop's ``sock_connect`` resolves the address again, behind all slow lookups, and loses its IPv6 zone."""
+    """uvloop's ``sock_connect`` resolves the address again, and loses its IPv6 zone."""
     with suppress(BlockingIOError):
         connection.connect(target)
     loop, is_over = asyncio.get_running_loop(), asyncio.Event()

@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack
 
 from pyconsul.errors import CallerError
 from pyconsul.net.buffer_budget import BYTES_MAX
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
 QUEUED_FROM_BYTES = 256 * 1024
@@ -67,3 +68,4 @@ class LargeReplies:
             if self._unread_bytes() <= max(0, self._bytes_max - RESERVE_BYTES - size):
                 return
             await asyncio.sleep(POLL_SECONDS)
+        limit_reached("rpc.large_replies", self._bytes_max, "agents that do not read theirs may be disconnected")

@@ -21,6 +21,7 @@ from pyconsul.rpc.forwarding.http_messages import (
 )
 from pyconsul.server.rpc_methods import failure_of
 from pyconsul.system.failures import error_for_caller
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import TimeSlices
 
@@ -139,6 +140,7 @@ class HttpService:
     def on_call(self, connection: FrameConnection, call: HttpCall, reply: Reply) -> None:
         running = self._in_flight.setdefault(connection, {})
         if len(running) >= CALLS_MAX:
+            limit_reached("rpc.requests", CALLS_MAX, f"further requests of {connection.peer} are refused")
             reply(failure_of(OverloadedError("too many requests of this client agent in progress")), b"")
             return
         if connection.time_slices is None:

@@ -14,7 +14,7 @@ from pyconsul.net.connection import UNSENT_BYTES_MAX, OutboundProtocol, configur
 from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.rpc.wire.grpc_client import GrpcClient
-from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession
+from pyconsul.rpc.wire.yamux import STREAM_IDS, STREAMS_MAX, ClientSession
 from pyconsul.system.failures import INTERNAL, call_each
 
 MULTIPLEXED = b"\x04"
@@ -102,7 +102,7 @@ class _PartialReply:
 
 
 class ConsulRpcClient:
-    """This agent's calls to one server. Dials when there is no connection, or when that has no stream IDs left.
+    """This agent's calls to one server. Dials when there is no connection, or when that has no room for a stream.
 
     ``server_name``: the name that its certificate must have, if hostnames are verified. ``on_silence``: called
     again and again while the server does not even answer pings.
@@ -129,16 +129,20 @@ class ConsulRpcClient:
         """Returns the number of the call, for ``forget``."""
         self._number += 1
         data = pack({"ServiceMethod": method, "Seq": self._number}) + pack(argument)
-        if self._connection is not None and self._connection.calls_left <= 0:
-            self._exhausted.append(self._connection)
-            self._connection = None
-        if self._connection is not None and not self._connection.closed:
-            self._connection.call(self._number, data, done)
-            return self._number
-        self._queued[self._number] = data, done
+        self._send(self._number, data, done)
+        return self._number
+
+    def _send(self, number: int, data: bytes, done: Done) -> None:
+        connection = self._connection
+        if connection is not None and (connection.calls_left <= 0 or len(connection.waiting) >= STREAMS_MAX):
+            self._exhausted.append(connection)
+            connection = self._connection = None
+        if connection is not None and not connection.closed:
+            connection.call(number, data, done)
+            return
+        self._queued[number] = data, done
         if self._dialling is None:
             self._dialling = asyncio.get_running_loop().create_task(self._dial())
-        return self._number
 
     def forget(self, number: int) -> None:
         """Cancels a call: its stream is closed, and ``done`` is not called."""
@@ -164,7 +168,7 @@ class ConsulRpcClient:
         self._connection = connection
         queued, self._queued = self._queued, {}
         for number, (data, done) in queued.items():
-            connection.call(number, data, done)
+            self._send(number, data, done)
         self._close_if_finished()
 
     def finish(self) -> None:

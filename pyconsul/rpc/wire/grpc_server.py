@@ -24,9 +24,10 @@ from pyconsul.rpc.wire.http2 import (
     frame_head,
 )
 from pyconsul.rpc.wire.shared_bytes import SharedBytes
+from pyconsul.system.limits import limit_reached
 
 STREAMS_MAX = 4096
-"""A client agent opens one stream per service."""
+"""Of one connection. grpc-go would wait for ever at this limit, but opens another connection after a GOAWAY."""
 REQUEST_BYTES_MAX = 65_536
 WAITING_BYTES_MAX = 4 * 1024 * 1024
 """For all requests of a connection that have not started."""
@@ -109,9 +110,9 @@ class GrpcSession:
     """``wake`` is called when ``to_send`` has something new, or ``unsent_bytes`` has changed; it must not call back."""
 
     __slots__ = (
-        "_complete", "_frames", "_holds_ack", "_incomplete", "_initial_window", "_last_number", "_out", "_out_bytes",
-        "_reader", "_received", "_resets", "_sampled", "_sending", "_shared", "_streams", "_waiting_bytes", "_wake",
-        "_window", "moves", "unsent_bytes",
+        "_complete", "_final_number", "_frames", "_holds_ack", "_incomplete", "_initial_window", "_last_number",
+        "_out", "_out_bytes", "_reader", "_received", "_resets", "_sampled", "_sending", "_shared", "_streams",
+        "_waiting_bytes", "_wake", "_window", "moves", "unsent_bytes",
     )  # fmt: skip
 
     def __init__(self, shared: SharedBytes, wake: Callable[[], None]) -> None:
@@ -129,6 +130,8 @@ class GrpcSession:
         """The streams with a queue, in the order of their turns. Those found without a window are left out."""
         self._window = self._initial_window = http2.DEFAULT_WINDOW
         self._frames = self._last_number = self._waiting_bytes = self._resets = 0
+        self._final_number = UINT31_MAX
+        """No later stream is served."""
         self._received = 0
         """DATA not yet returned to the connection's receive window."""
         self._sampled = 0
@@ -213,8 +216,13 @@ class GrpcSession:
         stream = self._streams[number] = ServerStream(self, number, self._initial_window)
         if waiting.headers.get(b":method") != b"POST" or b":path" not in waiting.headers:
             self._refuse(stream, http2.PROTOCOL_ERROR)
+        elif number > self._final_number:
+            self._refuse(stream, http2.REFUSED_STREAM)
         else:
             self._admit(stream, flags)
+        if len(self._streams) >= STREAMS_MAX and number < self._final_number:
+            limit_reached("grpc.streams", STREAMS_MAX, "the client is told to open another connection")
+            self._put_go_away(http2.NO_ERROR)
 
     def _on_data(self, flags: int, number: int, payload: bytes) -> None:
         stream, data = self._stream(number), http2.unpadded(flags, payload)
@@ -237,7 +245,8 @@ class GrpcSession:
             self._admit(stream, flags)
 
     def _admit(self, stream: ServerStream, flags: int) -> None:
-        if len(self._streams) > STREAMS_MAX or self._waiting_bytes > WAITING_BYTES_MAX:
+        if self._waiting_bytes > WAITING_BYTES_MAX:
+            limit_reached("grpc.request_bytes", WAITING_BYTES_MAX, "further streams are refused")
             self._refuse(stream, http2.REFUSED_STREAM)
         elif flags & END_STREAM:
             self._complete[stream.number] = self._incomplete.pop(stream.number)
@@ -386,8 +395,13 @@ class GrpcSession:
 
     def go_away(self, code: int) -> bytes:
         """The last bytes for the socket."""
-        self._put(http2.GOAWAY, 0, 0, self._last_number.to_bytes(4, "big") + code.to_bytes(4, "big"))
+        self._put_go_away(code)
         return b"".join(self._out)
+
+    def _put_go_away(self, code: int) -> None:
+        """The open streams go on."""
+        self._final_number = min(self._final_number, self._last_number)
+        self._put(http2.GOAWAY, 0, 0, self._final_number.to_bytes(4, "big") + code.to_bytes(4, "big"))
 
     def close(self) -> None:
         """Closes all streams, and calls their ``on_close``."""

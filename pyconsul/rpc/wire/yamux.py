@@ -10,6 +10,7 @@ import struct
 from collections import deque
 
 from pyconsul.errors import DecodeError
+from pyconsul.system.limits import limit_reached
 
 DATA, WINDOW, PING, GO_AWAY = range(4)
 SYN, ACK, FIN, RST = 1, 2, 4, 8
@@ -133,6 +134,7 @@ class Session:
         if not number % 2 or number in self._streams:
             raise DecodeError(f"yamux: stream {number} can't begin")
         if len(self._streams) >= STREAMS_MAX:
+            limit_reached("rpc.streams", STREAMS_MAX, "further calls on the connection are refused")
             self._out.append(header(WINDOW, RST, number, 0))
             return
         self._streams[number] = Stream()

@@ -49,6 +49,7 @@ from pyconsul.server.replication.ticks import Ticks
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, R, encode
 from pyconsul.system.clock import Clock
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 
@@ -263,6 +264,8 @@ class RaftLoop:
             self._loop.call_soon(done, NotLeaderError() if self.core.transferring else OverloadedError(FULL_DISK))
             return
         if len(self._proposals) + len(self._pending) >= self.proposals_max:
+            if self.proposals_max:  # else this server steps down
+                limit_reached("pending_writes", self.proposals_max, "further writes are refused")
             self._loop.call_soon(done, OverloadedError(f"more than {self.proposals_max} writes are waiting"))
             return
         if type(command) in cascading_deletes.CASCADING:
@@ -410,6 +413,8 @@ class RaftLoop:
         except (NotLeaderError, OverloadedError) as error:
             # During a leadership transfer a write waits for the next leader, as during an election.
             refusal = NotLeaderError() if core.transferring else error
+            if isinstance(refusal, OverloadedError):
+                limit_reached("uncommitted_bytes", core.config.max_uncommitted_bytes, "further writes are refused")
             for proposal in proposals:
                 call_back(proposal.done, refusal)
             return

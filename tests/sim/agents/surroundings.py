@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import random
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 from unittest import mock
 
@@ -20,7 +19,6 @@ from pyconsul.server.replication import startup
 from pyconsul.state import history
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import text_file
-from pyconsul.system.work_thread import WorkThread
 from tests.sim.runtime import current_process, generators_of_processes
 from tests.sim.servers.fakes import SimDiskWriter, SimStorage, bind_both, current_node
 from tests.sim.servers.log import Failures
@@ -63,10 +61,6 @@ def _bind(host: str, port: int) -> SimSocket:
     return SimSocket((host, port))
 
 
-async def _in_thread(thread: WorkThread, work: Callable[[], Any]) -> Any:
-    return await asyncio.get_running_loop().run_in_executor(None, work)
-
-
 @contextlib.contextmanager
 def surroundings(cluster: Cluster) -> Iterator[None]:
     """Also lets the history see what the servers apply, and what they have after a recovery."""
@@ -95,7 +89,6 @@ def surroundings(cluster: Cluster) -> Iterator[None]:
             (startup, "RaftStorage", SimStorage),
             (consensus_server, "DiskWriter", SimDiskWriter),
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
-            (WorkThread, "run", _in_thread),
             (listener, "bind_tcp", _bind),
             (connection, "in_flight", lambda sock: sock.stream.in_flight()),
             (http_server, "_listen", _bind),

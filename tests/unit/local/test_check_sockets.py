@@ -67,17 +67,16 @@ async def test_a_port_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_silent_address_does_not_hide_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
-    loop = asyncio.get_running_loop()
     connect = addresses._connect
 
     async def look_up(*_: object, **__: object) -> list[tuple[object, ...]]:
-        return [(socket.AF_INET, 0, 0, "", (host, port)) for host in ("127.0.0.2", "127.0.0.3", "127.0.0.1")]
+        return [(socket.AF_INET, (host, port)) for host in ("127.0.0.2", "127.0.0.3", "127.0.0.1")]
 
     async def silent_first(connection: socket.socket, target: tuple[str, int]) -> None:
         await (asyncio.Event().wait() if target[0] == "127.0.0.2" else connect(connection, target))
 
     async with listening(lambda reader, _: reader.read()) as port:
-        monkeypatch.setattr(loop, "getaddrinfo", look_up)
+        monkeypatch.setattr(addresses, "look_up", look_up)
         monkeypatch.setattr(addresses, "_connect", silent_first)
         monkeypatch.setattr(addresses, "NEXT_ADDRESS_SECONDS", 0.01)
         assert (await run_tcp(CheckDefinition(tcp=f"web:{port}"), 60))[0] == PASSING

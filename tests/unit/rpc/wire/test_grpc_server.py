@@ -322,14 +322,12 @@ def test_a_connection_begins_with_the_preface_and_settings(data: bytes) -> None:
     [
         (frame(http2.HEADERS, http2.END_HEADERS, 1, header_block(REQUEST[1:])), 1, http2.PROTOCOL_ERROR),
         (HEAD + frame(http2.DATA, 0, 1, bytes(16_384)) * 5, 1, http2.ENHANCE_YOUR_CALM),
-        (request(1) + request(3) + request(5), 5, http2.REFUSED_STREAM),
         (request(1, bytes(16_384)) + HEAD.replace(b"\0\0\0\1", b"\0\0\0\3", 1) + frame(0, 0, 3, bytes(16_384)) * 4,
          3, http2.REFUSED_STREAM),
     ],
-    ids=["no method", "too large", "too many streams", "too many bytes"],
+    ids=["no method", "too large", "too many bytes"],
 )  # fmt: skip
 def test_a_request_is_refused_alone(data: bytes, number: int, code: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(grpc_server, "STREAMS_MAX", 2)
     monkeypatch.setattr(grpc_server, "WAITING_BYTES_MAX", 80_000)
     session = opened(data)
     assert session.to_send().endswith(reset(number, code))
@@ -338,6 +336,23 @@ def test_a_request_is_refused_alone(data: bytes, number: int, code: int, monkeyp
     assert session.waiting_bytes == 0
     receive(session, request(7))
     assert session.has_request
+
+
+def test_a_full_connection_sends_the_client_to_another_and_serves_its_streams(monkeypatch, reached_limits) -> None:
+    monkeypatch.setattr(grpc_server, "STREAMS_MAX", 2)
+    session = opened(request(1) + request(3) + request(5))
+    last_stream = (3).to_bytes(4, "big")
+    assert session.to_send().endswith(
+        frame(http2.GOAWAY, 0, 0, last_stream + bytes(4)) + reset(5, http2.REFUSED_STREAM)
+    )
+    assert [each["limit"] for each in reached_limits()] == ["grpc.streams"]
+    first, second = session.start(REPLY), session.start(REPLY)
+    first.stream.end(0, "")
+    second.stream.write(b"event")
+    assert session.to_send().endswith(frame(http2.DATA, 0, 3, b"event"))
+    receive(session, request(7))  # the client has taken it for unprocessed, although there is room again
+    assert not session.has_request
+    assert session.go_away(1).endswith(last_stream + (1).to_bytes(4, "big"))
 
 
 def test_only_resets_without_served_requests_add_up(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,6 +19,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.rpc.forwarding import server_list
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
+from pyconsul.rpc.wire import yamux
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.grpc_status import ABORTED, GrpcStatusError
 from pyconsul.rpc.wire.router import WanRouter, timeout_for
@@ -81,6 +82,19 @@ async def test_a_connection_without_stream_ids_is_replaced(
             assert (await waiting)["Entries"][0]["Value"] == "1"
             while len(port.listener.accepted) > 1:
                 await asyncio.sleep(0)
+
+
+async def test_a_call_does_not_wait_for_blocking_queries_that_fill_a_connection(
+    wan_router: WanRouter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(caller, "STREAMS_MAX", 3)
+    monkeypatch.setattr(yamux, "STREAMS_MAX", 3)
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        query = {"Key": "a", "MinQueryIndex": (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]}
+        waiting = [group.create_task(wan_router.call("dc1", "KVS.Get", query, 60)) for _ in range(8)]
+        await asyncio.sleep(0)
+        await wan_router.call("dc1", "KVS.Apply", entry("a", "1"))
+    assert [each.result()["Entries"][0]["Value"] for each in waiting] == ["1"] * 8
 
 
 async def test_an_answer_larger_than_a_window(wan_router: WanRouter) -> None:

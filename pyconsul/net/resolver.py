@@ -1,0 +1,129 @@
+"""Looks up host names with the system's resolver, so that a name that gets no answer delays no other.
+
+``getaddrinfo`` blocks and cannot be cancelled, and event loops run only a few at a time: uvloop two. Here each name has
+a thread of its own while it is looked up, and all who ask for it meanwhile share the result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from ipaddress import ip_address
+from typing import Any, TypeVar
+
+from pyconsul.system.limits import limit_reached
+
+T = TypeVar("T")
+
+LOOKUPS_MAX = 1024
+"""Names that are looked up at once. Each takes a thread and a file descriptor."""
+REMEMBERED_MAX = 16_384
+
+Target = tuple[socket.AddressFamily, tuple[Any, ...]]
+"""A socket address with its family."""
+_Outcome = list[Target] | Exception
+
+_lock = threading.Lock()
+_waiting: dict[bytes, set[asyncio.Future[_Outcome]]] = {}
+"""For each name that has a thread, who waits for it. They may be on several event loops."""
+_remembered: dict[bytes, list[Target]] = {}
+"""The names whose last lookup succeeded, the oldest first. They are used only at the limit."""
+
+
+def _forget_threads() -> None:
+    global _lock
+    _lock = threading.Lock()
+    _waiting.clear()
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_forget_threads)
+
+
+async def look_up(host: str, port: int) -> list[Target]:
+    """The socket addresses, in the resolver's order. Raises OSError, or ValueError for what cannot be a name."""
+    name = host.encode("idna")
+    found = _ask_system(name, socket.AI_NUMERICHOST) if _is_address(host) else await _look_up_name(name)
+    return [(family, (address[0], port, *address[2:])) for family, address in found]
+
+
+async def try_addresses(host: str, connect: Callable[[str], Awaitable[T]]) -> T:
+    """Calls ``connect`` with one IP address of the host after the other, until it raises no OSError."""
+    if _is_address(host):
+        return await connect(host)
+    *others, last = (f"{each[0]}%{each[3]}" if any(each[3:]) else each[0] for _, each in await look_up(host, 0))
+    for address in others:
+        with suppress(OSError):
+            return await connect(address)
+    return await connect(last)
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+async def _look_up_name(name: bytes) -> list[Target]:
+    future: asyncio.Future[_Outcome] = asyncio.get_running_loop().create_future()
+    with _lock:
+        if name not in _waiting and not _start_thread(name):
+            limit_reached("name_lookups", LOOKUPS_MAX, "names keep their last addresses, and new ones fail")
+            if name in _remembered:
+                return _remembered[name]
+            raise OSError(errno.EAGAIN, f"{len(_waiting)} other names wait for the DNS server")
+        waiting = _waiting.setdefault(name, set())
+        waiting.add(future)
+    try:
+        outcome = await future
+    finally:
+        with _lock:
+            waiting.discard(future)
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
+
+
+def _start_thread(name: bytes) -> bool:
+    if len(_waiting) >= LOOKUPS_MAX:
+        return False
+    try:
+        threading.Thread(target=_run, args=(name,), name="lookup", daemon=True).start()
+    except RuntimeError:  # the system's limit of threads
+        return False
+    return True
+
+
+def _run(name: bytes) -> None:
+    outcome: _Outcome
+    try:
+        outcome = _ask_system(name)
+    except Exception as error:
+        outcome = error
+    with _lock:
+        _remembered.pop(name, None)
+        if isinstance(outcome, list):
+            _remembered[name] = outcome
+            if len(_remembered) > REMEMBERED_MAX:
+                del _remembered[next(iter(_remembered))]
+        futures = list(_waiting.pop(name))
+    for future in futures:
+        with suppress(RuntimeError):  # its event loop is closed
+            future.get_loop().call_soon_threadsafe(_deliver, future, outcome)
+
+
+def _deliver(future: asyncio.Future[_Outcome], outcome: _Outcome) -> None:
+    if not future.done():
+        future.set_result(outcome)
+
+
+def _ask_system(name: bytes, flags: int = 0) -> list[Target]:
+    found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM, flags=flags)
+    return [(family, address) for family, _, _, _, address in found]

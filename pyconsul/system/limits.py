@@ -1,0 +1,26 @@
+"""Tells the operator that a pool or a queue is full. docs/reference/limits.md lists them by name."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from time import monotonic
+
+from pyconsul.system.log import pairs
+
+MESSAGE = "Limit reached"
+LOG_INTERVAL_SECONDS = 10.0
+
+log = logging.getLogger("agent")
+
+_times: Counter[str] = Counter()
+_muted_until: dict[str, float] = {}
+
+
+def limit_reached(name: str, maximum: float, effect: str) -> None:
+    """Logs at most one warning for each limit and interval, with the total so far."""
+    _times[name] += 1
+    now = monotonic()
+    if now >= _muted_until.get(name, now):
+        _muted_until[name] = now + LOG_INTERVAL_SECONDS
+        log.warning(MESSAGE, extra=pairs(limit=name, max=maximum, effect=effect, times_so_far=_times[name]))
