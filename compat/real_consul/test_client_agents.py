@@ -8,7 +8,9 @@ import os
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,7 @@ import pytest
 
 from compat.real_consul.fleet import KEY, XDS, client_agent, connect, is_reached
 from compat.real_consul.proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
+from pyconsul.rpc.wire.grpc_server import STREAMS_MAX
 from pyconsul.testing.processes import AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
@@ -74,6 +77,20 @@ def test_its_host_notices_nothing(consul: str, server: AgentProcess, agent: Agen
     assert agent.request("GET", "/v1/acl/token/self").status == 200
     agent.token = server.token
     assert set(agent.members()) == set(server.members()) == {"host1", server.name}
+
+
+def test_its_subscriptions_outgrow_one_connection(server: AgentProcess, agent: AgentProcess) -> None:
+    def instances(name: str) -> Any:
+        return agent.request("GET", f"/v1/health/service/{name}?cached", timeout_s=60).json()
+
+    names = [f"name{number}" for number in range(STREAMS_MAX + 100)]
+    with ThreadPoolExecutor(30) as threads:
+        assert not any(threads.map(instances, names))
+    assert "limit=grpc.streams" in server.log()
+    for name in (names[0], names[-1]):
+        entry = {"Node": "external", "Address": "127.0.0.1", "Service": {"Service": name}}
+        assert server.request("PUT", "/v1/catalog/register", json.dumps(entry).encode()).status == 200
+        wait_for(f"the view of {name} has the change", partial(instances, name))
 
 
 @pytest.fixture
