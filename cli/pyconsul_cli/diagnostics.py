@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from pyconsul.model.sync import SYNC_ERROR, SYNC_REFUSED_TAG
 from pyconsul_cli import listeners
 from pyconsul_cli.commands.secure import is_host_name
 
@@ -89,6 +90,7 @@ def find(
     for warning in warnings:
         what, _, remedy = warning.partition(". ")
         yield Finding(f"{what}.", f"{remedy}.")
+    yield from _syncs(agents)
     yield from _http(agents)
     yield from _dns_and_grpc(agents)
     if not agents or not all(agent.is_local for agent in agents):
@@ -131,6 +133,23 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
     if hosts["-client"]:
         text += f"\nand when the servers run with them:\n    pyconsul secure secured{''.join(hosts['-client'])}"
     return text
+
+
+def _syncs(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
+    """Agents that cannot sync. Those that cannot be asked for the cause still have their gossip tag."""
+    stale = "may have outdated services and checks in the catalog"
+    see = 'See "An agent cannot sync" in docs/reference/repair.md.'
+    tagged = []
+    for agent in agents:
+        if cause := (agent.self_info or {}).get("Stats", {}).get("agent", {}).get(SYNC_ERROR):
+            yield Finding(f"{agent.name} cannot sync, and {stale}: {cause}.", see)
+        elif agent.self_info is None and SYNC_REFUSED_TAG in (agent.member.get("Tags") or {}):
+            tagged.append(agent)
+    if tagged:
+        yield Finding(
+            f"{_names(tagged)} cannot sync, and {stale}: the servers refuse changes, as after a token has expired.",
+            f"pyconsul info there has the cause, as {SYNC_ERROR}. {see}",
+        )
 
 
 def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:

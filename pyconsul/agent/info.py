@@ -8,7 +8,9 @@ import sys
 import threading
 
 from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
+from pyconsul.model.sync import SYNC_ERROR
 from pyconsul.version import CONSUL_API_VERSION
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
@@ -16,15 +18,17 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
 Stats = dict[str, dict[str, str]]
 
 
-def agent_stats(state: LocalState, role: Stats, lan: GossipPool, wan: GossipPool | None) -> Stats:
+def agent_stats(local: LocalServices, role: Stats, lan: GossipPool, wan: GossipPool | None) -> Stats:
     """All sections. ``role``: those that differ between servers and clients."""
     stats: Stats = {
-        "agent": local_stats(state),
+        "agent": local_stats(local.state),
         "build": {"prerelease": "", "revision": "", "version": CONSUL_API_VERSION, "version_metadata": ""},
         **role,
         "runtime": runtime_stats(),
         "serf_lan": lan.stats(),
     }
+    if problem := local.sync.problem():
+        stats["agent"][SYNC_ERROR] = problem
     if wan is not None:
         stats["serf_wan"] = wan.stats()
     return stats

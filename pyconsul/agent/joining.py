@@ -33,9 +33,11 @@ def join_error_text(errors: Sequence[str]) -> str:
 def name_conflict_warnings(pool: GossipPool) -> list[str]:
     """A warning if a node name conflict keeps this agent from being a member; empty if there is none."""
     name = pool.config.name
-    _, other = pool.name_conflicts().get(name, ("", ""))
-    taken = f"The agent at {other} has the node name {name}, too. Start one of the two with another -node"
-    return [taken] if other else []
+    return [
+        f"The agent at {other} has the node name {name}, too. Start one of the two with another -node"
+        for each, _, other in pool.name_conflicts()
+        if each == name
+    ]
 
 
 async def join_once(pool: GossipPool, address: str) -> list[str]:

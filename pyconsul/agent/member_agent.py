@@ -43,6 +43,7 @@ from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.model.catalog import Coordinate
+from pyconsul.model.sync import SYNC_REFUSED_TAG
 from pyconsul.server.backend import ConsensusApi, OperatorApi
 from pyconsul.server.ca import CaApi
 from pyconsul.server.membership import NEW_LEADER, server_of
@@ -51,6 +52,7 @@ from pyconsul.system.clock import Clock, Random, SystemClock, system_random
 from pyconsul.system.failures import UNEXPECTED
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import NamedWork, Tasks
+from pyconsul.telemetry.names import SYNC_FAILING
 
 EXIT_DELAY_SECONDS = 0.1
 PART_STOP_SECONDS_MAX = 10.0
@@ -120,6 +122,7 @@ class MemberAgent(AgentOperations):
             state, lambda: self.consensus, lambda: own_node(self.config, node_id), self._clock, self._random, logger,
             None if config.dev else LocalFiles(data_dir), config.enable_script_checks, self._consensus_for_node,
         )  # fmt: skip
+        self.local.sync.metrics = self.metrics
         persists = config.acl.enable_token_persistence and not config.dev
         self.tokens = AgentTokenStore(agent_tokens(config), data_dir if persists else None)
         self.certificates = LeafCertificateCache(lambda: self.ca, self._clock, self._random, logger)
@@ -272,6 +275,13 @@ class MemberAgent(AgentOperations):
             self._clock, self._random, self._lan_event, self._part_logger,
         )  # fmt: skip
         self.local.sync.cluster_size = lambda: len(self.lan.members())
+        self.local.sync.rivals = self.lan.rivals
+        self.local.sync.status.on_refused = partial(self._tell_refusals, tags)
+
+    def _tell_refusals(self, tags: dict[str, str], is_refused: bool) -> None:
+        """An agent that may not write to the catalog can still gossip, so that ``doctor`` learns of it anywhere."""
+        if self.lan.running and not self._left:
+            self.lan.set_tags({**tags, SYNC_REFUSED_TAG: "1"} if is_refused else tags)
 
     async def _start_dns(self, config: RuntimeConfig) -> None:
         self.dns = AgentDns(self._directory(), config, self._clock, self._random, self.metrics, self._logger)
@@ -309,7 +319,10 @@ class MemberAgent(AgentOperations):
         self._left = True
         self._part_logger.info(f"{self._ROLE} starting leave")
         async with self._until_failure():
-            await self._leave_cluster()
+            if self.local.sync.is_left_out:
+                self._logger.warning("Not announcing the leave: the node name belongs to another agent")
+            else:
+                await self._leave_cluster()
         # The response to the leave request goes out first.
         asyncio.get_running_loop().call_later(EXIT_DELAY_SECONDS, self.ended.set)
 
@@ -400,6 +413,7 @@ class MemberAgent(AgentOperations):
 
     def _set_gauges(self) -> None:
         gossip_gauges(self.metrics, self.lan, self.datacenter)
+        self.metrics.set(SYNC_FAILING, self.local.sync.status.is_failing * 1)
 
     def _lan_event(self, event: GossipEvent) -> None:
         count_event(self.metrics, event)

@@ -55,7 +55,7 @@ class AgentOperations(ABC):
 
     def stats(self) -> Stats:
         """The sections of ``info``."""
-        return agent_stats(self.local.state, self._role_stats(), self.lan, self.wan)
+        return agent_stats(self.local, self._role_stats(), self.lan, self.wan)
 
     def leaderless(self) -> Leaderless | None:
         """Rejected: only servers know. A client agent forwards the request to one."""

@@ -149,6 +149,7 @@ class GossipCore:
             self.prober.ping(message, source)
         elif isinstance(message, Ack):
             self.prober.ack(message)
+            self.serf.name_conflicts.ack(message)
         elif isinstance(message, IndirectPing):
             self.prober.indirect_ping(message, source)
         elif isinstance(message, Nack):

@@ -17,7 +17,8 @@ from pyconsul.gossip.coordinates import Coordinates
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, Node, endpoint_text
 from pyconsul.gossip.members import Members
-from pyconsul.gossip.messages import NodeState
+from pyconsul.gossip.messages import Alive, NodeState
+from pyconsul.gossip.name_conflicts import NameConflicts
 from pyconsul.gossip.queries import Queries
 from pyconsul.gossip.queue import BroadcastQueue
 from pyconsul.gossip.recent_intents import RecentIntent, RecentIntents
@@ -69,8 +70,7 @@ class Serf:
         self.leaving = False
         self.recorder = recorder
         self.coordinates = Coordinates(context.random)
-        self.name_conflicts: dict[str, str] = {}
-        """Name conflicts, by member name: the address of another agent that claimed the name."""
+        self.name_conflicts = NameConflicts(self)
         self._recent_intents = RecentIntents()
         self._own_meta = b""
         self.swim: Swim
@@ -236,7 +236,6 @@ class Serf:
 
     def _erase(self, member: Member) -> None:
         del self.members[member.name]
-        self.name_conflicts.pop(member.name, None)
         self._record_gone(member.name)
         self.coordinates.forget(member.name)
         self.context.info(LOGGER, f"serf: EventMemberReap: {member.name}")
@@ -296,8 +295,12 @@ class Serf:
         self.context.info(LOGGER, f"serf: EventMemberUpdate: {node.name}")
         self._emit("member-update", changed)
 
-    def name_conflict(self, node: Node, address: bytes, port: int) -> None:
-        other = self.name_conflicts[node.name] = endpoint_text(address, port)
+    def is_contested(self, name: str) -> bool:
+        return any(each == name for each, _ in self.name_conflicts.rivals(running=True))
+
+    def name_conflict(self, node: Node, claim: Alive) -> None:
+        self.name_conflicts.add(claim)
+        other = endpoint_text(claim.address, claim.port)
         if node.name != self.me:
             self.context.warn(
                 LOGGER,

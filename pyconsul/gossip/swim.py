@@ -75,7 +75,10 @@ class SwimDelegate(Protocol):
 
     def node_updated(self, node: Node) -> None: ...
 
-    def name_conflict(self, node: Node, address: bytes, port: int) -> None: ...
+    def name_conflict(self, node: Node, claim: Alive) -> None: ...
+
+    def is_contested(self, name: str) -> bool:
+        """Whether a running agent claims this member's name from another address."""
 
     def refuse_alive(self, node: NodeState) -> str | None:
         """A reason to ignore this claim that a node is alive."""
@@ -137,6 +140,9 @@ class Swim:
         config = self.config
         self.alive(Alive(self.incarnation, config.name, config.address, config.port, meta, VERSIONS), own=True)
 
+    def own_claim(self) -> Alive:
+        return _alive_claim(self.nodes[self.me])
+
     def leave(self) -> int | None:
         """Broadcasts our own dead message. Returns the broadcast's token; None if no other member is alive."""
         self.leaving = True
@@ -190,7 +196,7 @@ class Swim:
                 return
             takeover = self._may_take_over(node)
             if not takeover:
-                self._report_conflict(node, claim.address, port)
+                self._report_conflict(node, msgspec.structs.replace(claim, port=port))
                 return
         if not is_me and not takeover and claim.incarnation <= node.incarnation:
             return
@@ -242,15 +248,15 @@ class Swim:
         reclaim = self.timings.dead_node_reclaim_time
         return node.state == STATE_DEAD and reclaim > 0 and self.context.now - node.state_change > reclaim
 
-    def _report_conflict(self, node: Node, address: bytes, port: int) -> None:
+    def _report_conflict(self, node: Node, claim: Alive) -> None:
         mine = endpoint_text(node.address, node.port)
-        theirs = endpoint_text(address, port)
+        theirs = endpoint_text(claim.address, claim.port)
         self.context.log(
             LOGGER,
             40,
             f"memberlist: Conflicting address for {node.name}. Mine: {mine} Theirs: {theirs} Old state: {node.state}",
         )
-        self.delegate.name_conflict(node, address, port)
+        self.delegate.name_conflict(node, claim)
 
     def suspect(self, claim: Suspect) -> None:
         node = self.nodes.get(claim.node)
@@ -301,6 +307,10 @@ class Swim:
         node = self.nodes.get(claim.node)
         if node is not None and not node.gone and claim.incarnation < node.incarnation and not self.leaving:
             self._resend_refutation(node, claim, source)
+            return
+        if claim.node == claim.sender and self.delegate.is_contested(claim.node):
+            # It may be the rival that leaves. The member gets the time to refute, or it would lose all it has.
+            self.suspect(Suspect(claim.incarnation, claim.node, self.me))
             return
         self._dead(claim, None)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.local.state import LocalState
+from pyconsul.local.sync_status import Subject
 from pyconsul.model.catalog import CONSUL_SERVICE, SERF_CHECK_ID, Check, Node
 from pyconsul.state.catalog import Catalog, is_same
 from pyconsul.state.fsm.commands import Deregister, Register
@@ -66,8 +67,10 @@ def _same_check(remote: Check, local: Check, output_may_differ: bool) -> bool:
 def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
     """The next command to write; None if nothing is marked. Afterwards, pass it to ``mark_synced``.
 
-    The node comes last. If it is rejected because of a name conflict, its services and checks are still written.
+    The node comes first: if the catalog refuses it, the services and checks there are another agent's.
     """
+    if state.dirty_node:
+        return Register(node)
     if (service_id := _one_of(state.removed_services)) is not None:
         return Deregister(state.node, service_id=service_id)
     if (check_id := _one_of(state.removed_checks)) is not None:
@@ -83,7 +86,7 @@ def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
         check = state.checks[check_id]
         service = None if check.definition.secret else state.services.get(check.record.service_id)
         return Register(node, service, [check.record], skip_node_update=True)
-    return Register(node) if state.dirty_node else None
+    return None
 
 
 def _one_of(marked: set[str]) -> str | None:
@@ -117,12 +120,20 @@ def mark_synced(state: LocalState, command: Register | Deregister, node: Node) -
     state.checks_synced(command.checks)
 
 
+def subject_of(command: Register | Deregister) -> Subject:
+    """What the command changes, and so whose token it needs."""
+    if isinstance(command, Deregister):
+        return ("service", command.service_id) if command.service_id else ("check", command.check_id)
+    if command.service is not None:
+        return "service", command.service.id
+    return ("check", command.checks[0].check_id) if command.checks else ("node", command.node.node)
+
+
 def blocked_message(command: Register | Deregister) -> str:
     """The log message for a command that ACLs deny."""
+    kind, id_ = subject_of(command)
     if isinstance(command, Deregister):
-        what = "Service deregistration" if command.service_id else "Check deregistration"
-    elif command.service is not None:
-        what = f"Registration of service {command.service.id}"
+        what = f"{kind.capitalize()} deregistration"
     else:
-        what = f"Registration of check {command.checks[0].check_id}" if command.checks else "Node info update"
+        what = "Node info update" if kind == "node" else f"Registration of {kind} {id_}"
     return f"{what} blocked by ACLs"

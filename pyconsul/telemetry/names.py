@@ -176,6 +176,17 @@ DNS_REVERSE = _sample("dns.ptr_query", "Time to answer a DNS question for an add
 ACL_RESOLVE = _sample(
     "acl.ResolveToken", "Time to find out what a token may do, in milliseconds; at client agents: to ask a server."
 )
+SYNC_FAILING = _gauge(
+    "agent.sync.failing",
+    "1 while the catalog lacks a change of this agent's node, services or checks: its token is refused, another "
+    "agent has its node name, or it reaches no leader. Otherwise 0.",
+)
+ACL_BLOCKED = {
+    (what, action): _counter(f"acl.blocked.{what}.{action}", f"How often ACLs denied a {what} {action}.")
+    for what in ("node", "service", "check")
+    for action in ("registration", "deregistration")
+    if (what, action) != ("node", "deregistration")
+}
 ACL_CACHE_HIT = _counter("acl.token.cache_hit", "How often a client agent knew what a token may do.")
 ACL_CACHE_MISS = _counter("acl.token.cache_miss", "How often a client agent did not know what a token may do.")
 CLIENT_RPC = _counter(

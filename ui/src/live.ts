@@ -45,6 +45,7 @@ export interface Live<T> {
   lastContact: Signal<number>;
   /** See `Answer`. */
   next: Signal<string>;
+  warnings: Signal<string[]>;
   refresh: () => void;
 }
 
@@ -68,6 +69,7 @@ class Watch<T> implements Live<T> {
   knownLeader = signal(true);
   lastContact = signal(0);
   next = signal("");
+  warnings = signal<string[]>([]);
   users = 0;
   private index = 0;
   private secret = token.peek();
@@ -115,6 +117,7 @@ class Watch<T> implements Live<T> {
       this.error.value = null;
       this.status.value = this.at.value = 0;
       this.next.value = "";
+      this.warnings.value = [];
     });
   }
 
@@ -188,6 +191,7 @@ class Watch<T> implements Live<T> {
       if (changed || !blocking || cursorOf || answer.status !== this.status.peek()) {
         this.data.value = answer.status === 404 ? undefined : merge ? merge(this.data.peek(), answer.data as never) : answer.data;
         this.next.value = answer.next;
+        this.warnings.value = answer.warnings;
       }
       this.error.value = null;
       this.status.value = answer.status;
@@ -256,6 +260,7 @@ const nothing: Live<never> = {
   knownLeader: signal(true),
   lastContact: signal(0),
   next: signal(""),
+  warnings: signal([]),
   refresh: () => undefined,
 };
 

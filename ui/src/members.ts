@@ -75,6 +75,8 @@ export interface Servers {
   servers: RaftServer[];
   loaded: boolean;
   error: Error | null;
+  /** What the servers find wrong with the cluster as a whole, such as two agents of one name. */
+  warnings: string[];
 }
 
 /** Raft's servers; before its first election, and for those who may not ask for them, the ones that gossip knows. */
@@ -87,6 +89,7 @@ export function useServers(): Servers {
     servers: known.length > 0 ? known : (members.data.value ?? []).filter(isServer).map(asServer),
     loaded: members.at.value > 0 && (refused || raft.at.value > 0),
     error: raft.error.value ?? members.error.value,
+    warnings: raft.warnings.value,
   };
 }
 

@@ -289,6 +289,7 @@ COMMANDS = {
         "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
         "leader, it first says why, and what helps. It names the servers whose state differed in the last "
         "verification, and the sick ones: those with a full or stalled disk, and those that are behind the leader. "
+        "It names agents that cannot sync to the catalog, and those that have the same node name. "
         "Notes name those that were not compared or were repaired, and say for how long, and for whom, "
         "former values of keys stay readable. It changes nothing.\n\n"
         "It exits with 0 when nothing is open, with 2 when something is, a server differs or is sick, or there is no "

@@ -18,7 +18,7 @@ from pyconsul.gossip.context import (
 from pyconsul.gossip.coordinate import Coordinate
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.keyring import format_key
-from pyconsul.gossip.member import FAILED, LEFT, Member, endpoint_text
+from pyconsul.gossip.member import ALIVE, FAILED, LEFT, Member, endpoint_text
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.pool.config import GossipConfig, address_filter
 from pyconsul.gossip.pool.driver import NOT_RUNNING, CoreDriver
@@ -36,6 +36,11 @@ from pyconsul.gossip.swim import SwimConfig
 from pyconsul.net.stream import StreamServer
 from pyconsul.net.udp import UdpEndpoint
 from pyconsul.system.clock import Clock, Random
+
+NAME_CONFLICT = (
+    "The agents at {1} and {2} have the same node name, {0}, so the services of one are not in the catalog. "
+    "Start one of them with another -node, and without its file node-id if its machine is a clone"
+)
 
 
 class GossipPool:
@@ -203,20 +208,38 @@ class GossipPool:
     def member(self, name: str) -> Member | None:
         return None if self._driver is None else self._driver.core.serf.members.get(name)
 
-    def name_conflicts(self) -> dict[str, tuple[str, str]]:
-        """The node names that two agents claim, each with the member's address and that of the rejected agent."""
-        serf = None if self._driver is None else self._driver.core.serf
-        if serf is None or not serf.name_conflicts:
-            return {}
-        addresses = {name: endpoint_text(member.address, member.port) for name, member in serf.members.items()}
-        in_use = set(addresses.values())
-        found = {name: (addresses[name], other) for name, other in serf.name_conflicts.items() if other not in in_use}
-        return {name: (self._short(one), self._short(other)) for name, (one, other) in found.items()}
+    def name_conflicts(self, running: bool = False) -> list[tuple[str, str, str]]:
+        """The node names that two agents claim, each with the member's address and that of the rejected agent.
+
+        ``running``: only where the member is alive, and the other agent has replied.
+        """
+        if self._driver is None:
+            return []
+        serf = self._driver.core.serf
+        found = ((serf.members[name], other) for name, other in serf.name_conflicts.rivals(running))
+        return [
+            (member.name, self._endpoint(member), self._short(other))
+            for member, other in found
+            if not running or member.status == ALIVE
+        ]
+
+    def rivals(self) -> list[str]:
+        """host:port of the other agents that claim this member's name."""
+        rivals = () if self._driver is None else self._driver.core.serf.name_conflicts.rivals()
+        return [address for name, address in rivals if name == self.config.name]
 
     def warnings(self) -> list[str]:
         """What is wrong with the pool as a whole: each a sentence, followed by its remedy."""
         mixed = "" if self._driver is None else self._driver.core.mixing.warning
-        return [mixed] if mixed else []
+        conflicts = self.name_conflicts(running=True)
+        spellings: dict[str, Member] = {}  # the catalog ignores the case of names, gossip does not
+        for member in self.members():
+            if member.status == ALIVE and (first := spellings.setdefault(member.name.lower(), member)) is not member:
+                conflicts.append((first.name, self._endpoint(first), self._endpoint(member)))
+        return ([mixed] if mixed else []) + [NAME_CONFLICT.format(*each) for each in conflicts]
+
+    def _endpoint(self, member: Member) -> str:
+        return self._short(endpoint_text(member.address, member.port))
 
     @property
     def join_address(self) -> str:

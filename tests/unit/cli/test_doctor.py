@@ -65,6 +65,16 @@ def test_findings(changed: dict[str, Any], expected: str) -> None:
     assert expected in finding.what and finding.remedy
 
 
+def test_agents_that_cannot_sync() -> None:
+    asked = agent("a")
+    assert asked.self_info is not None
+    asked.self_info["Stats"]["agent"] = {"sync_error": "ACL not found"}
+    tagged = [agent(name, self_info=None, member={"Tags": {"sync_refused": "1"}}) for name in "bc"]
+    own, others = find([asked, *tagged], [], [], NOW)
+    assert own.what.startswith("a cannot sync") and own.what.endswith(": ACL not found.")
+    assert others.what.startswith("b, c cannot sync")
+
+
 def test_programs_of_strangers() -> None:
     open_to_all: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "scripts": True}
     assert ["run programs there" in finding.what for finding in find([agent(**open_to_all)], [], [], NOW)] == [

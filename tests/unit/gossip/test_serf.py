@@ -483,7 +483,7 @@ def test_conflict_queries_are_answered_by_those_who_know(bench: Bench) -> None:
 def test_a_name_conflict_is_only_logged_and_remembered(bench: Bench) -> None:
     bench.hear(Alive(9, "me", address_of(66), 8301, b"\xff\x80", VERSIONS))
     assert not bench.core.serf.queries._open
-    assert bench.core.serf.name_conflicts == {"me": f"{address_text(address_of(66))}:8301"}
+    assert list(bench.core.serf.name_conflicts.rivals()) == [("me", f"{address_text(address_of(66))}:8301")]
 
 
 # --- keys -------------------------------------------------------------------------------------------------------------

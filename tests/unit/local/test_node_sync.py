@@ -110,18 +110,14 @@ async def test_a_node_that_is_missing_is_left_to_the_leader() -> None:
     assert next_command(here, NODE) is None
 
 
-def test_services_do_not_wait_for_a_node_that_cannot_be_written() -> None:
+def test_the_node_is_written_before_its_services() -> None:
     here = state()
     here.add_service(Service("here", "web", "web"), [], 0.0)
     here.dirty_node = True
-    first = next_command(here, NODE)
-    assert isinstance(first, Register) and first.service is not None and first.skip_node_update
-    mark_synced(here, first, NODE)
-    assert here.dirty_node
+    assert next_command(here, NODE) == Register(NODE)
+    mark_synced(here, Register(NODE), NODE)
     last = next_command(here, NODE)
-    assert last == Register(NODE)
-    mark_synced(here, last, NODE)
-    assert not here.has_changes
+    assert isinstance(last, Register) and last.service is not None and last.skip_node_update
 
 
 def test_a_change_of_the_node_during_the_write_is_written_afterwards() -> None:

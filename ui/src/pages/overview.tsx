@@ -17,7 +17,7 @@ import { useSessionList } from "../sessions";
 import { type Shared, useSharedNetworks } from "../shared-networks";
 import { checklist, expectedEngines } from "../settings";
 import { compareText } from "../table";
-import { Badge, Button, type Level, Link, PageHead, Status, StatusOf, Waiting } from "../ui";
+import { Badge, Button, type Level, Link, Notice, PageHead, Status, StatusOf, Waiting } from "../ui";
 import { exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
 import { Causes } from "./overview-causes";
@@ -184,6 +184,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
         </section>
       )}
 
+      {known.warnings.map((text) => <Notice level="bad" title={`${text}.`} />)}
       {!catalog && !error && <Waiting what="the checks" error={null} />}
       {counts && (
         <dl class="figures">

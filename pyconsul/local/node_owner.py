@@ -1,0 +1,50 @@
+"""Decides whether the catalog's node of this agent's name is this agent's to change. No IO.
+
+The catalog refuses a node whose name another ID holds. That is not enough: a clone of a machine has the same ID, and a
+token may be allowed to remove services but not to write the node. docs/design/agent-services.md, "Name conflicts".
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Sequence
+
+from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Node
+from pyconsul.state.catalog import Catalog
+
+
+def other_owner(node: Node, catalog: Catalog, rivals: Sequence[str], was_owner: bool) -> str:
+    """The address of the agent that owns the node; empty if this one may write.
+
+    - ``catalog``: lacks the node if the leader has not registered it, or if the agent's token may not see it.
+    - ``rivals``: host:port of the other agents that claim the name in gossip.
+    - ``was_owner``: the last decision. It stands where the catalog cannot tell the agents apart.
+    """
+    registered = catalog.node(node.node)
+    if registered is None:
+        return rivals[0] if rivals and not was_owner else ""
+    is_here = _is_same_host(registered.address, node.address)
+    if has_other_id(registered, node) or not (is_here or (was_owner and not rivals)):
+        check = catalog.check(node.node, SERF_CHECK_ID)
+        if rivals or (check is not None and check.status != CRITICAL):
+            return rivals[0] if rivals else registered.address
+    if was_owner:
+        return ""
+    return next((rival for rival in rivals if _is_same_host(rival.rpartition(":")[0].strip("[]"), node.address)), "")
+
+
+def has_other_id(registered: Node | None, node: Node) -> bool:
+    """A node without an ID is anybody's, as in Consul."""
+    return registered is not None and registered.id.lower() not in ("", node.id.lower())
+
+
+def _is_same_host(one: str, other: str) -> bool:
+    return one == other or _packed(one) == _packed(other)
+
+
+def _packed(host: str) -> bytes | str:
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return host
+    return (getattr(address, "ipv4_mapped", None) or address).packed

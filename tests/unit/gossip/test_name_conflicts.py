@@ -1,0 +1,62 @@
+"""Two agents claim one name (docs/design/gossip.md, "Name conflicts")."""
+
+from __future__ import annotations
+
+from pyconsul.gossip.member import ALIVE, LEFT, VERSIONS
+from pyconsul.gossip.messages import Ack, Alive, Dead, Ping
+from pyconsul.gossip.name_conflicts import MISSED_PINGS_MAX, PING_SECONDS
+from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent, encode_tags
+from tests.unit.gossip.harness import Bench, address_of
+
+RIVAL = Alive(1, "p1", address_of(66), 8301, encode_tags({}), VERSIONS)
+
+
+def running(bench: Bench) -> list[tuple[str, str]]:
+    return list(bench.core.serf.name_conflicts.rivals(running=True))
+
+
+def ack(bench: Bench) -> None:
+    pings = [ping for address, ping in bench.sent(Ping) if address == RIVAL.address]
+    bench.hear(Ack(pings[-1].seq), source=66)
+
+
+def test_a_conflict_lasts_as_long_as_the_rival_acks(bench: Bench) -> None:
+    bench.meet(1)
+    bench.hear(RIVAL)
+    assert running(bench) == [], "the claim may be outdated"
+    for _ in range(2 * MISSED_PINGS_MAX):
+        ack(bench)
+        bench.advance(PING_SECONDS)
+    assert running(bench) == [("p1", "10.0.0.66:8301")]
+    bench.advance((MISSED_PINGS_MAX + 1) * PING_SECONDS)
+    assert list(bench.core.serf.name_conflicts.rivals()) == []
+
+
+def test_the_servers_are_told_once(bench: Bench) -> None:
+    bench.meet(1, 2)
+    bench.hear(Alive(1, "server", address_of(9), 8301, encode_tags({"role": "consul"}), VERSIONS))
+    bench.hear(RIVAL)
+    ack(bench)
+    ack(bench)
+    assert [address for address, claim in bench.sent(Alive) if claim == RIVAL] == [address_of(9)]
+
+
+def test_the_leave_of_a_rival_does_not_remove_the_member(bench: Bench) -> None:
+    bench.meet(1)
+    bench.hear(RIVAL)
+    ack(bench)
+    bench.hear_serf(LeaveIntent(5, "p1", False), source=66)
+    bench.hear(Dead(1, "p1", "p1"), source=66)
+    bench.hear_serf(JoinIntent(6, "p1"))
+    bench.meet(1, incarnation=2)
+    assert bench.member("p1").status == ALIVE and "member-leave" not in bench.kinds()
+
+
+def test_a_member_with_a_rival_can_still_leave(bench: Bench) -> None:
+    bench.meet(1)
+    bench.hear(RIVAL)
+    ack(bench)
+    bench.hear_serf(LeaveIntent(5, "p1", False))
+    bench.hear(Dead(1, "p1", "p1"))
+    bench.advance(30)
+    assert bench.member("p1").status == LEFT

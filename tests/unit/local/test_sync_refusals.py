@@ -1,0 +1,168 @@
+"""An agent that does not own its node changes nothing, and one that cannot sync says so."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from pyconsul.errors import ApplyError, CallerError
+from pyconsul.local.services import LocalServices
+from pyconsul.local.sync_status import LASTING_SECONDS
+from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
+from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.commands import Command, Deregister, Register
+from pyconsul.telemetry.names import ACL_BLOCKED
+from tests.unit.local.harness import NODE, Replicated, WallClock, local, service, ttl
+
+OTHER_ID = "99999999-2222-3333-4444-555555555555"
+EXPIRED = CallerError("ACL not found", 403)
+
+
+def held_by(status: str = PASSING, **fields: str) -> Replicated:
+    """A catalog in which the node has these fields, and the service ``theirs``."""
+    replicated = Replicated()
+    holder: Node = msgspec.structs.replace(NODE, **fields)
+    replicated.apply(Deregister("here"))
+    replicated.apply(Register(holder, service("theirs"), [Check("here", SERF_CHECK_ID, "", status)]))
+    replicated.written.clear()
+    return replicated
+
+
+async def sync_in_every_way(here: LocalServices) -> None:
+    await here.register_service(service("theirs", port=1), [ttl(service_id="theirs")])
+    await here.set_maintenance("", True, "")
+    await here.deregister_service("theirs")
+    await here.node_changed()
+    assert not await here.sync.sync_full()
+
+
+@pytest.mark.parametrize(
+    ("holder", "rivals"),
+    [
+        ({"id": OTHER_ID, "address": "10.0.0.2"}, []),
+        ({"id": OTHER_ID}, ["10.0.0.1:9301"]),
+        ({"id": OTHER_ID, "node": "HERE", "address": "10.0.0.2"}, []),
+        ({"address": "10.0.0.2"}, []),
+        ({"address": "10.0.0.2", "status": CRITICAL}, ["10.0.0.2:8301"]),
+        ({}, ["10.0.0.1:9301"]),
+        ({"id": "", "address": "10.0.0.2"}, ["10.0.0.2:8301"]),
+    ],
+    ids=["other ID", "same host", "other case", "clone", "clone of a suspect", "clone on the same host", "no ID"],
+)
+async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], rivals: list[str]) -> None:
+    replicated = held_by(**holder)
+    here = local(replicated)
+    here.sync.rivals = lambda: rivals
+    await sync_in_every_way(here)
+    assert replicated.written == [] and here.sync.is_left_out and here.sync.status.is_failing
+    assert NODE.address in here.sync.problem() and (rivals or [holder["address"]])[0] in here.sync.problem()
+
+
+async def test_gossip_decides_where_the_token_sees_no_node() -> None:
+    replicated = Replicated()
+    replicated.apply(Deregister("here"))
+    replicated.written.clear()
+    here = local(replicated)
+    here.sync.rivals = lambda: ["10.0.0.2:8301"]
+    await sync_in_every_way(here)
+    assert replicated.written == []
+
+
+@pytest.mark.parametrize("error", [ApplyError("Node name here is reserved"), EXPIRED])
+async def test_a_refusal_of_the_node_ends_the_sync(error: Exception, monkeypatch: pytest.MonkeyPatch) -> None:
+    replicated = held_by(CRITICAL, id=OTHER_ID)
+
+    async def write(command: Command[bool]) -> bool:
+        assert command == Register(NODE)
+        raise error
+
+    monkeypatch.setattr(replicated, "write", write)
+    here = local(replicated)
+    await sync_in_every_way(here)
+    assert here.sync.problem() == str(error)
+
+
+async def test_the_node_of_a_failed_agent_is_taken_over_first() -> None:
+    replicated = held_by(id=OTHER_ID, address="10.0.0.2")
+    here = local(replicated)
+    await here.register_service(service(), [])
+    replicated.apply(Register(NODE, None, [Check("here", SERF_CHECK_ID, "", CRITICAL)], skip_node_update=True))
+    replicated.written.clear()
+    assert await here.sync.sync_full()
+    assert replicated.written[0] == Register(NODE) and set(replicated.services()) == {"web"}
+    assert not here.sync.status.is_failing and not here.sync.is_left_out
+
+
+@pytest.mark.parametrize("rival", ["10.0.0.2:8301", "10.0.0.1:9301"])
+async def test_the_owner_goes_on_beside_a_rival(rival: str) -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    assert await here.sync.sync_full()
+    here.sync.rivals = lambda: [rival]
+    await here.register_service(service(), [])
+    assert set(replicated.services()) == {"web"} and not here.sync.is_left_out
+
+
+async def test_an_agent_that_has_lost_its_name_stops_at_once() -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    assert await here.sync.sync_full()
+    replicated.machine = held_by(id=OTHER_ID, address="10.0.0.2").machine
+    here.sync.rivals = lambda: ["10.0.0.2:8301"]
+    await sync_in_every_way(here)
+    assert replicated.written == []
+
+
+async def test_an_expired_token_is_a_problem_until_the_change_is_written(monkeypatch: pytest.MonkeyPatch) -> None:
+    replicated, told = Replicated(), list[bool]()
+    here = local(replicated)
+    here.sync.status.on_refused = told.append
+    await here.register_service(service(), [ttl(status=PASSING)])
+
+    async def write(command: Command[bool]) -> bool:
+        raise EXPIRED
+
+    with monkeypatch.context() as during:
+        during.setattr(replicated, "write", write)
+        await here.update_ttl("c", CRITICAL, "")
+        await here.sync.sync_full()
+        assert here.sync.problem() == "the servers refuse the registration of service web: ACL not found"
+        assert told == [True] and here.sync.metrics.count(ACL_BLOCKED["service", "registration"]).total == 2
+        await here.update_ttl("c", PASSING, "")
+        await here.sync.sync_full()
+        assert told == [True, False], "the catalog is right again"
+        await here.update_ttl("c", CRITICAL, "")
+    assert await here.sync.sync_full() and not here.sync.status.is_failing
+
+
+async def test_services_sync_with_their_tokens_after_the_agents_has_expired(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def read(mode: ReadMode) -> ReadMeta:
+        raise EXPIRED
+
+    replicated = Replicated()
+    monkeypatch.setattr(replicated, "read", read)
+    here = local(replicated)
+    assert not await here.sync.sync_full()
+    await here.register_service(service(), [])
+    assert set(replicated.services()) == {"web"} and "its agent token: ACL not found" in here.sync.problem()
+
+
+async def test_a_missing_leader_is_a_problem_once_it_lasts() -> None:
+    replicated, clock = Replicated(), WallClock()
+    here = local(replicated, clock=clock)
+    replicated.leader = False
+    await here.sync.sync_full()
+    assert here.sync.status.is_failing
+    clock.passed += LASTING_SECONDS
+    assert here.sync.problem() == "No cluster leader"
+    replicated.leader = True
+    assert await here.sync.sync_full() and not here.sync.status.is_failing
+
+
+async def test_a_server_that_cannot_read_its_own_state_reads_the_leaders() -> None:
+    own, leader = Replicated(), held_by()
+    own.machine, own.read = leader.machine, None  # type: ignore[assignment,method-assign]
+    here = local(own)
+    here.sync.reader = lambda: leader  # type: ignore[assignment,return-value]
+    await here.register_service(service(), [])
+    assert await here.sync.sync_full() and set(leader.services()) == {"web"}
