@@ -64,6 +64,8 @@ class ClientAgent(MemberAgent):
             self.node_name, self.config.tls.auto_encrypt_hosts, self.servers, self._ca, lambda: self.tokens.now.own,
             self._use_certificate, self._clock, self._random, self._logger,
         )  # fmt: skip
+        for dialer in (self.rpc.dialer, self._certificate.dialer):
+            dialer.bind(self.config.addresses.rpc_bind.host, self._logger.getChild("rpc"))
 
     @property
     def consensus(self) -> ConsensusApi:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import logging
 import os
 import socket
 import ssl
@@ -13,6 +14,7 @@ from pyconsul.codec.host_port import split_host_port
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import FrameConnection, OutboundProtocol
 from pyconsul.net.frames import TLS_PROTOCOL
+from pyconsul.net.source_address import SourceAddress
 from pyconsul.system.failures import error_for_caller
 
 DIAL_SECONDS_MAX = 5.0
@@ -48,6 +50,13 @@ class Dialer:
     def __init__(self) -> None:
         self.context: ssl.SSLContext | None = None
         self.server_name = ""
+        self._source: SourceAddress | None = None
+
+    def bind(self, address: str, logger: logging.Logger) -> None:
+        """Connections come from this address, unless it is a wildcard. It is the bound one: the advertised one may
+        belong to a NAT.
+        """
+        self._source = None if address in ("", "0.0.0.0", "::") else SourceAddress(address, logger)
 
     async def dial(
         self,
@@ -83,13 +92,17 @@ class Dialer:
     ) -> None:
         loop = asyncio.get_running_loop()
         host, port = split_host_port(address)
-        if context is None:
-            await loop.create_connection(lambda: connection, host, port)
-            return
-        plain, _ = await loop.create_connection(asyncio.Protocol, host, port)
+        if self._source is not None:
+            plain = await self._source.connect(host, port)
+        else:
+            plain, _ = await loop.create_connection(asyncio.Protocol, host, port)
         try:
             if plain.is_closing():
-                raise ConnectionResetError(errno.ECONNRESET, "closed before the TLS handshake")
+                raise ConnectionResetError(errno.ECONNRESET, "closed before the first byte")
+            if context is None:
+                plain.set_protocol(connection)
+                connection.connection_made(plain)
+                return
             # Bypass the transport: if it found out later that this cannot be sent, it would close during start_tls.
             os.write(plain.get_extra_info("socket").fileno(), bytes([TLS_PROTOCOL]))
             secure = await loop.start_tls(plain, connection, context, server_hostname=server_name or None)

@@ -33,6 +33,7 @@ class Connections:
             logger.getChild("rpc"), limits.rpc_handshake_timeout_seconds, limits.rpc_max_conns_per_client, clock
         )
         self.dialer = Dialer()
+        self.dialer.bind(config.bind_address, logger.getChild("rpc"))
         self.pool = rpc_methods.RpcPool(self.dialer)
         self.rpc = RpcServer(metrics.count(RPC_REQUEST))
         self._config = config

@@ -25,6 +25,7 @@ BARE = {
     "net/raft_transport.py": (1, "counts as a failed dial"),
     "net/resolver.py": (1, "fails the lookup"),
     "net/rpc_client.py": (1, "counts as a failed dial"),
+    "net/source_address.py": (1, "awaited"),
     "rpc/consul/dispatch.py": (1, "fails the request"),
     "rpc/consul/grpc_stream.py": (1, "fails the request"),
     "rpc/forwarding/client_side.py": (1, "fails the request"),

@@ -243,6 +243,9 @@ class SimStream(asyncio.Transport):
 
     # What the process does
 
+    def set_protocol(self, protocol: Any) -> None:
+        self._protocol = protocol
+
     def write(self, data: Any) -> None:
         if self._closing or not data:
             return

@@ -1,0 +1,149 @@
+"""Connections to servers come from the bound address, and from another one only if that does not work."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import socket
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from pyconsul.errors import RpcError
+from pyconsul.net import dial, source_address
+from pyconsul.net.dial import Dialer
+
+BOUND, CHOSEN = "127.0.0.77", "127.0.0.1"
+REFUSED = ConnectionRefusedError(errno.ECONNREFUSED, "refused")
+NO_ROUTE = OSError(errno.ENETUNREACH, "no route")
+SILENT, OPEN = "silent", "open"
+
+
+class Site:
+    """A server behind a firewall. ``bound`` and ``unbound``: what becomes of the attempts; the last entry repeats."""
+
+    def __init__(self) -> None:
+        self.bound: list[OSError | str] = [OPEN]
+        self.unbound: list[OSError | str] = [OPEN]
+        self.port = self.waiting = 0
+        self.sources: asyncio.Queue[str] = asyncio.Queue()
+        self.dialer = Dialer()
+        self.dialer.bind(BOUND, logging.getLogger("test"))
+        self._loop = asyncio.get_running_loop()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loop, name)
+
+    async def create_connection(self, *arguments: Any, local_addr: Any) -> Any:
+        fates = self.bound if local_addr else self.unbound
+        fate = fates.pop(0) if len(fates) > 1 else fates[0]
+        if isinstance(fate, OSError):
+            raise fate
+        if fate == SILENT:
+            self.waiting += 1
+            try:
+                await asyncio.Event().wait()
+            finally:
+                self.waiting -= 1
+        return await self._loop.create_connection(*arguments, local_addr=local_addr)
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if await reader.read(1):
+            self.sources.put_nowait(writer.get_extra_info("peername")[0])
+        writer.close()
+
+    async def source(self) -> str:
+        """Dials. Returns where the protocol byte came from."""
+        closed = asyncio.Event()
+        await self.dialer.dial(f"127.0.0.1:{self.port}", 1, lambda *_: None, lambda *_: closed.set())
+        await asyncio.wait_for(closed.wait(), 30)
+        return self.sources.get_nowait()
+
+
+@pytest.fixture
+async def site(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    with socket.socket() as probe:
+        try:
+            probe.bind((BOUND, 0))
+        except OSError:
+            pytest.skip("this host has one loopback address")
+    found = Site()
+
+    class WithFirewall:
+        def __getattr__(self, name: str) -> Any:
+            return (lambda: found) if name == "get_running_loop" else getattr(asyncio, name)
+
+    monkeypatch.setattr(source_address, "asyncio", WithFirewall())
+    monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 60.0)
+    monkeypatch.setattr(dial, "DIAL_SECONDS_MAX", 30.0)
+    async with await asyncio.start_server(found.serve, "127.0.0.1", 0) as server:
+        found.port = server.sockets[0].getsockname()[1]
+        yield found
+
+
+def warnings(caplog: pytest.LogCaptureFixture) -> list[dict[str, str]]:
+    return [each.__dict__["pairs"] for each in caplog.records if each.message == source_address.UNBOUND]
+
+
+@pytest.mark.parametrize(("address", "source"), [(BOUND, BOUND), ("0.0.0.0", CHOSEN), ("::", CHOSEN)])
+async def test_a_specific_address_is_the_source(
+    site: Site, caplog: pytest.LogCaptureFixture, address: str, source: str
+) -> None:
+    site.dialer.bind(address, logging.getLogger("test"))
+    assert await site.source() == source and not warnings(caplog)
+
+
+@pytest.mark.parametrize("address", ["192.0.2.77", "::1"], ids=["gone from the host", "other family"])
+async def test_an_unusable_source_warns_once(site: Site, caplog: pytest.LogCaptureFixture, address: str) -> None:
+    site.dialer.bind(address, logging.getLogger("test"))
+    assert [await site.source(), await site.source()] == [CHOSEN, CHOSEN]
+    [warning] = warnings(caplog)
+    assert (warning["bind_addr"], warning["source"]) == (address, CHOSEN)
+
+
+@pytest.mark.parametrize("fate", [REFUSED, NO_ROUTE])
+async def test_the_bound_address_is_used_again_when_it_works(site: Site, fate: OSError) -> None:
+    site.bound = [fate, fate, OPEN]
+    assert [await site.source(), await site.source()] == [CHOSEN, BOUND]
+
+
+async def test_a_firewall_that_drops_the_bound_address(
+    site: Site, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
+    site.bound = [SILENT]
+    assert await site.source() == CHOSEN
+    assert warnings(caplog)[0]["error"] == "i/o timeout" and site.waiting == 0
+
+
+async def test_a_server_that_starts_between_the_attempts_gets_the_bound_address(
+    site: Site, caplog: pytest.LogCaptureFixture
+) -> None:
+    site.bound = [REFUSED, OPEN]
+    assert await site.source() == BOUND and not warnings(caplog)
+
+
+@pytest.mark.parametrize(
+    ("bound", "unbound"),
+    [(REFUSED, REFUSED), (REFUSED, SILENT), (SILENT, REFUSED), (REFUSED, NO_ROUTE), (NO_ROUTE, REFUSED)],
+)
+async def test_a_refusal_does_not_wait_for_the_timeout(
+    site: Site, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, bound: Any, unbound: Any
+) -> None:
+    monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
+    site.bound, site.unbound = [bound], [unbound]
+    with pytest.raises(RpcError, match="connection refused"):
+        await site.source()
+    assert not warnings(caplog)
+
+
+async def test_both_attempts_share_one_timeout(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
+    monkeypatch.setattr(dial, "DIAL_SECONDS_MAX", 0.01)
+    site.bound = site.unbound = [SILENT]
+    with pytest.raises(RpcError, match="i/o timeout"):
+        await site.source()
+    await asyncio.sleep(0)
+    assert site.waiting == 0
