@@ -17,7 +17,7 @@ _NO_GOSSIP = re.compile(r"message type \d|msgType|msgpack|EOF|reset by peer|read
 
 
 class JoinRemedy(NamedTuple):
-    """``text`` introduces the join to try instead: of ``host``, at the default port of the WAN or the LAN pool."""
+    """``text`` introduces the join to try instead: of ``host``, without a port, in the WAN or the LAN pool."""
 
     text: str
     host: str
@@ -41,7 +41,7 @@ def _of_reason(host: str, port: int, reason: str, wan: bool) -> JoinRemedy | Non
         return JoinRemedy("That is the gossip between datacenters. To connect two, let a server join it", host, True)
     if "is in a LAN pool" in reason or "is not a server" in reason:
         return JoinRemedy("That is the gossip within a datacenter. Name a server, without the port", host, True)
-    instead = f"Name the gossip port; without a port, {WAN_PORT if wan else LAN_PORT} is taken"
+    instead = f"Name the gossip port; without a port, the agent tries its own and {WAN_PORT if wan else LAN_PORT}"
     if _HTTP.search(reason):
         return JoinRemedy(f"{port} is the HTTP port. {instead}", host, wan)
     if port in OTHER_PORTS:

@@ -43,7 +43,7 @@ class GossipConfig(msgspec.Struct, kw_only=True):
 
     - ``pool``: ``lan`` or ``wan``, for the names of loggers.
     - ``bind_port``: 0 for any free port. ``advertise_*``: empty or 0 for the bound address.
-    - ``default_port``: for addresses to join that have none; 0 for our own port.
+    - ``default_port``: tried after our own port for addresses to join that have none; 0 for no other.
     - ``keyring``: None for no encryption. ``save_keyring`` is called in a thread after the keys changed.
     - ``snapshot_path``: the file of known members; None to forget them at a restart.
     - ``keeps_apart``: as in SwimConfig.

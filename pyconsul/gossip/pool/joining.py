@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import ipaddress
 import logging
+import socket
 from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
 
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE
+from pyconsul.gossip.pool.config import GossipConfig
 from pyconsul.gossip.pool.exchanges import Exchanges
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.resolve import ResolvedAddress, resolve
@@ -19,12 +24,13 @@ MISSING_MAX = 8
 
 
 class Joining:
-    """``enter`` returns the core, or raises CallerError if the pool has stopped. ``port``: the default port."""
+    """``enter`` returns the core, or raises CallerError if the pool has stopped. ``port``: our own."""
 
     def __init__(
         self,
         enter: Callable[[], GossipCore],
         exchanges: Exchanges,
+        config: GossipConfig,
         port: int,
         clock: Clock,
         random: Random,
@@ -32,28 +38,50 @@ class Joining:
     ) -> None:
         self._enter = enter
         self._exchanges = exchanges
+        self._config = config
         self._port = port
         self._clock = clock
         self._random = random
         self._log = log
 
     async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
-        """Returns how many addresses worked, and an error message for each of the others."""
+        """Returns how many addresses worked, and the error messages of those that led to no other member."""
         joined = 0
         errors: list[str] = []
         for address in addresses:
             try:
-                targets = await resolve(address, self._port)
+                targets = await resolve(address, 0)
             except PeerError as error:
                 errors.append(f"Failed to resolve {address}: {error}")
                 continue
             for target in targets:
-                error_text = await self._join_one(target, ignore_old_events=True)
-                if error_text is None:
-                    joined += 1
-                else:
-                    errors.append(f"Failed to join {join_host_port(target.host, target.port)}: {error_text}")
+                has_joined, failures = await self._join_host(target)
+                joined += has_joined
+                errors += failures
         return joined, errors
+
+    async def _join_host(self, target: ResolvedAddress) -> tuple[bool, list[str]]:
+        """Without a port, tries our own and then the default one. Finding ourselves at the first does not end the
+        search: an agent often has a port of its own because a server on its host has the default one.
+        """
+        ports = [target.port] if target.port else [self._port, self._config.default_port or self._port]
+        joined, errors = False, []
+        for port in dict.fromkeys(ports):
+            error = await self._join_one(replace(target, port=port), ignore_old_events=True)
+            if error is not None:
+                errors.append(f"Failed to join {join_host_port(target.host, port)}: {error}")
+            elif port == ports[-1] or not self._is_own(target.host):
+                if port != ports[0]:
+                    found = join_host_port(target.host, port)
+                    self._write_log(logging.WARNING, f"Joined {found}: no other agent answers at port {ports[0]}")
+                return True, []
+            else:
+                joined = True
+        return joined, errors
+
+    def _is_own(self, host: str) -> bool:
+        bound = self._config.bind_address
+        return host in (bound, self._config.advertise_address) or (bound in ("0.0.0.0", "::") and _is_local(host))
 
     async def rejoin(self) -> bool:
         """Joins through members known from before the restart. Returns whether one responded.
@@ -96,3 +124,14 @@ class Joining:
 
     def _write_log(self, level: int, text: str) -> None:
         self._log.write("serf", level, f"serf: {text}")
+
+
+def _is_local(host: str) -> bool:
+    """Whether this host has the IP address: then it is also the source of the route to it. Nothing is sent."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((host, 1))
+            source = ipaddress.ip_address(probe.getsockname()[0])
+    except OSError:
+        return False
+    return source.is_loopback or source == ipaddress.ip_address(host)

@@ -110,7 +110,7 @@ class GossipPool:
                 core, config, self._clock, self._log, self._udp, self._streams, self._records, self._on_event
             )
             self._joining = Joining(
-                driver.enter, driver.exchanges, config.default_port or self._port, self._clock, self._random, self._log
+                driver.enter, driver.exchanges, config, self._port, self._clock, self._random, self._log
             )
             self._tcp = StreamServer(tcp, driver.exchanges.serve)
             await self._udp.start(driver.receive, self._socket_failed)

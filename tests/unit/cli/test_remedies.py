@@ -168,7 +168,12 @@ def test_a_moment_before_the_history(
         ("-wan 10.0.0.1:8301", "Member 'b' is not a server", "Name a server", "-wan 10.0.0.1"),
         ("10.0.0.1:80", "unexpected message type 72 on a stream", "80 is the HTTP port", "10.0.0.1"),
         ("10.0.0.1:80", "received invalid msgType (72), expected pushPullMsg (6)", "the HTTP port", "10.0.0.1"),
-        ("-wan 10.0.0.1:8300", "EOF", "RPC port. Name the gossip port; without a port, 8302", "-wan 10.0.0.1"),
+        (
+            "-wan 10.0.0.1:8300",
+            "EOF",
+            "RPC port. Name the gossip port; without a port, the agent tries",
+            "-wan 10.0.0.1",
+        ),
         ("10.0.0.1:8600", "read tcp 10.0.0.1:8600: i/o timeout", "usually the DNS port", "10.0.0.1"),
         ("10.0.0.1:9300", "EOF", "does not answer gossip", "10.0.0.1"),
         ("http://db.example:8500", "", "not the URL", "db.example"),
