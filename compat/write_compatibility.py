@@ -40,6 +40,9 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | an overwritten or deleted value | [stays readable](../SECURITY.md#former-values-of-keys) for 30 days |
 | a blocking query of a missing key | returns only when the key is created. Consul also returns for some other keys |
 | the third server of a cluster with two voters | gets its vote as soon as it has caught up; in Consul, after 10 s |
+| `0.0.0.0` as a client address | serves [IPv4 and `::1`](reference/addresses.md); in Consul, all IPv6 addresses too |
+| a server that cannot be reached from `bind_addr` | is dialed from another address, with a warning. Consul fails |
+| an address to join without a port | is also tried at 8301 or 8302, after the configured port |
 | a full disk | writes are refused with 503, reads still work |
 | `[null]` as a transaction | an empty transaction. Consul closes the connection |
 | what a rule forbids on a node, service, session or query | is forbidden for `Web` and `web`: the catalog has one |

@@ -55,6 +55,7 @@ SECTIONS = {
     "Reference": (
         "reference/cli.md",
         "reference/configuration.md",
+        "reference/addresses.md",
         "reference/*",
         "glossary.md",
         "compatibility*",

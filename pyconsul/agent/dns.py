@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 
+from pyconsul.agent.ipv6_loopback import log_unavailable
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.setting import matching_fields
@@ -38,13 +39,16 @@ class AgentDns:
         """Listens on all configured addresses. Raises ConfigError."""
         self.configure(config)
         errors = []
-        for address in config.addresses.dns:
+        loopback = config.addresses.ipv6_loopback(config.addresses.dns)
+        for address in filter(None, (*config.addresses.dns, loopback)):
             for network, start in (("udp", self._server.start_udp), ("tcp", self._server.start_tcp)):
                 try:
                     await start(address.host, address.port)
                 except OSError as error:
-                    why = errno_text(error)
-                    errors.append(f"listen {network} {address}: bind: {why}")
+                    if address is loopback:
+                        log_unavailable(self._logger, address, network, error)
+                    else:
+                        errors.append(f"listen {network} {address}: bind: {errno_text(error)}")
                 else:
                     self._logger.info("Started DNS server", extra=pairs(address=address, network=network))
         if errors:

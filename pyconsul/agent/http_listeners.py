@@ -9,6 +9,7 @@ import pwd
 from collections.abc import Callable
 from pathlib import Path
 
+from pyconsul.agent.ipv6_loopback import log_unavailable
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.addresses import ListenAddress, is_any
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -88,6 +89,8 @@ class HttpListeners:
             )
         for listen in config.addresses.https:
             await self._open(listen, "https", self._tls, config)
+        await self._open_loopback(config.addresses.ipv6_loopback(config.addresses.http), "http", None)
+        await self._open_loopback(config.addresses.ipv6_loopback(config.addresses.https), "https", self._tls)
 
     def configure(self, config: RuntimeConfig) -> None:
         """Reads the certificates again, for new connections. Raises ConfigError, with nothing changed."""
@@ -102,6 +105,16 @@ class HttpListeners:
         self._own_pem = pem
         if pem and self._tls is not None and not config.tls.https.cert_file:
             use_pem(self._tls.context, pem)
+
+    async def _open_loopback(self, listen: ListenAddress | None, scheme: str, tls: TlsServer | None) -> None:
+        if listen is None:
+            return
+        try:
+            await self._http.start([listen.host], listen.port, tls=tls)
+        except OSError as error:
+            log_unavailable(self._logger, listen, "tcp", error)
+        else:
+            self._logger.info("Starting server", extra=pairs(address=str(listen), network="tcp", protocol=scheme))
 
     async def _open(self, listen: ListenAddress, scheme: str, tls: TlsServer | None, config: RuntimeConfig) -> None:
         network = "unix" if listen.unix else "tcp"

@@ -6,9 +6,11 @@ those that depend on several keys or on the host.
 
 from __future__ import annotations
 
+import ipaddress
 import math
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 
 import msgspec
 
@@ -18,7 +20,7 @@ from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config import checks as checks
 from pyconsul.config.addresses import ListenAddress, Network, is_any
 from pyconsul.config.ca import check_config
-from pyconsul.config.interfaces import private_ipv4, public_ipv6
+from pyconsul.config.interfaces import lacks_ipv4, private_ipv4, public_ipv6
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
@@ -47,7 +49,7 @@ from pyconsul.config.sources import DEV, Sources, error_list, from_command_line,
 from pyconsul.config.tls import build_tls, key_permission_warnings
 from pyconsul.config.unserved import REQUEST_LIMITS_MODES
 from pyconsul.config.values import UNIX_PREFIX, Values
-from pyconsul.errors import CallerError, ConfigError
+from pyconsul.errors import CallerError, ConfigError, StorageError
 from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.model.config_fields import without_unit
@@ -148,7 +150,7 @@ class _Builder:
             session_ttl_min_seconds=values.seconds("session_ttl_min") or SESSION_TTL_MIN_SECONDS,
             limits=self._limits(),
             key_history=self._key_history(),
-            http=self._http(),
+            http=self._http(addresses),
             unix_sockets=values.build(UnixSockets),
             tls=build_tls(values, self._warnings),
             log=values.build(LogConfig),
@@ -205,6 +207,7 @@ class _Builder:
                 ("Serf Advertise WAN", wan),
             )
         )
+        self._warn_without_ipv4(where)
         self._warnings += key_permission_warnings(config.tls)
         if checks.has_consuls_state(config) and checks.has_own_state(config):
             self._warnings.append(f"{config.data_dir} also holds the data of a Consul server, which is not used")
@@ -284,11 +287,29 @@ class _Builder:
         both = (form for prefix in prefixes for form in (prefix, prefix.lstrip("/")))
         return self._values.build(KeyHistory, exclude_prefixes=tuple(dict.fromkeys(both)))
 
-    def _http(self) -> HttpConfig:
+    def _http(self, addresses: Addresses) -> HttpConfig:
         values = self._values
         http = values.build(HttpConfig)
-        values.errors.extend(values.cidrs("allow_write_http_from", http.allow_write_http_from))
+        allowed = http.allow_write_http_from
+        if bad := values.cidrs("allow_write_http_from", allowed):
+            values.errors.extend(bad)
+            return http
+        # Clients of "localhost" prefer ::1 where it is served, and must not lose their permission by that.
+        has_loopback = addresses.ipv6_loopback(addresses.http) or addresses.ipv6_loopback(addresses.https)
+        if has_loopback and _contains(allowed, "127.0.0.1") and not _contains(allowed, "::1"):
+            return msgspec.structs.replace(http, allow_write_http_from=(*allowed, "::1/128"))
         return http
+
+    def _warn_without_ipv4(self, where: Addresses) -> None:
+        every = (where.http, where.https, where.dns)
+        if not any({each.host for each in listeners} & {"0.0.0.0", "::"} == {"0.0.0.0"} for listeners in every):
+            return
+        with suppress(StorageError):  # a sandbox may hide the interfaces, and the agent does not need them
+            if lacks_ipv4(self._network.interfaces()):
+                self._warnings.append(
+                    "This host has no IPv4 address, and 0.0.0.0 serves no IPv6 address but ::1. For clients on other "
+                    'hosts, "::" is needed in client_addr or addresses'
+                )
 
     def _addresses(self, ports: Ports) -> Addresses:
         values = self._values
@@ -442,6 +463,10 @@ class _Builder:
             check["status"] = CRITICAL
             name, known = quote(str(check.get("name") or check.get("id") or "")), ", ".join(STATUSES)
             self._warnings.append(f"check {name} begins as {CRITICAL}: status {quote(given)} is none of {known}")
+
+
+def _contains(networks: Sequence[str], ip: str) -> bool:
+    return any(ipaddress.ip_address(ip) in ipaddress.ip_network(each, strict=False) for each in networks)
 
 
 def _gossip(values: Values, pool: str, base: Timings) -> Timings:

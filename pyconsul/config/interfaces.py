@@ -100,6 +100,13 @@ def public_ipv6(addresses: Iterable[InterfaceAddress]) -> list[InterfaceAddress]
     return [address for address in usable if address.public]
 
 
+def lacks_ipv4(addresses: Iterable[InterfaceAddress]) -> bool:
+    """Whether other hosts can reach this one by IPv6 only, or not even the loopback interface has IPv4."""
+    up = [each.ip for each in addresses if each.up]
+    routable = [ip for ip in up if not ip.is_loopback and not ip.is_link_local]
+    return {ip.version for ip in routable or up} == {6}
+
+
 def _without_loopback(addresses: Sequence[InterfaceAddress]) -> list[InterfaceAddress]:
     others = [address for address in addresses if not address.loopback]
     return others or [address for address in addresses if str(address.ip) == "127.0.0.1"]

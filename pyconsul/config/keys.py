@@ -82,12 +82,14 @@ def _gossip(
 
 
 ADDRESS_KEYS = (
-    Key("bind_addr", STRING, "0.0.0.0", "Address for RPC, replication and gossip.", "bind"),
+    Key(
+        "bind_addr", STRING, "0.0.0.0", "Address for RPC, replication and gossip; RPC and Raft connect from it.", "bind"
+    ),
     Key(
         "client_addr",
         STRING,
         "127.0.0.1",
-        'Addresses for HTTP and DNS, separated by blanks; "::" is all, also those of IPv4.',
+        'Addresses for HTTP and DNS, separated by blanks. "0.0.0.0" is IPv4 and ::1; "::" is all of both families.',
         "client",
     ),
     Key("addresses.http", STRING, help="Addresses for HTTP, instead of ``client_addr``."),

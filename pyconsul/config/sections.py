@@ -6,7 +6,7 @@ Times are in seconds, sizes in bytes. Port -1 means "off". Fields that are not m
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
@@ -58,6 +58,14 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True):
     serf_wan_bind: ListenAddress | None
     serf_wan_advertise: ListenAddress | None
     tagged: Mapping[str, str]
+
+    def ipv6_loopback(self, listeners: Sequence[ListenAddress]) -> ListenAddress | None:
+        """The listener on ``::1`` that goes with the one on ``0.0.0.0``, unless the configuration uses that port."""
+        port = next((each.port for each in listeners if each.host == "0.0.0.0"), 0)
+        used = (*self.http, *self.https, *self.dns, self.rpc_bind, self.serf_lan_bind, self.serf_wan_bind)
+        if port <= 0 or ListenAddress("::1", port) in used or ListenAddress("::", port) in used:
+            return None
+        return ListenAddress("::1", port)
 
 
 class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,6 +13,7 @@ from pyconsul.dns.responder import DnsMetrics, Responder, Send
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import DecodeError
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, address_of, are_descriptors_short
+from pyconsul.net.stream import bind_tcp
 from pyconsul.net.udp import bind_udp
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.limits import limit_reached
@@ -92,7 +93,7 @@ class DnsServer(DnsListener):
 
     async def start_tcp(self, host: str, port: int) -> int:
         """Listens, and returns the port; 0 picks a free one. Raises OSError."""
-        server = await self.serve_tcp(host=host, port=port)
+        server = await self.serve_tcp(sock=bind_tcp(host, port, one_family=True))
         return int(server.sockets[0].getsockname()[1])
 
     async def start_udp(self, host: str, port: int) -> None:

@@ -34,15 +34,15 @@ _REASONS = {
 }
 
 
-def bind_tcp(host: str, port: int) -> socket.socket:
-    """A bound, non-blocking, listening socket; "::" is dual-stack. Raises OSError."""
+def bind_tcp(host: str, port: int, *, one_family: bool = False) -> socket.socket:
+    """A bound, non-blocking, listening socket; "::" is dual-stack, unless ``one_family`` is set. Raises OSError."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     sock = socket.socket(family, socket.SOCK_STREAM)
     try:
         sock.setblocking(False)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, one_family)
         sock.bind((host, port))
         sock.listen(BACKLOG)
     except BaseException:
